@@ -80,6 +80,7 @@
 pub use ottla_client as client;
 pub use ottla_log::{metadata, raft, storage};
 pub use ottla_node::{broker, controller, coordinator, replication};
+pub use ottla_security as security;
 pub use ottla_tools as tools;
 pub use ottla_wire::{common, protocol};
 

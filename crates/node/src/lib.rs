@@ -12,4 +12,5 @@ pub mod replication;
 
 use ottla_client as client;
 use ottla_log::{metadata, raft, storage};
+use ottla_security as security;
 use ottla_wire::{common, protocol};

@@ -287,6 +287,8 @@ fn read_header(node: &Node, peer: &Peer, frame: Bytes) -> Result<(RequestContext
         listener_kind: peer.listener_kind,
         served_apis: peer.served_apis,
         principal: Arc::clone(&peer.principal),
+        security_protocol: peer.security_protocol,
+        token_authenticated: peer.token_authenticated,
         connection: Arc::clone(&peer.connection),
         request_bytes,
         account: node.quotas.account(),

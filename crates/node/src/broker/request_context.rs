@@ -1,7 +1,6 @@
 //! Everything about a request that is not in its body: the client, the connection and the request's
 //! header.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -13,6 +12,8 @@ use super::quota::account::Account;
 use crate::common::uuid::Uuid;
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::messages::api_versions_response::ApiVersion;
+pub use crate::security::principal::Principal;
+use crate::security::security_protocol::SecurityProtocol;
 
 /// The context of one request. It is cheap to create, because strings that live as long as the
 /// connection are shared.
@@ -30,6 +31,9 @@ pub struct RequestContext {
     /// The APIs that the listener serves, in the order of their keys.
     pub(crate) served_apis: &'static [ApiVersion],
     pub principal: Arc<Principal>,
+    pub(crate) security_protocol: SecurityProtocol,
+    /// Whether the client has logged in with a delegation token.
+    pub(crate) token_authenticated: bool,
     pub connection: Arc<ConnectionFacts>,
     /// The size of the request without its length field.
     pub request_bytes: usize,
@@ -51,6 +55,9 @@ pub(crate) struct Peer {
     /// The APIs that the listener serves, in the order of their keys.
     pub(crate) served_apis: &'static [ApiVersion],
     pub(crate) principal: Arc<Principal>,
+    pub(crate) security_protocol: SecurityProtocol,
+    /// Whether the client has logged in with a delegation token.
+    pub(crate) token_authenticated: bool,
     pub(crate) connection: Arc<ConnectionFacts>,
 }
 
@@ -140,25 +147,5 @@ impl ConnectionFacts {
 
     pub(crate) fn telemetry_instance(&self) -> Option<Uuid> {
         *self.telemetry_instance.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The identity of a client. Its text has the form `Type:name`. Source: `KafkaPrincipal`.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Principal {
-    pub principal_type: String,
-    pub name: String,
-}
-
-impl Principal {
-    /// Returns the identity of every client that is not authenticated.
-    pub fn anonymous() -> Principal {
-        Principal { principal_type: "User".to_owned(), name: "ANONYMOUS".to_owned() }
-    }
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.principal_type, self.name)
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn seal<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) 
     Ok(EnvelopeRequest {
         // Without the length of the frame.
         request_data: frame.slice(4..),
-        request_principal: Some(serialize(&ctx.principal)?),
+        request_principal: Some(serialize(&ctx.principal, ctx.token_authenticated)?),
         client_host_address: address,
         ..Default::default()
     })
@@ -92,22 +92,28 @@ pub(crate) fn client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<
         listener_name: Arc::clone(&ctx.listener_name),
         listener_kind: ctx.listener_kind,
         served_apis: ctx.served_apis,
-        principal: Arc::new(principal),
+        principal: Arc::new(Principal { principal_type: principal.type_, name: principal.name }),
+        security_protocol: ctx.security_protocol,
+        token_authenticated: principal.token_authenticated,
         connection: Arc::default(),
     })
 }
 
-fn serialize(principal: &Principal) -> Result<Bytes, EncodeError> {
-    let data = DefaultPrincipalData { type_: principal.principal_type.clone(), name: principal.name.clone(), ..Default::default() };
+fn serialize(principal: &Principal, token_authenticated: bool) -> Result<Bytes, EncodeError> {
+    let data = DefaultPrincipalData {
+        type_: principal.principal_type.clone(),
+        name: principal.name.clone(),
+        token_authenticated,
+        ..Default::default()
+    };
     let mut writer = Writer::new();
     writer.i16(PRINCIPAL_VERSION);
     data.encode(&mut writer, PRINCIPAL_VERSION)?;
     Ok(writer.into_bytes())
 }
 
-fn deserialize(bytes: Bytes) -> Option<Principal> {
+fn deserialize(bytes: Bytes) -> Option<DefaultPrincipalData> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16().ok()?;
-    let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
-    Some(Principal { principal_type: data.type_, name: data.name })
+    DefaultPrincipalData::decode(&mut reader, version).ok()
 }

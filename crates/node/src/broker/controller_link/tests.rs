@@ -48,6 +48,8 @@ fn context(listener_kind: ListenerKind) -> RequestContext {
         listener_kind,
         served_apis: dispatch::versions_on(listener_kind),
         principal: Arc::new(Principal { principal_type: "User".to_owned(), name: "alice".to_owned() }),
+        security_protocol: crate::broker::config::SecurityProtocol::Plaintext,
+        token_authenticated: false,
         connection: Arc::default(),
         request_bytes: 0,
         account: None,

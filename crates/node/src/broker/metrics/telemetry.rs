@@ -390,6 +390,8 @@ mod tests {
             listener_kind: ListenerKind::Broker,
             served_apis: &[],
             principal: Arc::new(Principal::anonymous()),
+            security_protocol: crate::broker::config::SecurityProtocol::Plaintext,
+            token_authenticated: false,
             connection: Arc::new(connection),
             request_bytes: 0,
             account: None,

@@ -105,52 +105,54 @@ pub(crate) async fn accept(role: Role, listener: TcpListener, name: Arc<str>, ad
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            biased;
-            () = stopped(&mut shutdown) => break,
-            Some(ended) = connections.join_next() => {
-                if let Err(failure) = ended
-                    && !failure.is_cancelled()
-                {
-                    error!("a connection's task failed: {failure}");
-                }
-            }
-            accepted = next(&listener, &name, &admissions) => {
-                let Some((stream, address)) = accepted else { continue };
-                let mut stop = role.shutdown_signal();
-                let admission = tokio::select! {
                     biased;
-                    () = stopped(&mut stop) => break,
-                    admission = admit(&admissions, &name, address.ip()) => admission,
-                };
-                match admission {
-                    Ok(place) => {
-                        let facts = Arc::<ConnectionFacts>::default();
-                        let peer = Peer {
-                            address,
-                            listener_name: Arc::clone(&name),
-                            listener_kind: kind,
-                            served_apis: dispatch::versions_on(kind),
-                            principal: Arc::clone(&principal),
-                            connection: Arc::clone(&facts),
+                    () = stopped(&mut shutdown) => break,
+                    Some(ended) = connections.join_next() => {
+                        if let Err(failure) = ended
+                            && !failure.is_cancelled()
+                        {
+                            error!("a connection's task failed: {failure}");
+                        }
+                    }
+                    accepted = next(&listener, &name, &admissions) => {
+                        let Some((stream, address)) = accepted else { continue };
+                        let mut stop = role.shutdown_signal();
+                        let admission = tokio::select! {
+                            biased;
+                            () = stopped(&mut stop) => break,
+                            admission = admit(&admissions, &name, address.ip()) => admission,
                         };
-                        let held = (place, listener_metrics.opened());
-                        let task = connections.spawn(connection::serve(role.clone(), stream, peer, held));
-                        admissions.open.add(&name, &facts, task);
+                        match admission {
+                            Ok(place) => {
+                                let facts = Arc::<ConnectionFacts>::default();
+                                let peer = Peer {
+                                    address,
+                                    listener_name: Arc::clone(&name),
+                                    listener_kind: kind,
+                                    served_apis: dispatch::versions_on(kind),
+                                    principal: Arc::clone(&principal),
+        security_protocol: crate::broker::config::SecurityProtocol::Plaintext,
+        token_authenticated: false,
+                                    connection: Arc::clone(&facts),
+                                };
+                                let held = (place, listener_metrics.opened());
+                                let task = connections.spawn(connection::serve(role.clone(), stream, peer, held));
+                                admissions.open.add(&name, &facts, task);
+                            }
+                            Err(Admission::Throttled { ms }) => {
+                                debug!("closing the connection from {address} in {ms} ms: too many new ones from this address");
+                                connections.spawn(async move {
+                                    let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), stopped(&mut stop)).await;
+                                    drop(stream);
+                                });
+                            }
+                            Err(Admission::TooMany { limit }) => {
+                                info!("closing the connection from {address}: its address has {limit} connections already (max.connections.per.ip)");
+                            }
+                            Err(Admission::Admitted | Admission::Full) => {}
+                        }
                     }
-                    Err(Admission::Throttled { ms }) => {
-                        debug!("closing the connection from {address} in {ms} ms: too many new ones from this address");
-                        connections.spawn(async move {
-                            let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), stopped(&mut stop)).await;
-                            drop(stream);
-                        });
-                    }
-                    Err(Admission::TooMany { limit }) => {
-                        info!("closing the connection from {address}: its address has {limit} connections already (max.connections.per.ip)");
-                    }
-                    Err(Admission::Admitted | Admission::Full) => {}
                 }
-            }
-        }
     }
     drop(listener);
     while connections.join_next().await.is_some() {}

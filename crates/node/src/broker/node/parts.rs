@@ -238,6 +238,8 @@ mod tests {
             listener_kind: ListenerKind::Controller,
             served_apis: dispatch::versions_on(ListenerKind::Controller),
             principal: Arc::new(Principal::anonymous()),
+            security_protocol: crate::broker::config::SecurityProtocol::Plaintext,
+            token_authenticated: false,
             connection: Arc::default(),
         };
         let frame = encode_request(1, None, request, version).expect("encodes").to_bytes();

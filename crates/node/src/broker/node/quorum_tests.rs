@@ -57,6 +57,8 @@ impl Port {
                     listener_kind: ListenerKind::Controller,
                     served_apis: dispatch::versions_on(ListenerKind::Controller),
                     principal: Arc::new(Principal::anonymous()),
+                    security_protocol: crate::broker::config::SecurityProtocol::Plaintext,
+                    token_authenticated: false,
                     connection: Arc::default(),
                 };
                 tokio::spawn(connection::serve(Role::Controller(node), stream, peer, ()));

@@ -1,0 +1,32 @@
+//! A password or a token that cannot be printed by accident. Source: `Password`.
+
+use std::fmt;
+
+use ring::digest::{SHA256, digest};
+use subtle::ConstantTimeEq;
+
+/// Text that only [`Secret::expose`] shows.
+#[derive(Clone)]
+pub struct Secret(String);
+
+impl Secret {
+    pub fn new(text: impl Into<String>) -> Secret {
+        Secret(text.into())
+    }
+
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns whether `guess` is the secret. The time that this takes does not depend on how much
+    /// of the guess is right.
+    pub fn matches(&self, guess: &[u8]) -> bool {
+        digest(&SHA256, self.0.as_bytes()).as_ref().ct_eq(digest(&SHA256, guess).as_ref()).into()
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("[hidden]")
+    }
+}

@@ -1,0 +1,119 @@
+//! The properties of a client or of one listener, as TLS and SASL read them.
+//!
+//! A listener's properties may have prefixes: `listener.name.x.plain.KEY` counts before
+//! `listener.name.x.KEY`, and that before `KEY`. Sources: `ChannelBuilders`,
+//! `AbstractConfig.valuesWithPrefixOverride`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use crate::secret::Secret;
+
+/// What is wrong with the properties: one line that names the property and the way out.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct SettingError(pub String);
+
+/// The properties that were set. The code that reads one knows its default.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Settings {
+    values: Arc<BTreeMap<String, String>>,
+    /// The longest prefix comes first.
+    prefixes: Vec<String>,
+}
+
+impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Settings {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(values: I) -> Settings {
+        Settings { values: Arc::new(values.into_iter().map(|(key, value)| (key.into(), value.into())).collect()), prefixes: Vec::new() }
+    }
+}
+
+impl Settings {
+    /// Returns a node's properties as its listener `name` sees them.
+    pub fn of_listener(&self, name: &str) -> Settings {
+        self.below(&format!("listener.name.{name}."))
+    }
+
+    /// Returns a listener's properties as its SASL mechanism `name` sees them.
+    pub fn of_mechanism(&self, name: &str) -> Settings {
+        self.below(&format!("{name}."))
+    }
+
+    fn below(&self, prefix: &str) -> Settings {
+        let mut settings = self.clone();
+        settings.prefixes.insert(0, self.prefixed(&prefix.to_lowercase()));
+        settings
+    }
+
+    /// Returns `key` with the longest prefix.
+    pub fn prefixed(&self, key: &str) -> String {
+        format!("{}{key}", self.prefixes.first().map_or("", String::as_str))
+    }
+
+    /// Returns the name under which `key` is set, or else `key`. Messages use it.
+    pub fn name(&self, key: &str) -> String {
+        let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{key}"));
+        names.find(|name| self.values.contains_key(name)).unwrap_or_else(|| key.to_owned())
+    }
+
+    /// Returns the value without the white space around it, even if it is empty.
+    pub fn raw(&self, key: &str) -> Option<&str> {
+        self.values.get(&self.name(key)).map(|value| value.trim())
+    }
+
+    /// Returns the value unless it is empty.
+    pub fn text(&self, key: &str) -> Option<&str> {
+        self.raw(key).filter(|value| !value.is_empty())
+    }
+
+    /// As [`Settings::text`], for a property that only counts with the longest prefix.
+    pub fn prefixed_text(&self, key: &str) -> Option<&str> {
+        self.text(key).filter(|_| self.name(key) == self.prefixed(key))
+    }
+
+    pub fn secret(&self, key: &str) -> Option<Secret> {
+        self.raw(key).map(Secret::new)
+    }
+
+    /// Returns the items between the commas.
+    pub fn list(&self, key: &str) -> Vec<&str> {
+        self.raw(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+    }
+
+    pub fn number<T: FromStr>(&self, key: &str, default: T) -> Result<T, SettingError> {
+        self.text(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.error(key, format!("{text} is not a valid number"))))
+    }
+
+    pub fn boolean(&self, key: &str, default: bool) -> Result<bool, SettingError> {
+        let parse = |text: &str| text.to_lowercase().parse().map_err(|_| self.error(key, format!("{text} is neither true nor false")));
+        self.text(key).map_or(Ok(default), parse)
+    }
+
+    /// Returns an error that begins with the name under which `key` is set.
+    pub fn error(&self, key: &str, problem: impl fmt::Display) -> SettingError {
+        SettingError(format!("{}: {problem}", self.name(key)))
+    }
+}
+
+/// Shows no values, because some are passwords.
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings").field("prefixes", &self.prefixes).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_prefix_counts() {
+        let node = Settings::from_iter([("a", "1"), ("b", "1"), ("listener.name.x.a", "2"), ("listener.name.x.plain.a", " 3 ")]);
+        let plain = node.of_listener("X").of_mechanism("PLAIN");
+        assert_eq!([node.of_listener("Y").text("a"), node.of_listener("X").text("a"), plain.text("a")], [Some("1"), Some("2"), Some("3")]);
+        assert_eq!((plain.text("b"), plain.prefixed_text("b")), (Some("1"), None));
+        assert_eq!(plain.boolean("a", true).unwrap_err().0, "listener.name.x.plain.a: 3 is neither true nor false");
+    }
+}
