@@ -4,6 +4,7 @@
 //!
 //! Invariant: no error, log line or `Debug` output contains a password, a key or a token.
 
+pub mod acl;
 pub mod principal;
 pub mod secret;
 pub mod security_protocol;

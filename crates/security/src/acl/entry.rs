@@ -1,0 +1,107 @@
+//! One ACL, and the requests that it matches. Sources: `StandardAcl`,
+//! `StandardAuthorizerData.findResult`.
+
+use std::fmt;
+
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+
+use crate::principal::Principal;
+
+/// Stands for every host, for every user after `User:`, and as a literal name for every resource.
+pub const WILDCARD: &str = "*";
+
+/// What a client wants to use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Resource<'a> {
+    pub resource_type: ResourceType,
+    pub name: &'a str,
+}
+
+impl<'a> Resource<'a> {
+    pub const CLUSTER: Resource<'static> = Resource { resource_type: ResourceType::Cluster, name: "kafka-cluster" };
+
+    pub fn topic(name: &'a str) -> Resource<'a> {
+        Resource { resource_type: ResourceType::Topic, name }
+    }
+
+    pub fn group(name: &'a str) -> Resource<'a> {
+        Resource { resource_type: ResourceType::Group, name }
+    }
+
+    pub fn transactional_id(name: &'a str) -> Resource<'a> {
+        Resource { resource_type: ResourceType::TransactionalId, name }
+    }
+
+    /// `name` is the id of the token.
+    pub fn delegation_token(name: &'a str) -> Resource<'a> {
+        Resource { resource_type: ResourceType::DelegationToken, name }
+    }
+
+    /// `name` is a whole principal, such as `User:alice`.
+    pub fn user(name: &'a str) -> Resource<'a> {
+        Resource { resource_type: ResourceType::User, name }
+    }
+}
+
+/// Allows or denies an operation on the resources that match a pattern.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Acl {
+    pub resource_type: ResourceType,
+    pub resource_name: String,
+    pub pattern_type: PatternType,
+    pub principal: String,
+    pub host: String,
+    pub operation: AclOperation,
+    pub permission_type: AclPermissionType,
+}
+
+impl Acl {
+    pub fn is_about(&self, resource: Resource<'_>) -> bool {
+        self.resource_type == resource.resource_type
+            && match self.pattern_type {
+                PatternType::Literal => self.is_about_all() || resource.name == self.resource_name,
+                _ => resource.name.starts_with(&self.resource_name),
+            }
+    }
+
+    pub(super) fn is_about_all(&self) -> bool {
+        self.pattern_type == PatternType::Literal && self.resource_name == WILDCARD
+    }
+
+    /// `User:*` includes the principals of other types too.
+    pub fn is_for(&self, principal: &Principal) -> bool {
+        self.principal == "User:*" || self.principal.split_once(':') == Some((&principal.principal_type, &principal.name))
+    }
+
+    pub fn is_for_host(&self, host: &str) -> bool {
+        self.host == WILDCARD || self.host == host
+    }
+
+    /// Returns whether the ACL names the operation or implies it. Only an ACL that allows implies
+    /// other operations.
+    pub fn covers(&self, operation: AclOperation) -> bool {
+        use AclOperation::*;
+        let is_implied = matches!((self.operation, operation), (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs));
+        self.names(operation) || is_implied && self.permission_type == AclPermissionType::Allow
+    }
+
+    pub(super) fn names(&self, operation: AclOperation) -> bool {
+        self.operation == AclOperation::All || self.operation == operation
+    }
+
+    /// The order in which Kafka looks at the ACLs of one pattern.
+    pub(super) fn rank(&self) -> (AclOperation, &str, &str) {
+        (self.operation, &self.principal, &self.host)
+    }
+}
+
+impl fmt::Display for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } = self;
+        write!(
+            f,
+            "StandardAcl[resourceType={resource_type}, resourceName={resource_name}, patternType={pattern_type}, principal={principal}, \
+             host={host}, operation={operation}, permissionType={permission_type}]"
+        )
+    }
+}

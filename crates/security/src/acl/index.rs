@@ -1,0 +1,112 @@
+//! Finds the ACLs that are about a resource, without looking at the others.
+//!
+//! A search is one lookup for the name, one for `*`, and one for each length that a prefix has. In
+//! each pattern, a binary search finds the ACLs of the principal.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::{PatternType, ResourceType};
+
+use super::entry::{Acl, Resource, WILDCARD};
+use crate::principal::Principal;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Index {
+    by_id: imbl::HashMap<Uuid, Arc<Acl>>,
+    literals: BTreeMap<ResourceType, Patterns>,
+    prefixes: BTreeMap<ResourceType, Patterns>,
+}
+
+impl Index {
+    pub(super) fn insert(&mut self, id: Uuid, acl: Acl) {
+        self.remove(id);
+        let acl = Arc::new(acl);
+        self.place_of(&acl).insert(Arc::clone(&acl));
+        self.by_id.insert(id, acl);
+    }
+
+    pub(super) fn remove(&mut self, id: Uuid) {
+        if let Some(acl) = self.by_id.remove(&id) {
+            self.place_of(&acl).remove(&acl);
+        }
+    }
+
+    fn place_of(&mut self, acl: &Acl) -> &mut Patterns {
+        let by_type = if acl.pattern_type == PatternType::Literal { &mut self.literals } else { &mut self.prefixes };
+        by_type.entry(acl.resource_type).or_default()
+    }
+
+    pub(super) fn acls(&self) -> impl Iterator<Item = &Acl> {
+        self.by_id.values().map(Arc::as_ref)
+    }
+
+    /// Returns the patterns that match, from the most specific one to `*`.
+    pub(super) fn patterns_of(&self, resource: Resource<'_>) -> impl Iterator<Item = &Pattern> {
+        let Resource { resource_type, name } = resource;
+        let literal = |name: &str| self.literals.get(&resource_type)?.get(name);
+        let prefixes = self.prefixes.get(&resource_type).into_iter().flat_map(move |prefixes| prefixes.that_begin(name));
+        literal(name).into_iter().chain(prefixes).chain(literal(WILDCARD))
+    }
+}
+
+/// The patterns of one resource type and one pattern type.
+#[derive(Clone, Debug, Default)]
+struct Patterns {
+    by_name: imbl::HashMap<Arc<str>, Arc<Pattern>>,
+    /// The number of ACLs for each length of a name.
+    lengths: Arc<BTreeMap<usize, usize>>,
+}
+
+impl Patterns {
+    fn get(&self, name: &str) -> Option<&Pattern> {
+        self.by_name.get(name).map(Arc::as_ref)
+    }
+
+    fn that_begin(&self, name: &str) -> impl Iterator<Item = &Pattern> {
+        self.lengths.range(..=name.len()).rev().filter_map(move |(length, _)| self.get(name.get(..*length)?))
+    }
+
+    fn insert(&mut self, acl: Arc<Acl>) {
+        *Arc::make_mut(&mut self.lengths).entry(acl.resource_name.len()).or_default() += 1;
+        let pattern = Arc::make_mut(self.by_name.entry(acl.resource_name.as_str().into()).or_default());
+        pattern.0.insert(pattern.start_of(user_name(&acl)), acl);
+    }
+
+    fn remove(&mut self, acl: &Arc<Acl>) {
+        let name = acl.resource_name.as_str();
+        let Some(pattern) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
+        pattern.0.retain(|other| !Arc::ptr_eq(other, acl));
+        if pattern.0.is_empty() {
+            self.by_name.remove(name);
+        }
+        let lengths = Arc::make_mut(&mut self.lengths);
+        if let Some(count @ 2..) = lengths.remove(&name.len()) {
+            lengths.insert(name.len(), count - 1);
+        }
+    }
+}
+
+/// The ACLs of one pattern, at least one, sorted by [`user_name`].
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pattern(Vec<Arc<Acl>>);
+
+impl Pattern {
+    pub(super) fn acls_for(&self, principal: &Principal, host: &str) -> impl Iterator<Item = &Acl> + Clone {
+        self.acls_of(&principal.name).chain(self.acls_of(WILDCARD)).filter(move |acl| acl.is_for_host(host) && acl.is_for(principal))
+    }
+
+    fn acls_of(&self, name: &str) -> impl Iterator<Item = &Acl> + Clone {
+        self.0[self.start_of(name)..].iter().map(Arc::as_ref).take_while(move |acl| user_name(acl) == name)
+    }
+
+    fn start_of(&self, name: &str) -> usize {
+        self.0.partition_point(|acl| user_name(acl) < name)
+    }
+}
+
+/// Returns the principal without its type.
+fn user_name(acl: &Acl) -> &str {
+    acl.principal.split_once(':').map_or("", |(_, name)| name)
+}

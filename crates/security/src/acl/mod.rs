@@ -1,0 +1,150 @@
+//! Decides by ACLs what a client may do.
+//!
+//! The first of these that applies decides: the client is a super user; an ACL denies; an ACL
+//! allows; no ACL is about the resource and `allow.everyone.if.no.acl.found` is set. All else is
+//! denied. Sources: `StandardAuthorizer`, `StandardAuthorizerData`,
+//! `Authorizer.authorizeByResourceType`.
+//!
+//! Differs: Kafka reads any misspelt value of `allow.everyone.if.no.acl.found` as false. Here it is
+//! an error.
+
+mod entry;
+mod index;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::AclPermissionType::{Allow, Deny};
+use ottla_wire::protocol::acls::{AclOperation, PatternType, ResourceType};
+
+pub use self::entry::{Acl, Resource, WILDCARD};
+use self::index::Index;
+use crate::principal::Principal;
+use crate::settings::{SettingError, Settings};
+
+pub const SUPER_USERS: &str = "super.users";
+pub const ALLOW_EVERYONE_IF_NO_ACL_FOUND: &str = "allow.everyone.if.no.acl.found";
+
+/// The rule that decided. Its text is the one in Kafka's audit log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision<'a> {
+    SuperUser,
+    MatchingAcl(&'a Acl),
+    DefaultAllow,
+    DefaultDeny,
+}
+
+impl Decision<'_> {
+    pub fn is_allowed(self) -> bool {
+        match self {
+            Decision::SuperUser | Decision::DefaultAllow => true,
+            Decision::MatchingAcl(acl) => acl.permission_type == Allow,
+            Decision::DefaultDeny => false,
+        }
+    }
+}
+
+impl fmt::Display for Decision<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Decision::SuperUser => f.write_str("SuperUser"),
+            Decision::MatchingAcl(acl) => write!(f, "MatchingAcl(acl={acl})"),
+            Decision::DefaultAllow => f.write_str("DefaultAllow"),
+            Decision::DefaultDeny => f.write_str("DefaultDeny"),
+        }
+    }
+}
+
+/// The ACLs of a cluster and the settings of a node. A clone shares the memory of its original, and
+/// does not see later changes to it.
+#[derive(Clone, Debug, Default)]
+pub struct Authorizer {
+    super_users: Arc<[Principal]>,
+    allows_if_no_acl_found: bool,
+    index: Index,
+}
+
+impl Authorizer {
+    /// Returns an authorizer without ACLs.
+    pub fn new(settings: &Settings) -> Result<Authorizer, SettingError> {
+        let names = settings.raw(SUPER_USERS).unwrap_or_default().split(';').map(str::trim).filter(|name| !name.is_empty());
+        let parse =
+            |name| Principal::parse(name).ok_or_else(|| settings.error(SUPER_USERS, format!("{name} has no type: write User:{name}")));
+        Ok(Authorizer {
+            super_users: names.map(parse).collect::<Result<_, _>>()?,
+            allows_if_no_acl_found: settings.boolean(ALLOW_EVERYONE_IF_NO_ACL_FOUND, false)?,
+            index: Index::default(),
+        })
+    }
+
+    /// Adds an ACL, or replaces the one with this id.
+    pub fn insert(&mut self, id: Uuid, acl: Acl) {
+        self.index.insert(id, acl);
+    }
+
+    /// Removes the ACL with this id, if there is one.
+    pub fn remove(&mut self, id: Uuid) {
+        self.index.remove(id);
+    }
+
+    pub fn is_super_user(&self, principal: &Principal) -> bool {
+        self.super_users.contains(principal)
+    }
+
+    /// Decides without allocating. `host` is the client's address as [`host_text`] writes it.
+    pub fn decide(&self, principal: &Principal, host: &str, operation: AclOperation, resource: Resource<'_>) -> Decision<'_> {
+        if self.is_super_user(principal) {
+            return Decision::SuperUser;
+        }
+        let mut decision = if self.allows_if_no_acl_found { Decision::DefaultAllow } else { Decision::DefaultDeny };
+        for pattern in self.index.patterns_of(resource) {
+            let matching = pattern.acls_for(principal, host).filter(|acl| acl.covers(operation));
+            // Of several ACLs, Kafka names the first that denies or the last that allows.
+            match matching.clone().max_by_key(|acl| (acl.permission_type != Allow, acl.rank())) {
+                Some(acl) if acl.permission_type == Allow => decision = Decision::MatchingAcl(acl),
+                Some(acl) => {
+                    let denying = matching.filter(|acl| acl.permission_type != Allow);
+                    return Decision::MatchingAcl(denying.min_by_key(|acl| acl.rank()).unwrap_or(acl));
+                }
+                None if decision == Decision::DefaultAllow => decision = Decision::DefaultDeny,
+                None => {}
+            }
+        }
+        decision
+    }
+
+    /// Returns whether the operation is allowed on at least one resource of this type. It may look
+    /// at every ACL.
+    pub fn allows_any(&self, principal: &Principal, host: &str, operation: AclOperation, resource_type: ResourceType) -> bool {
+        // Kafka tries this name first. That covers super users and the default for missing ACLs.
+        if self.decide(principal, host, operation, Resource { resource_type, name: "hardcode" }).is_allowed() {
+            return true;
+        }
+        let is_overruled = |allow: &Acl| {
+            let patterns = self.index.patterns_of(Resource { resource_type, name: &allow.resource_name });
+            let mut acls = patterns.flat_map(|pattern| pattern.acls_for(principal, host));
+            acls.any(|acl| acl.permission_type == Deny && acl.names(operation) && includes(acl, allow))
+        };
+        let allows = |acl: &&Acl| acl.resource_type == resource_type && acl.permission_type == Allow && acl.names(operation);
+        self.index.acls().filter(allows).any(|acl| acl.is_for(principal) && acl.is_for_host(host) && !is_overruled(acl))
+    }
+}
+
+/// Returns whether `outer`, which matches the name in `inner`, is about all resources of `inner`.
+fn includes(outer: &Acl, inner: &Acl) -> bool {
+    outer.is_about_all()
+        || !inner.is_about_all() && (outer.pattern_type == PatternType::Prefixed || inner.pattern_type == PatternType::Literal)
+}
+
+/// Returns an address as ACLs must name it: IPv6 has all eight groups, as in `0:0:0:0:0:0:0:1`.
+/// Source: `InetAddress.getHostAddress`.
+pub fn host_text(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
+    }
+}
