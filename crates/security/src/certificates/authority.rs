@@ -1,0 +1,109 @@
+//! A certificate authority. All keys are EC P-256, which every client reads and which makes
+//! handshakes cheap.
+
+use std::time::Duration;
+
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+
+use crate::secret::Secret;
+use crate::x509::name::oid_of;
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// Why certificates could not be made, in one line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CertificatesError(pub String);
+
+impl From<rcgen::Error> for CertificatesError {
+    fn from(error: rcgen::Error) -> CertificatesError {
+        CertificatesError(format!("cannot make a certificate: {error}"))
+    }
+}
+
+/// When a certificate is valid, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    pub from_ms: i64,
+    pub to_ms: i64,
+}
+
+impl Validity {
+    /// Ends in `days` days. It began an hour ago, because other machines' clocks may be behind.
+    pub fn days(days: u32) -> Validity {
+        let now_ms = jiff::Timestamp::now().as_second() * 1000;
+        Validity { from_ms: now_ms - HOUR_MS, to_ms: now_ms + i64::from(days) * 24 * HOUR_MS }
+    }
+}
+
+/// A certificate and its private key, both as PEM.
+#[derive(Clone, Debug)]
+pub struct Issued {
+    pub certificate: String,
+    pub key: Secret,
+}
+
+impl Issued {
+    /// Returns the content of a file for `ssl.keystore.location`.
+    pub fn keystore(&self) -> String {
+        format!("{}{}", self.key.expose(), self.certificate)
+    }
+}
+
+/// Signs certificates. Subjects are written like `CN=alice,O=Example`, without escapes.
+#[derive(Clone, Debug)]
+pub struct Authority(pub(super) Issued);
+
+impl Authority {
+    pub fn new(subject: &str, validity: Validity) -> Result<Authority, CertificatesError> {
+        let mut parameters = parameters(subject, &[], validity)?;
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let key = new_key()?;
+        Ok(Authority(Issued { certificate: parameters.self_signed(&key)?.pem(), key: Secret::new(key.serialize_pem()) }))
+    }
+
+    /// Returns the authority's own certificate as PEM, which is what a truststore needs.
+    pub fn certificate(&self) -> &str {
+        &self.0.certificate
+    }
+
+    /// Makes a key and its certificate. Any client can use it. A server can use it if it has
+    /// `hosts`, which are names or addresses.
+    pub fn issue(&self, subject: &str, hosts: &[&str], validity: Validity) -> Result<Issued, CertificatesError> {
+        let mut parameters = parameters(subject, hosts, validity)?;
+        parameters.is_ca = IsCa::ExplicitNoCa;
+        parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        parameters.extended_key_usages = if hosts.is_empty() { vec![ClientAuth] } else { vec![ServerAuth, ClientAuth] };
+        parameters.use_authority_key_identifier_extension = true;
+        let issuer = Issuer::from_ca_cert_pem(&self.0.certificate, KeyPair::from_pem(self.0.key.expose())?)?;
+        let key = new_key()?;
+        Ok(Issued { certificate: parameters.signed_by(&key, &issuer)?.pem(), key: Secret::new(key.serialize_pem()) })
+    }
+}
+
+pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
+pub(crate) fn parameters(subject: &str, hosts: &[&str], validity: Validity) -> Result<CertificateParams, CertificatesError> {
+    let time =
+        |ms: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs((ms / 1000).clamp(0, jiff::Timestamp::MAX.as_second()) as u64);
+    let mut parameters = CertificateParams::new(hosts.iter().map(|host| (*host).to_owned()).collect::<Vec<_>>())?;
+    (parameters.not_before, parameters.not_after) = (time(validity.from_ms), time(validity.to_ms));
+    parameters.distinguished_name =
+        distinguished_name(subject).ok_or_else(|| CertificatesError(format!("{subject} is not a subject like CN=alice,O=Example")))?;
+    Ok(parameters)
+}
+
+/// Returns `None` also if a keyword repeats, which rcgen cannot write.
+fn distinguished_name(subject: &str) -> Option<DistinguishedName> {
+    let mut name = DistinguishedName::new();
+    for attribute in subject.rsplit(',') {
+        let (keyword, value) = attribute.trim().split_once('=')?;
+        let oid: Vec<u64> = oid_of(keyword)?.split('.').flat_map(str::parse).collect();
+        name.push(Some(DnType::from_oid(&oid)).filter(|kind| name.get(kind).is_none())?, value);
+    }
+    Some(name)
+}

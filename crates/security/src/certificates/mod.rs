@@ -1,0 +1,20 @@
+//! Makes certificates for a laptop, a test or a small cluster.
+//!
+//! ```
+//! use ottla_security::certificates::{Authority, Validity};
+//! use ottla_security::settings::Settings;
+//! use ottla_security::tls::ClientTls;
+//!
+//! let authority = Authority::new("CN=test ca", Validity::days(1))?;
+//! let alice = authority.issue("CN=alice,O=Example", &[], Validity::days(1))?;
+//! ClientTls::new(&Settings::from_iter([
+//!     ("ssl.truststore.certificates", authority.certificate()),
+//!     ("ssl.keystore.certificate.chain", alice.certificate.as_str()),
+//!     ("ssl.keystore.key", alice.key.expose()),
+//! ]))?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod authority;
+
+pub use self::authority::{Authority, CertificatesError, Issued, Validity};

@@ -1,0 +1,107 @@
+//! Reads keystores and truststores: PEM, PKCS12 and JKS. The content tells the format, as Java also
+//! takes either binary format under either name. Nothing here opens a file.
+
+mod encryption;
+mod identity;
+mod jks;
+mod pem;
+mod pkcs12;
+
+pub use self::identity::Identity;
+use crate::ber::SEQUENCE;
+use crate::x509::certificate::{Certificate, PublicKey};
+
+/// Why a store cannot be used. The text follows the name of the file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    #[error("is empty")]
+    Empty,
+    #[error("is neither PEM, PKCS12 nor JKS")]
+    UnknownFormat,
+    #[error("is damaged or cut short")]
+    Damaged,
+    #[error("has another password, or is damaged")]
+    Password,
+    #[error("has a key with another password")]
+    KeyPassword,
+    #[error("has no private key")]
+    NoKey,
+    #[error("has no certificate")]
+    NoCertificate,
+    #[error("has several private keys, but PEM allows one")]
+    SeveralKeys,
+    #[error("has a key that does not belong to the first certificate, {0}")]
+    KeyMismatch(String),
+    #[error("has a key that is not supported: use {}", PublicKey::SUPPORTED)]
+    UnsupportedKey,
+    #[error("is protected by {0}, which is not supported: convert it with keytool -importkeystore, or a key with openssl pkcs8 -topk8")]
+    UnsupportedProtection(String),
+}
+
+/// A private key as it is stored.
+enum StoredKey {
+    /// PKCS#8, PKCS#1 or SEC1.
+    Plain(Vec<u8>),
+    /// An `EncryptedPrivateKeyInfo`.
+    Encrypted(Vec<u8>),
+    /// A key that only matters if the store is used as a keystore.
+    Unusable(StoreError),
+}
+
+/// The content of a store.
+#[derive(Default)]
+pub struct Store {
+    /// Each key has its chain, which begins with the key's own certificate.
+    keys: Vec<(StoredKey, Vec<Certificate>)>,
+    /// What counts if the store is a truststore. As in Java, that includes each key's own
+    /// certificate.
+    trusted: Vec<Certificate>,
+}
+
+impl Store {
+    /// Reads a store, and checks its integrity if there is a password.
+    pub fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
+        match bytes {
+            [] => Err(StoreError::Empty),
+            [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, password),
+            [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::UnsupportedProtection("JCEKS".to_owned())),
+            // The first byte alone could be the digit 0 in a text.
+            [SEQUENCE, 0x80..=0x84, ..] | [SEQUENCE, _, 2, 1, ..] => match Certificate::parse(bytes) {
+                Some(certificate) => Ok(Store { keys: Vec::new(), trusted: vec![certificate] }),
+                None => pkcs12::read(bytes, password),
+            },
+            _ => pem::read(bytes),
+        }
+    }
+
+    /// Gives the key a chain that was stored apart from it.
+    pub(crate) fn set_chain(&mut self, chain: &[Certificate]) {
+        self.keys.iter_mut().for_each(|(_, own)| *own = chain.to_vec());
+    }
+
+    /// Decrypts the keys. It skips those of an unsupported type, unless no others are left.
+    pub fn identities(self, key_password: &str) -> Result<Vec<Identity>, StoreError> {
+        let if_none = if self.keys.is_empty() { StoreError::NoKey } else { StoreError::UnsupportedKey };
+        let all = self.keys.into_iter().map(|(key, chain)| match key {
+            StoredKey::Plain(key) => Identity::new(&key, chain),
+            StoredKey::Encrypted(key) => Identity::new(&encryption::decrypt_key(&key, key_password)?, chain),
+            StoredKey::Unusable(error) => Err(error),
+        });
+        let usable: Vec<_> = all.filter(|identity| !matches!(identity, Err(StoreError::UnsupportedKey))).collect::<Result<_, _>>()?;
+        if usable.is_empty() { Err(if_none) } else { Ok(usable) }
+    }
+
+    pub(crate) fn certificates(self) -> Result<Vec<Certificate>, StoreError> {
+        if self.trusted.is_empty() { Err(StoreError::NoCertificate) } else { Ok(self.trusted) }
+    }
+
+    fn add_key(&mut self, key: StoredKey, chain: Vec<Certificate>) {
+        self.trusted.extend(chain.first().cloned());
+        self.keys.push((key, chain));
+    }
+}
+
+/// Returns what `read` has found in a store, which is damaged if it has found nothing.
+fn expect<T>(read: impl FnOnce() -> Option<T>) -> Result<T, StoreError> {
+    read().ok_or(StoreError::Damaged)
+}

@@ -1,0 +1,137 @@
+//! TLS for the side that connects.
+//!
+//! Differs: a Java client reads its stores once. This one notices when the files are replaced.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+use rustls::pki_types::ServerName;
+
+use super::explain::explain;
+use super::keys::Keys;
+use super::protocols::Protocols;
+use super::sources::{Fingerprint, Sources, system_trust};
+use super::verifier::ServerVerifier;
+use crate::settings::{SettingError, Settings};
+use crate::x509::certificate::Side;
+use crate::x509::trust::Trust;
+
+/// The least time between two looks at the files.
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The TLS settings of a client, or of a node that connects to another.
+#[derive(Debug)]
+pub struct ClientTls {
+    settings: Settings,
+    protocols: Protocols,
+    checks_name: bool,
+    warnings: Vec<String>,
+    loaded: Mutex<Loaded>,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    keys: Arc<Keys>,
+    trust: Arc<Trust>,
+    /// Made when it is first needed.
+    config: Option<Arc<ClientConfig>>,
+    /// Of the files that were last seen, even if they were unusable.
+    fingerprint: Fingerprint,
+    next_look: Option<Instant>,
+}
+
+impl Loaded {
+    fn new(sources: &Sources<'_>, now: Instant) -> Result<Loaded, SettingError> {
+        Ok(Loaded {
+            keys: Arc::new(Keys(sources.identities()?)),
+            trust: Arc::new(sources.truststore()?.unwrap_or_else(system_trust)),
+            config: None,
+            fingerprint: sources.fingerprint(),
+            next_look: sources.can_change().then(|| now + LOOK_INTERVAL),
+        })
+    }
+
+    /// Takes the files if they have changed and are usable. A file may be missing or half written
+    /// for a moment while it is replaced.
+    fn refresh(&mut self, settings: &Settings, now: Instant) {
+        self.next_look = Some(now + LOOK_INTERVAL);
+        let Some(sources) = Sources::read(settings).ok().filter(|sources| sources.fingerprint() != self.fingerprint) else { return };
+        self.fingerprint = sources.fingerprint();
+        match Loaded::new(&sources, now) {
+            Ok(loaded) => *self = loaded,
+            Err(error) => tracing::warn!("keeping the previous certificates: {error}"),
+        }
+    }
+}
+
+impl ClientTls {
+    /// Reads the stores. Without a truststore, the client trusts the system's authorities.
+    pub fn new(settings: &Settings) -> Result<ClientTls, SettingError> {
+        let mut warnings = Vec::new();
+        let protocols = Protocols::new(settings, Side::Client, &mut warnings)?;
+        let sources = Sources::read(settings)?;
+        warnings.extend(sources.warning());
+        let loaded = Mutex::new(Loaded::new(&sources, Instant::now())?);
+        Ok(ClientTls { settings: settings.clone(), protocols, checks_name: checks_name(settings)?, warnings, loaded })
+    }
+
+    /// Returns the config for a new connection. It reads the files again at most every few seconds.
+    pub fn config(&self) -> Arc<ClientConfig> {
+        self.config_at(Instant::now())
+    }
+
+    pub(super) fn config_at(&self, now: Instant) -> Arc<ClientConfig> {
+        let mut loaded = self.loaded();
+        if loaded.next_look.is_some_and(|next_look| now >= next_look) {
+            loaded.refresh(&self.settings, now);
+        }
+        let config = loaded.config.take().unwrap_or_else(|| self.build(&loaded, self.checks_name));
+        Arc::clone(loaded.config.insert(config))
+    }
+
+    pub(super) fn config_for_any_host(&self) -> Arc<ClientConfig> {
+        self.build(&self.loaded(), false)
+    }
+
+    /// Returns what the user should know about settings that were accepted.
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.clone()
+    }
+
+    /// Returns the cause of an error, as a clause that follows `host:port: `.
+    pub fn explain(&self, error: &rustls::Error) -> String {
+        explain(error, Side::Client, &self.loaded().keys, &self.protocols)
+    }
+
+    fn build(&self, loaded: &Loaded, checks_name: bool) -> Arc<ClientConfig> {
+        let verifier = Arc::new(ServerVerifier { trust: Arc::clone(&loaded.trust), checks_name });
+        let builder = self.protocols.builder(ClientConfig::builder_with_provider).dangerous().with_custom_certificate_verifier(verifier);
+        let mut config = builder.with_client_cert_resolver(loaded.keys.clone());
+        // rustls keeps sessions by host alone, but each port of a host may be another broker.
+        config.resumption = Resumption::disabled();
+        Arc::new(config)
+    }
+
+    fn loaded(&self) -> MutexGuard<'_, Loaded> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn checks_name(settings: &Settings) -> Result<bool, SettingError> {
+    const KEY: &str = "ssl.endpoint.identification.algorithm";
+    match settings.raw(KEY).unwrap_or("https").to_lowercase().as_str() {
+        "https" | "ldap" | "ldaps" => Ok(true),
+        "" | "none" => Ok(false),
+        other => Err(settings.error(KEY, format!("{other} is not known: use https, or an empty value to skip the check of the host name"))),
+    }
+}
+
+/// Returns the name that a server's certificate must have. `host` is a name or an address.
+pub fn server_name(host: &str) -> Result<ServerName<'static>, String> {
+    let bare = host.trim_matches(['[', ']']);
+    let without_zone = bare.split_once('%').filter(|(address, _)| address.contains(':')).map_or(bare, |(address, _)| address);
+    ServerName::try_from(without_zone.to_owned())
+        .map_err(|_| format!("\"{}\" is neither a host name nor an IP address", host.escape_debug()))
+}

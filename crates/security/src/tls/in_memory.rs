@@ -1,0 +1,47 @@
+//! A handshake without a network, by which a node checks that it could connect to a node with the
+//! same settings. Source: `SslFactory.SslEngineValidator`.
+
+use std::net::Ipv4Addr;
+
+use rustls::{ClientConnection, ConnectionCommon, Error, ServerConnection};
+
+use super::client::ClientTls;
+use super::server::ServerTls;
+use crate::principal::Principal;
+use crate::x509::certificate::Side;
+
+/// Connects `client` to `server` without checking the host name. Returns who the server takes the
+/// client for.
+pub fn handshake_in_memory(client: &ClientTls, server: &ServerTls) -> Result<Principal, String> {
+    let mut connecting =
+        ClientConnection::new(client.config_for_any_host(), Ipv4Addr::LOCALHOST.into()).map_err(|error| client.explain(&error))?;
+    let mut accepting = ServerConnection::new(server.config()).map_err(|error| server.explain(&error))?;
+    match shake_hands(&mut connecting, &mut accepting) {
+        Ok(()) => server.principal(accepting.peer_certificates()),
+        Err((Side::Client, error)) => Err(client.explain(&error)),
+        Err((Side::Server, error)) => Err(server.explain(&error)),
+    }
+}
+
+/// Runs a handshake to its end. An error comes with the side that found it.
+pub(super) fn shake_hands(client: &mut ClientConnection, server: &mut ServerConnection) -> Result<(), (Side, Error)> {
+    while client.wants_write() {
+        deliver(client, server).map_err(|error| (Side::Server, error))?;
+        deliver(server, client).map_err(|error| (Side::Client, error))?;
+    }
+    if client.is_handshaking() || server.is_handshaking() { Err((Side::Client, Error::HandshakeNotComplete)) } else { Ok(()) }
+}
+
+/// Passes on everything that `from` has to send.
+pub(super) fn deliver<A, B>(from: &mut ConnectionCommon<A>, to: &mut ConnectionCommon<B>) -> Result<(), Error> {
+    let failed = |error: std::io::Error| Error::General(error.to_string());
+    let mut bytes = Vec::new();
+    while from.wants_write() {
+        from.write_tls(&mut bytes).map_err(failed)?;
+    }
+    let mut rest = &bytes[..];
+    while !rest.is_empty() && to.read_tls(&mut rest).map_err(failed)? > 0 {
+        to.process_new_packets()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,15 @@
+//! Turns Kafka's `ssl.*` properties into rustls' configs, and rustls' errors into sentences.
+//! Sources: `SslFactory`, `DefaultSslEngineFactory`.
+
+mod client;
+mod explain;
+mod in_memory;
+mod keys;
+mod protocols;
+mod server;
+mod sources;
+mod verifier;
+
+pub use self::client::{ClientTls, server_name};
+pub use self::in_memory::handshake_in_memory;
+pub use self::server::{CertificateInfo, ServerTls};

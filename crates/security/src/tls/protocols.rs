@@ -1,0 +1,132 @@
+//! The versions of TLS, the cipher suites and the key exchanges that one side offers.
+//!
+//! Differs: TLS 1.0 and 1.1 do not exist here, nor do suites with CBC or without ECDHE. A list that
+//! names them still works if it names anything else.
+
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ConfigBuilder, ConfigSide, SupportedCipherSuite, SupportedProtocolVersion, WantsVerifier, WantsVersions};
+
+use crate::provider::PROVIDER;
+use crate::settings::{SettingError, Settings};
+use crate::x509::certificate::Side;
+
+const ENABLED_PROTOCOLS: &str = "ssl.enabled.protocols";
+const CIPHER_SUITES: &str = "ssl.cipher.suites";
+
+/// Properties that choose parts of Java, and the values that describe what happens here anyway.
+const ONLY_FOR_JAVA: [(&str, &[&str]); 3] = [
+    ("ssl.provider", &["SunJSSE"]),
+    ("ssl.secure.random.implementation", &[]),
+    ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"]),
+];
+
+/// The same for properties whose other values could keep peers out, and so must not be ignored.
+const JAVA_PLUGINS: [(&str, &[&str]); 2] = [
+    ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
+    ("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"]),
+];
+
+#[derive(Debug)]
+pub(super) struct Protocols {
+    provider: Arc<CryptoProvider>,
+    versions: Vec<&'static SupportedProtocolVersion>,
+}
+
+impl Protocols {
+    pub(super) fn new(settings: &Settings, side: Side, warnings: &mut Vec<String>) -> Result<Protocols, SettingError> {
+        check_java_settings(settings, warnings)?;
+        let mut versions = select(settings, ENABLED_PROTOCOLS, &[&TLS12, &TLS13], version_name, warnings)?;
+        // In Java, `ssl.protocol` only chooses a client's default suites.
+        if stops_at_tls12(settings)? && side == Side::Client && settings.list(CIPHER_SUITES).is_empty() {
+            versions.retain(|version| **version == TLS12);
+            if versions.is_empty() {
+                return Err(settings.error("ssl.protocol", format!("excludes TLSv1.3, the only version in {ENABLED_PROTOCOLS}")));
+            }
+        }
+        let mut cipher_suites = select(settings, CIPHER_SUITES, &PROVIDER.cipher_suites, suite_name, warnings)?;
+        cipher_suites.retain(|suite| versions.contains(&suite.version()));
+        versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
+        if versions.is_empty() {
+            return Err(settings.error(CIPHER_SUITES, format!("has no suite for the versions in {}", settings.name(ENABLED_PROTOCOLS))));
+        }
+        // A rustls server chooses P-384 whenever both sides have it, which makes a handshake nine
+        // times as expensive. A TLS 1.2 client must offer it to get a P-384 certificate.
+        let kx_groups = match side {
+            Side::Server => vec![X25519, SECP256R1],
+            Side::Client => vec![X25519, SECP256R1, SECP384R1],
+        };
+        Ok(Protocols { provider: Arc::new(CryptoProvider { cipher_suites, kx_groups, ..PROVIDER.clone() }), versions })
+    }
+
+    pub(super) fn builder<Config: ConfigSide>(
+        &self,
+        begin: fn(Arc<CryptoProvider>) -> ConfigBuilder<Config, WantsVersions>,
+    ) -> ConfigBuilder<Config, WantsVerifier> {
+        begin(Arc::clone(&self.provider)).with_protocol_versions(&self.versions).expect("each version has a suite")
+    }
+
+    pub(super) fn suites(&self) -> &[SupportedCipherSuite] {
+        &self.provider.cipher_suites
+    }
+
+    /// Returns a text such as `TLSv1.2 or TLSv1.3`.
+    pub(super) fn version_names(&self) -> String {
+        self.versions.iter().copied().map(version_name).collect::<Vec<_>>().join(" or ")
+    }
+}
+
+fn version_name(version: &SupportedProtocolVersion) -> String {
+    if *version == TLS12 { "TLSv1.2" } else { "TLSv1.3" }.to_owned()
+}
+
+fn suite_name(suite: SupportedCipherSuite) -> String {
+    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}
+
+fn stops_at_tls12(settings: &Settings) -> Result<bool, SettingError> {
+    let protocol = settings.text("ssl.protocol").unwrap_or("TLS");
+    match protocol.to_uppercase().as_str() {
+        "TLS" | "SSL" | "TLSV1.3" => Ok(false),
+        "TLSV1.2" | "TLSV1.1" | "TLSV1" | "SSLV3" => Ok(true),
+        _ => Err(settings.error("ssl.protocol", format!("{protocol} is neither TLSv1.2 nor TLSv1.3"))),
+    }
+}
+
+/// Returns the items that the list in `key` names, in its order, or all if the list is empty.
+fn select<T: Copy>(
+    settings: &Settings,
+    key: &str,
+    all: &[T],
+    name: fn(T) -> String,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<T>, SettingError> {
+    let find = |wanted: &str| all.iter().copied().find(|item| name(*item).eq_ignore_ascii_case(wanted));
+    let selected: Vec<T> = settings.list(key).into_iter().filter_map(find).collect();
+    let skipped = settings.list(key).into_iter().filter(|wanted| find(wanted).is_none()).collect::<Vec<_>>().join(", ");
+    match (selected.is_empty(), skipped.is_empty()) {
+        (true, true) => return Ok(all.to_vec()),
+        (true, false) => {
+            let known = all.iter().copied().map(name).collect::<Vec<_>>().join(", ");
+            return Err(settings.error(key, format!("ottla does not support {skipped}: choose from {known}")));
+        }
+        (false, false) => warnings.push(settings.error(key, format!("skipping {skipped}, which ottla does not support")).0),
+        (false, true) => {}
+    }
+    Ok(selected)
+}
+
+fn check_java_settings(settings: &Settings, warnings: &mut Vec<String>) -> Result<(), SettingError> {
+    let unusual = |(key, usual): (&'static str, &[&str])| {
+        settings.text(key).filter(|value| !usual.iter().any(|usual| usual.eq_ignore_ascii_case(value))).map(|value| (key, value))
+    };
+    if let Some((key, value)) = JAVA_PLUGINS.into_iter().find_map(unusual) {
+        return Err(settings.error(key, format!("ottla cannot run {value}, which is Java code: remove the property")));
+    }
+    let without_effect = ONLY_FOR_JAVA.into_iter().filter_map(unusual);
+    warnings.extend(without_effect.map(|(key, _)| format!("{} has no effect, because it chooses a part of Java", settings.name(key))));
+    Ok(())
+}

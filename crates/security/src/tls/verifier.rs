@@ -1,0 +1,110 @@
+//! Answers rustls' two questions about a peer: whether its certificate is trusted, and whether the
+//! certificate's key has signed the handshake.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::verify_tls13_signature_with_raw_key;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, SignatureScheme};
+
+use crate::provider::PROVIDER;
+use crate::x509::certificate::{Certificate, PublicKey, Side};
+use crate::x509::trust::Trust;
+
+/// Java refuses handshake messages above 32 KiB.
+const MAX_AUTHORITIES_BYTES: usize = 30_000;
+
+type Verdict = Result<HandshakeSignatureValid, Error>;
+
+/// The methods that both of rustls' traits have.
+macro_rules! signature_methods {
+    () => {
+        fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verdict {
+            verify_tls12(message, &public_key(own)?, signed)
+        }
+
+        fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verdict {
+            verify_tls13_signature_with_raw_key(message, &public_key(own)?.der.into(), signed, &PROVIDER.signature_verification_algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            PROVIDER.signature_verification_algorithms.supported_schemes()
+        }
+    };
+}
+
+#[derive(Debug)]
+pub(super) struct ServerVerifier {
+    pub(super) trust: Arc<Trust>,
+    pub(super) checks_name: bool,
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.trust.verify(own, others, Side::Server, self.checks_name.then(|| host.to_str()).as_deref(), now)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    signature_methods!();
+}
+
+#[derive(Debug)]
+pub(super) struct ClientVerifier {
+    trust: Arc<Trust>,
+    is_required: bool,
+    /// Clients choose their certificate by this list. If it is empty they send any.
+    authorities: Vec<DistinguishedName>,
+}
+
+impl ClientVerifier {
+    pub(super) fn new(trust: Arc<Trust>, is_required: bool) -> ClientVerifier {
+        let names = trust.certificates.iter().map(|trusted| &trusted.subject.der);
+        let fits = names.clone().map(|name| 2 + name.len()).sum::<usize>() <= MAX_AUTHORITIES_BYTES;
+        let authorities = if fits { names.cloned().map(DistinguishedName::from).collect() } else { Vec::new() };
+        ClientVerifier { trust, is_required, authorities }
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.authorities
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.trust.verify(own, others, Side::Client, None, now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    signature_methods!();
+}
+
+fn public_key(certificate: &[u8]) -> Result<PublicKey, CertificateError> {
+    Certificate::parse(certificate).map(|certificate| certificate.public_key).ok_or(CertificateError::BadEncoding)
+}
+
+/// rustls' function for this refuses certificates of version 1.
+fn verify_tls12(message: &[u8], key: &PublicKey, signed: &DigitallySignedStruct) -> Verdict {
+    let known = PROVIDER.signature_verification_algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
+    let (_, algorithms) = known.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+    key.verifies(algorithms, message, signed.signature())
+        .then(HandshakeSignatureValid::assertion)
+        .ok_or(CertificateError::BadSignature.into())
+}

@@ -1,0 +1,217 @@
+//! The facts in a certificate of any version. Source: RFC 5280.
+
+use std::net::IpAddr;
+
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
+use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Version};
+
+use super::name::Name;
+use crate::ber::{self, Value};
+use crate::provider::PROVIDER;
+
+/// One end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    Server,
+    Client,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AlternativeName {
+    Dns(String),
+    Address(IpAddr),
+    Other(String),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Certificate {
+    pub(crate) der: CertificateDer<'static>,
+    pub(crate) is_version_1: bool,
+    pub(crate) subject: Name,
+    pub(crate) issuer: Name,
+    /// Seconds since 1970, as is `not_after`.
+    pub(crate) not_before: i64,
+    pub(crate) not_after: i64,
+    pub(crate) public_key: PublicKey,
+    pub(crate) extensions: Extensions,
+    signed_part: Vec<u8>,
+    signature_algorithm: Vec<u8>,
+    signature: Vec<u8>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PublicKey {
+    /// The whole `SubjectPublicKeyInfo`.
+    pub(crate) der: Vec<u8>,
+    pub(crate) bits: Vec<u8>,
+    algorithm: Vec<u8>,
+}
+
+/// The default is what holds for a certificate without extensions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Extensions {
+    pub(crate) alternative_names: Vec<AlternativeName>,
+    pub(crate) is_authority: bool,
+    /// The number of authorities that may be below this one.
+    pub(crate) max_path_length: Option<u32>,
+    pub(crate) constrains_names: bool,
+    pub(crate) forbids_signing_certificates: bool,
+    pub(crate) forbids_signing_handshakes: bool,
+    pub(crate) forbidden_sides: Vec<Side>,
+    /// An extension that must be obeyed, but is unknown or malformed.
+    pub(crate) not_understood: Option<String>,
+}
+
+impl Certificate {
+    /// Returns `None` unless `der` is exactly one certificate.
+    pub(crate) fn parse(der: &[u8]) -> Option<Certificate> {
+        let (rest, parsed) = X509Certificate::from_der(der).ok()?;
+        let repeats_an_extension = parsed.extensions_map().is_err();
+        if !rest.is_empty() || repeats_an_extension || parsed.signature.algorithm != parsed.signature_algorithm.algorithm {
+            return None;
+        }
+        let [signed_part, signature_algorithm, _] = Value::read(der)?.items()?[..] else { return None };
+        let mut extensions = Extensions::default();
+        parsed.extensions().iter().for_each(|extension| extensions.add(extension));
+        let key = parsed.public_key();
+        let algorithm = Value::read(key.raw)?.item(0)?.content.to_vec();
+        Some(Certificate {
+            der: der.to_vec().into(),
+            is_version_1: parsed.version == X509Version::V1 && parsed.extensions().is_empty(),
+            subject: Name::from_der(parsed.subject.as_raw())?,
+            issuer: Name::from_der(parsed.issuer.as_raw())?,
+            not_before: parsed.validity.not_before.timestamp(),
+            not_after: parsed.validity.not_after.timestamp(),
+            public_key: PublicKey { der: key.raw.to_vec(), bits: key.subject_public_key.data.to_vec(), algorithm },
+            extensions,
+            signed_part: signed_part.encoded.to_vec(),
+            signature_algorithm: signature_algorithm.content.to_vec(),
+            signature: parsed.signature_value.data.to_vec(),
+        })
+    }
+
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    /// Returns whether the key of `issuer` made the signature, or `None` if the algorithm is not
+    /// supported.
+    pub(crate) fn is_signed_by(&self, issuer: &Certificate) -> Option<bool> {
+        let all = PROVIDER.signature_verification_algorithms.all.iter().copied();
+        let named: Vec<_> = all.filter(|algorithm| algorithm.signature_alg_id().as_ref() == self.signature_algorithm).collect();
+        (!named.is_empty() && issuer.public_key.is_supported())
+            .then(|| issuer.public_key.verifies(&named, &self.signed_part, &self.signature))
+    }
+
+    /// Returns why the certificate is not valid at the time `now`, such as `expired on …`.
+    pub(crate) fn date_problem(&self, now: i64) -> Option<String> {
+        if now < self.not_before {
+            Some(not_valid_before(self.not_before))
+        } else {
+            (now > self.not_after).then(|| expired_on(self.not_after))
+        }
+    }
+
+    /// Returns why `side` cannot present the certificate as its own.
+    pub(crate) fn usage_problem(&self, side: Side) -> Option<&'static str> {
+        let cannot_sign = self.extensions.forbids_signing_handshakes.then_some("is not for TLS: its key usage lacks digitalSignature");
+        self.side_problem(side).or(cannot_sign)
+    }
+
+    pub(crate) fn side_problem(&self, side: Side) -> Option<&'static str> {
+        self.extensions.forbidden_sides.contains(&side).then_some(match side {
+            Side::Server => "is not for servers: its extended key usage lacks serverAuth",
+            Side::Client => "is not for clients: its extended key usage lacks clientAuth",
+        })
+    }
+}
+
+impl PublicKey {
+    /// What [`PublicKey::is_supported`] accepts, for messages.
+    pub(crate) const SUPPORTED: &str = "RSA with 2048 to 4096 bits, EC P-256, EC P-384 or Ed25519";
+
+    pub(crate) fn is_supported(&self) -> bool {
+        let is_short_rsa = self.algorithm == rustls::pki_types::alg_id::RSA_ENCRYPTION.as_ref() && self.bits.len() < 2048 / 8;
+        !is_short_rsa && PROVIDER.signature_verification_algorithms.all.iter().any(|algorithm| self.fits(*algorithm))
+    }
+
+    /// Returns whether this key signed `message` with one of the algorithms.
+    pub(crate) fn verifies(&self, algorithms: &[&dyn SignatureVerificationAlgorithm], message: &[u8], signature: &[u8]) -> bool {
+        algorithms.iter().any(|algorithm| self.fits(*algorithm) && algorithm.verify_signature(&self.bits, message, signature).is_ok())
+    }
+
+    fn fits(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
+        algorithm.public_key_alg_id().as_ref() == self.algorithm
+    }
+}
+
+impl Extensions {
+    fn add(&mut self, extension: &X509Extension<'_>) {
+        /// Key usage, alternative names, basic constraints, name constraints, extended key usage.
+        const RESTRICTING: [&str; 5] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.37"];
+        match extension.parsed_extension() {
+            ParsedExtension::SubjectAlternativeName(names) => self.alternative_names = names.general_names.iter().map(Into::into).collect(),
+            ParsedExtension::BasicConstraints(basic) => (self.is_authority, self.max_path_length) = (basic.ca, basic.path_len_constraint),
+            ParsedExtension::NameConstraints(_) => self.constrains_names = true,
+            ParsedExtension::KeyUsage(usage) => {
+                self.forbids_signing_certificates = !usage.key_cert_sign();
+                self.forbids_signing_handshakes = !usage.digital_signature();
+            }
+            ParsedExtension::ExtendedKeyUsage(usage) => self.allow(usage.any || usage.server_auth, usage.any || usage.client_auth),
+            ParsedExtension::NSCertType(kind) => self.allow(kind.ssl_ca() || kind.ssl_server(), kind.ssl_ca() || kind.ssl_client()),
+            // Policies restrict nothing unless an authority requires one.
+            ParsedExtension::CertificatePolicies(_) | ParsedExtension::PolicyMappings(_) | ParsedExtension::InhibitAnyPolicy(_) => {}
+            ParsedExtension::PolicyConstraints(policy) if policy.require_explicit_policy.is_none() => {}
+            _ => {
+                let oid = ber::oid(extension.oid.as_bytes()).unwrap_or_default();
+                if extension.critical || RESTRICTING.contains(&oid.as_str()) {
+                    self.not_understood = Some(oid);
+                }
+            }
+        }
+    }
+
+    fn allow(&mut self, servers: bool, clients: bool) {
+        self.forbidden_sides.extend((!servers).then_some(Side::Server));
+        self.forbidden_sides.extend((!clients).then_some(Side::Client));
+    }
+}
+
+impl From<&GeneralName<'_>> for AlternativeName {
+    fn from(name: &GeneralName<'_>) -> AlternativeName {
+        const DNS_TAG: u32 = 2;
+        match *name {
+            GeneralName::DNSName(name) => AlternativeName::Dns(name.to_owned()),
+            GeneralName::Invalid(tag, bytes) if tag.0 == DNS_TAG => AlternativeName::Dns(String::from_utf8_lossy(bytes).into_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                address.map_or_else(|_| AlternativeName::Other(format!("{bytes:02x?}")), AlternativeName::Address)
+            }
+            GeneralName::URI(text) | GeneralName::RFC822Name(text) => AlternativeName::Other(text.to_owned()),
+            GeneralName::DirectoryName(ref name) => AlternativeName::Other(format!("{:02x?}", name.as_raw())),
+            GeneralName::OtherName(_, bytes) => AlternativeName::Other(format!("{bytes:02x?}")),
+            _ => AlternativeName::Other("of an unusual type".to_owned()),
+        }
+    }
+}
+
+impl AlternativeName {
+    pub(crate) fn text(&self) -> String {
+        match self {
+            AlternativeName::Dns(text) | AlternativeName::Other(text) => text.clone(),
+            AlternativeName::Address(address) => address.to_string(),
+        }
+    }
+}
+
+pub(crate) fn expired_on(seconds: i64) -> String {
+    format!("expired on {}", date(seconds))
+}
+
+pub(crate) fn not_valid_before(seconds: i64) -> String {
+    format!("is not valid before {}: check the clocks", date(seconds))
+}
+
+fn date(seconds: i64) -> String {
+    jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d %H:%M UTC").to_string()
+}

@@ -1,0 +1,7 @@
+//! What a certificate says, and whether to believe it. Nothing here reads a file or a clock.
+
+pub(crate) mod certificate;
+pub(crate) mod host_name;
+pub mod mapping_rules;
+pub mod name;
+pub(crate) mod trust;

@@ -1,0 +1,195 @@
+//! Finds a path of signatures from a peer's certificate to the truststore.
+//!
+//! webpki, which rustls uses, follows the rules of the public web. It refuses what many Kafka
+//! clusters have: certificates of version 1, and a peer's own certificate in the truststore. So
+//! this file applies Java's rules, and asks webpki only about name constraints. As in Java, the
+//! dates of an authority in the truststore do not count, and nobody is asked about revocation.
+//! Sources: RFC 5280 section 6, Java's `PKIXValidator` and `EndEntityChecker`.
+//!
+//! Differs: Java also accepts the following.
+//! - Signatures with SHA-1, DSA, P-521, or RSA below 2048 bits.
+//! - A peer's expired certificate, if the truststore has that very certificate.
+//! - As an authority, a trusted certificate of version 1 that is not self-signed.
+//! - A certificate that breaks a trusted authority's constraints, or an intermediate authority's
+//!   extended key usage.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, OtherError, RootCertStore};
+
+use super::certificate::{Certificate, PublicKey, Side};
+use super::host_name;
+use super::name::printable;
+use crate::provider::PROVIDER;
+
+/// These limit the work that a peer can cause.
+const MAX_CHAIN_LENGTH: usize = 10;
+const MAX_SIGNATURES: usize = 32;
+
+/// The certificates that are trusted.
+#[derive(Debug)]
+pub(crate) struct Trust {
+    pub(crate) certificates: Vec<Certificate>,
+    /// The property that they come from, or `None` if they are the system's.
+    pub(crate) property: Option<String>,
+}
+
+/// Wraps a clause that says why a certificate is refused.
+pub(crate) fn refusal(clause: impl Into<String>) -> CertificateError {
+    CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(clause.into()).into()))
+}
+
+impl Trust {
+    /// Checks the certificate of the peer on `side`, and that it is for `host` if one is given.
+    /// `others` are the certificates that the peer sent along, in any order.
+    pub(crate) fn verify(
+        &self,
+        own: &[u8],
+        others: &[CertificateDer<'_>],
+        side: Side,
+        host: Option<&str>,
+        time: UnixTime,
+    ) -> Result<(), CertificateError> {
+        if others.len() >= MAX_CHAIN_LENGTH {
+            return Err(refusal(format!("the certificate chain is longer than {MAX_CHAIN_LENGTH}")));
+        }
+        let own = Certificate::parse(own).ok_or(CertificateError::BadEncoding)?;
+        let others: Vec<_> = others.iter().filter_map(|der| Certificate::parse(der)).collect();
+        let refuse = |problem: String| refusal(format!("the certificate {} {problem}", own.subject));
+        check_dates(&own, time)?;
+        check_use(&own, side).map_err(refuse)?;
+        let mut search = Search { trust: self, others: &others, side, time, path: vec![&own], signatures_left: MAX_SIGNATURES };
+        if !self.certificates.iter().any(|trusted| trusted.der == own.der) {
+            search.extend(&own).map_err(refuse)?;
+        }
+        // Name constraints do not cover the CN, so under them it must not count as a host name.
+        host.map_or(Ok(()), |host| host_name::check(&own, host, !search.has_name_constraints()).map_err(refusal))
+    }
+
+    fn lacks_issuer_of(&self, certificate: &Certificate) -> String {
+        match &self.property {
+            Some(property) => format!("is signed by {}, which {property} does not have", certificate.issuer),
+            None => format!("is signed by {}, which this system does not trust: set ssl.truststore.location", certificate.issuer),
+        }
+    }
+}
+
+/// Returns rustls' own errors, because they make it send the alert `certificate_expired`.
+fn check_dates(certificate: &Certificate, time: UnixTime) -> Result<(), CertificateError> {
+    let [not_before, not_after] = [certificate.not_before, certificate.not_after]
+        .map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds.max(0) as u64)));
+    if time < not_before {
+        Err(CertificateError::NotValidYetContext { time, not_before })
+    } else if time > not_after {
+        Err(CertificateError::ExpiredContext { time, not_after })
+    } else {
+        Ok(())
+    }
+}
+
+fn check_use(own: &Certificate, side: Side) -> Result<(), String> {
+    if !own.public_key.is_supported() {
+        return Err(format!("has a key that is not supported: use {}", PublicKey::SUPPORTED));
+    }
+    own.usage_problem(side).map(str::to_owned).or_else(|| extension_problem(own)).map_or(Ok(()), Err)
+}
+
+fn extension_problem(certificate: &Certificate) -> Option<String> {
+    certificate.extensions.not_understood.as_deref().map(|oid| format!("has the unknown or malformed extension {}", printable(oid)))
+}
+
+/// A depth-first search. Its errors continue the words "the certificate".
+struct Search<'a> {
+    trust: &'a Trust,
+    others: &'a [Certificate],
+    side: Side,
+    time: UnixTime,
+    /// Begins with the peer's own certificate. Each one is signed by the next.
+    path: Vec<&'a Certificate>,
+    signatures_left: usize,
+}
+
+impl Search<'_> {
+    /// Extends the path, which ends with `last`, until it reaches the truststore.
+    fn extend(&mut self, last: &Certificate) -> Result<(), String> {
+        let trusted = self.trust.certificates.iter().map(|issuer| (issuer, true));
+        let mut first_problem = None;
+        for (issuer, is_trusted) in trusted.chain(self.others.iter().map(|issuer| (issuer, false))) {
+            let is_dead_end = !is_trusted && issuer.is_version_1 && issuer.is_self_issued();
+            if issuer.subject != last.issuer || is_dead_end || self.path.iter().any(|known| known.der == issuer.der) {
+                continue;
+            }
+            let link = self.check_signature(last, issuer).and_then(|()| self.check_authority(issuer, is_trusted));
+            self.path.push(issuer);
+            match link.and_then(|()| if is_trusted { self.check_name_constraints() } else { self.extend(issuer) }) {
+                Ok(()) => return Ok(()),
+                Err(problem) => first_problem.get_or_insert(problem),
+            };
+            self.path.pop();
+        }
+        Err(first_problem.unwrap_or_else(|| self.trust.lacks_issuer_of(last)))
+    }
+
+    fn check_signature(&mut self, certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
+        self.signatures_left = self.signatures_left.checked_sub(1).ok_or("has too many possible issuers")?;
+        let name = &issuer.subject;
+        match certificate.is_signed_by(issuer) {
+            Some(true) => Ok(()),
+            Some(false) => Err(format!("is not signed by the key of {name}: another authority may have the same name")),
+            None => Err(format!("is signed by {name} in a way that is not supported: use SHA-256 and {}", PublicKey::SUPPORTED)),
+        }
+    }
+
+    /// Checks that `issuer` may sign the last certificate of the path.
+    fn check_authority(&self, issuer: &Certificate, is_trusted: bool) -> Result<(), String> {
+        let is_old_root = is_trusted && issuer.is_version_1 && issuer.is_self_issued();
+        let authorities_below = self.path[1..].iter().filter(|authority| !authority.is_self_issued()).count();
+        let problem = if !issuer.extensions.is_authority && !is_old_root {
+            Some("is not an authority: it lacks CA:TRUE".to_owned())
+        } else if issuer.extensions.forbids_signing_certificates {
+            Some("may not sign certificates: its key usage lacks keyCertSign".to_owned())
+        } else if issuer.extensions.max_path_length.is_some_and(|max| authorities_below > max as usize) {
+            Some("allows fewer authorities below it".to_owned())
+        } else if is_trusted {
+            None
+        } else {
+            let wrong_side = issuer.side_problem(self.side).map(str::to_owned);
+            issuer.date_problem(self.time.as_secs() as i64).or(wrong_side).or_else(|| extension_problem(issuer))
+        };
+        problem.map_or(Ok(()), |problem| Err(format!("is signed by {}, which {problem}", issuer.subject)))
+    }
+
+    fn has_name_constraints(&self) -> bool {
+        self.path[1..].iter().any(|authority| authority.extensions.constrains_names)
+    }
+
+    /// Lets webpki check a complete path if an authority on it may only sign for certain names.
+    fn check_name_constraints(&self) -> Result<(), String> {
+        if self.has_name_constraints() && self.ask_webpki().is_none() {
+            return Err("does not meet the name constraints of its authority".to_owned());
+        }
+        Ok(())
+    }
+
+    fn ask_webpki(&self) -> Option<()> {
+        let path: Vec<_> = self.path.iter().map(|certificate| certificate.der.clone()).collect();
+        let [own, between @ .., root] = &path[..] else { return None };
+        let mut roots = RootCertStore::empty();
+        roots.add(root.clone()).ok()?;
+        match self.side {
+            Side::Server => {
+                let algorithms = PROVIDER.signature_verification_algorithms.all;
+                verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(own).ok()?, &roots, between, self.time, algorithms)
+                    .ok()
+            }
+            Side::Client => {
+                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(PROVIDER.clone())).build().ok()?;
+                verifier.verify_client_cert(own, between, self.time).ok().map(drop)
+            }
+        }
+    }
+}
