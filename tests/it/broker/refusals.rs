@@ -114,9 +114,9 @@ fn properties_that_ask_for_more_than_there_is_are_refused() {
             "remote.log.storage.system.enable=true: tiered storage is not supported yet; remove the setting to go on without it",
         ),
         (
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer: nobody would be authorized, because ACLs are \
-             not enforced yet; remove the setting to go on without it",
+            "authorizer.class.name=com.example.Authorizer",
+            "authorizer.class.name=com.example.Authorizer: ottla loads no Java classes; \
+             org.apache.kafka.metadata.authorizer.StandardAuthorizer is built in",
         ),
         (
             "zookeeper.connect=localhost:2181",

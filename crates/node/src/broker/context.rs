@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, watch};
 
+use super::access::{Access, AccessControl};
 use super::config::{BrokerConfig, DynamicConfig};
 use super::controller_link::heartbeat_connections::HeartbeatConnections;
 use super::coordinators::add_partitions_to_txn::AddPartitionsToTxn;
@@ -31,7 +32,7 @@ use super::net::complaints::Complaints;
 use super::net::request_memory::RequestMemory;
 use super::quorum::ControllerHandle;
 use super::quota::Quotas;
-use super::request_context::ListenerKind;
+use super::request_context::{ListenerKind, RequestContext};
 use super::share::SharePartitions;
 use crate::common::clock::Clock;
 use crate::metadata::cache::MetadataCache;
@@ -49,6 +50,8 @@ pub(crate) struct Node {
     /// The brokers that send their heartbeats to this node.
     pub(crate) heartbeat_connections: HeartbeatConnections,
     pub(crate) metadata: Arc<MetadataCache>,
+    /// `None` if the node has no authorizer; see [`Node::access`].
+    pub(crate) access_control: Option<Arc<AccessControl>>,
     pub(crate) quotas: Arc<Quotas>,
     /// The memory that large requests share, if it is limited.
     pub(crate) request_memory: Option<RequestMemory>,
@@ -71,6 +74,11 @@ impl Node {
     /// Returns the newest metadata.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.metadata.image()
+    }
+
+    /// Returns what the client of a request may do.
+    pub(crate) fn access<'a>(&'a self, ctx: &'a RequestContext) -> Access<'a> {
+        Access::new(self.access_control.as_ref(), ctx)
     }
 
     pub(crate) fn node_id(&self) -> i32 {

@@ -18,12 +18,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
+use super::access::Resource;
 use super::context::{Broker, Node, Role};
 use super::handlers;
 use super::quota::account::Measured;
 pub use super::reply::DispatchError;
 use super::reply::{IntoReply, Reply};
 use super::request_context::{ListenerKind, Peer, RequestContext, Waited};
+use crate::controller::refusal::Refuse;
+use crate::protocol::acls::AclOperation;
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::{DecodeError, Message, Reader};
 use crate::protocol::error_code::ErrorCode;
@@ -59,10 +62,31 @@ enum Handler {
     Controller(for<'a> fn(&'a Node, &'a RequestContext, Bytes) -> Outcome<'a>),
 }
 
-/// Each line has the form `Name: min..=max on listeners => handler module;`. The lines are sorted
-/// by name.
+/// Calls a handler if the client has the rights that the table asks for:
+/// - `Nothing`: every client is served.
+/// - `Cluster(operation)`: a client that may not do this on the cluster never reaches the handler.
+/// - `PerItem`: the rights or the refusal depend on the request, so the handler asks
+///   [`Node::access`]. `tests/it/authorization` tries every API without rights.
+macro_rules! authorized {
+    (Nothing, $access:expr, $request:ident, $handle:expr) => {
+        $handle
+    };
+    (PerItem, $access:expr, $request:ident, $handle:expr) => {
+        $handle
+    };
+    (Cluster($operation:ident), $access:expr, $request:ident, $handle:expr) => {
+        match $access.check(AclOperation::$operation, Resource::CLUSTER) {
+            Ok(()) => $handle,
+            Err(error) => $request.refuse(error),
+        }
+    };
+}
+
+/// Each line has the form `Name: min..=max on listeners needs rights => handler module;`. The lines
+/// are sorted by name.
 macro_rules! served_apis {
-    ($($name:ident($request:ident): $min:literal..=$max:literal on $listeners:ident => $handler:ident;)*) => {
+    ($($name:ident($request:ident): $min:literal..=$max:literal on $listeners:ident
+       needs $rights:ident $(($operation:ident))? => $handler:ident;)*) => {
         /// Every API that this broker serves, sorted by name.
         pub static SERVED: &[ServedApi] = &[$(ServedApi {
             key: ApiKey::$name,
@@ -72,7 +96,8 @@ macro_rules! served_apis {
             handler: Handler::$listeners(|context, ctx, body| Box::pin(async move {
                 let request = decode::<crate::protocol::messages::$request>(body, ctx.api_version)
                     .map_err(|source| DispatchError::Malformed { key: ctx.api_key, version: ctx.api_version, source })?;
-                let mut answer = handlers::$handler::handle(context, ctx, request).await;
+                let mut answer =
+                    authorized!($rights $(($operation))?, context.access(ctx), request, handlers::$handler::handle(context, ctx, request).await);
                 if ctx.account.is_some() {
                     let throttle_ms = context.quotas.settle(ctx, answer.has_response());
                     IntoReply::set_throttle_time_ms(&mut answer, throttle_ms);
@@ -90,96 +115,96 @@ macro_rules! served_apis {
 }
 
 served_apis! {
-    AddOffsetsToTxn(AddOffsetsToTxnRequest): 0..=4 on Broker => add_offsets_to_txn;
-    AddPartitionsToTxn(AddPartitionsToTxnRequest): 0..=5 on Broker => add_partitions_to_txn;
-    AddRaftVoter(AddRaftVoterRequest): 0..=1 on Both => add_raft_voter;
-    AllocateProducerIds(AllocateProducerIdsRequest): 0..=0 on Controller => allocate_producer_ids;
-    AlterClientQuotas(AlterClientQuotasRequest): 0..=1 on Both => alter_client_quotas;
-    AlterConfigs(AlterConfigsRequest): 0..=2 on Both => alter_configs;
-    AlterPartition(AlterPartitionRequest): 2..=3 on Controller => alter_partition;
-    AlterPartitionReassignments(AlterPartitionReassignmentsRequest): 0..=1 on Both => alter_partition_reassignments;
-    AlterReplicaLogDirs(AlterReplicaLogDirsRequest): 1..=2 on Broker => alter_replica_log_dirs;
-    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest): 0..=0 on Broker => alter_share_group_offsets;
-    AlterUserScramCredentials(AlterUserScramCredentialsRequest): 0..=0 on Both => alter_user_scram_credentials;
-    ApiVersions(ApiVersionsRequest): 0..=4 on Both => api_versions;
-    AssignReplicasToDirs(AssignReplicasToDirsRequest): 0..=0 on Controller => assign_replicas_to_dirs;
-    BeginQuorumEpoch(BeginQuorumEpochRequest): 0..=1 on Controller => begin_quorum_epoch;
-    BrokerHeartbeat(BrokerHeartbeatRequest): 0..=2 on Controller => broker_heartbeat;
-    BrokerRegistration(BrokerRegistrationRequest): 0..=4 on Controller => broker_registration;
-    ConsumerGroupDescribe(ConsumerGroupDescribeRequest): 0..=1 on Broker => consumer_group_describe;
-    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest): 0..=1 on Broker => consumer_group_heartbeat;
-    ControllerRegistration(ControllerRegistrationRequest): 0..=0 on Controller => controller_registration;
-    CreateAcls(CreateAclsRequest): 1..=3 on Both => create_acls;
-    CreateDelegationToken(CreateDelegationTokenRequest): 1..=3 on Both => create_delegation_token;
-    CreatePartitions(CreatePartitionsRequest): 0..=3 on Both => create_partitions;
-    CreateTopics(CreateTopicsRequest): 2..=7 on Both => create_topics;
-    DeleteAcls(DeleteAclsRequest): 1..=3 on Both => delete_acls;
-    DeleteGroups(DeleteGroupsRequest): 0..=2 on Broker => delete_groups;
-    DeleteRecords(DeleteRecordsRequest): 0..=2 on Broker => delete_records;
-    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest): 0..=0 on Broker => delete_share_group_offsets;
-    DeleteShareGroupState(DeleteShareGroupStateRequest): 0..=0 on Broker => delete_share_group_state;
-    DeleteTopics(DeleteTopicsRequest): 1..=6 on Both => delete_topics;
-    DescribeAcls(DescribeAclsRequest): 1..=3 on Both => describe_acls;
-    DescribeClientQuotas(DescribeClientQuotasRequest): 0..=1 on Broker => describe_client_quotas;
-    DescribeCluster(DescribeClusterRequest): 0..=2 on Both => describe_cluster;
-    DescribeConfigs(DescribeConfigsRequest): 1..=4 on Both => describe_configs;
-    DescribeDelegationToken(DescribeDelegationTokenRequest): 1..=3 on Both => describe_delegation_token;
-    DescribeGroups(DescribeGroupsRequest): 0..=6 on Broker => describe_groups;
-    DescribeLogDirs(DescribeLogDirsRequest): 1..=5 on Broker => describe_log_dirs;
-    DescribeProducers(DescribeProducersRequest): 0..=0 on Broker => describe_producers;
-    DescribeQuorum(DescribeQuorumRequest): 0..=2 on Both => describe_quorum;
-    DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest): 0..=1 on Broker => describe_share_group_offsets;
-    DescribeTopicPartitions(DescribeTopicPartitionsRequest): 0..=0 on Broker => describe_topic_partitions;
-    DescribeTransactions(DescribeTransactionsRequest): 0..=0 on Broker => describe_transactions;
-    DescribeUserScramCredentials(DescribeUserScramCredentialsRequest): 0..=0 on Both => describe_user_scram_credentials;
-    ElectLeaders(ElectLeadersRequest): 0..=2 on Both => elect_leaders;
-    EndQuorumEpoch(EndQuorumEpochRequest): 0..=1 on Controller => end_quorum_epoch;
-    EndTxn(EndTxnRequest): 0..=5 on Broker => end_txn;
-    Envelope(EnvelopeRequest): 0..=0 on Controller => envelope;
-    ExpireDelegationToken(ExpireDelegationTokenRequest): 1..=2 on Both => expire_delegation_token;
-    Fetch(FetchRequest): 4..=18 on Broker => fetch;
-    Fetch(FetchRequest): 4..=18 on Controller => fetch_metadata_log;
-    FetchSnapshot(FetchSnapshotRequest): 0..=1 on Controller => fetch_snapshot;
-    FindCoordinator(FindCoordinatorRequest): 0..=6 on Broker => find_coordinator;
-    GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest): 0..=0 on Broker => get_telemetry_subscriptions;
-    Heartbeat(HeartbeatRequest): 0..=4 on Broker => heartbeat;
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequest): 0..=1 on Both => incremental_alter_configs;
-    InitProducerId(InitProducerIdRequest): 0..=5 on Broker => init_producer_id;
-    InitializeShareGroupState(InitializeShareGroupStateRequest): 0..=0 on Broker => initialize_share_group_state;
-    JoinGroup(JoinGroupRequest): 0..=9 on Broker => join_group;
-    LeaveGroup(LeaveGroupRequest): 0..=5 on Broker => leave_group;
-    ListConfigResources(ListConfigResourcesRequest): 0..=1 on Broker => list_config_resources;
-    ListGroups(ListGroupsRequest): 0..=5 on Broker => list_groups;
-    ListOffsets(ListOffsetsRequest): 1..=11 on Broker => list_offsets;
-    ListPartitionReassignments(ListPartitionReassignmentsRequest): 0..=0 on Both => list_partition_reassignments;
-    ListTransactions(ListTransactionsRequest): 0..=2 on Broker => list_transactions;
-    Metadata(MetadataRequest): 0..=13 on Broker => metadata;
-    OffsetCommit(OffsetCommitRequest): 2..=10 on Broker => offset_commit;
-    OffsetDelete(OffsetDeleteRequest): 0..=0 on Broker => offset_delete;
-    OffsetFetch(OffsetFetchRequest): 1..=10 on Broker => offset_fetch;
-    OffsetForLeaderEpoch(OffsetForLeaderEpochRequest): 2..=4 on Broker => offset_for_leader_epoch;
-    Produce(ProduceRequest): 3..=13 on Broker => produce;
-    PushTelemetry(PushTelemetryRequest): 0..=0 on Broker => push_telemetry;
-    ReadShareGroupState(ReadShareGroupStateRequest): 0..=0 on Broker => read_share_group_state;
-    ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest): 0..=1 on Broker => read_share_group_state_summary;
-    RemoveRaftVoter(RemoveRaftVoterRequest): 0..=0 on Both => remove_raft_voter;
-    RenewDelegationToken(RenewDelegationTokenRequest): 1..=2 on Both => renew_delegation_token;
-    SaslAuthenticate(SaslAuthenticateRequest): 0..=2 on Both => sasl_authenticate;
-    SaslHandshake(SaslHandshakeRequest): 0..=1 on Both => sasl_handshake;
-    ShareAcknowledge(ShareAcknowledgeRequest): 1..=2 on Broker => share_acknowledge;
-    ShareFetch(ShareFetchRequest): 1..=2 on Broker => share_fetch;
-    ShareGroupDescribe(ShareGroupDescribeRequest): 1..=1 on Broker => share_group_describe;
-    ShareGroupHeartbeat(ShareGroupHeartbeatRequest): 1..=1 on Broker => share_group_heartbeat;
-    StreamsGroupDescribe(StreamsGroupDescribeRequest): 0..=0 on Broker => streams_group_describe;
-    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest): 0..=0 on Broker => streams_group_heartbeat;
-    SyncGroup(SyncGroupRequest): 0..=5 on Broker => sync_group;
-    TxnOffsetCommit(TxnOffsetCommitRequest): 0..=5 on Broker => txn_offset_commit;
-    UnregisterBroker(UnregisterBrokerRequest): 0..=0 on Both => unregister_broker;
-    UpdateFeatures(UpdateFeaturesRequest): 0..=2 on Both => update_features;
-    UpdateRaftVoter(UpdateRaftVoterRequest): 0..=0 on Controller => update_raft_voter;
-    Vote(VoteRequest): 0..=2 on Controller => vote;
-    WriteShareGroupState(WriteShareGroupStateRequest): 0..=1 on Broker => write_share_group_state;
-    WriteTxnMarkers(WriteTxnMarkersRequest): 1..=2 on Broker => write_txn_markers;
+    AddOffsetsToTxn(AddOffsetsToTxnRequest): 0..=4 on Broker needs PerItem => add_offsets_to_txn;
+    AddPartitionsToTxn(AddPartitionsToTxnRequest): 0..=5 on Broker needs PerItem => add_partitions_to_txn;
+    AddRaftVoter(AddRaftVoterRequest): 0..=1 on Both needs Cluster(Alter) => add_raft_voter;
+    AllocateProducerIds(AllocateProducerIdsRequest): 0..=0 on Controller needs Cluster(ClusterAction) => allocate_producer_ids;
+    AlterClientQuotas(AlterClientQuotasRequest): 0..=1 on Both needs Cluster(AlterConfigs) => alter_client_quotas;
+    AlterConfigs(AlterConfigsRequest): 0..=2 on Both needs PerItem => alter_configs;
+    AlterPartition(AlterPartitionRequest): 2..=3 on Controller needs Cluster(ClusterAction) => alter_partition;
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest): 0..=1 on Both needs Cluster(Alter) => alter_partition_reassignments;
+    AlterReplicaLogDirs(AlterReplicaLogDirsRequest): 1..=2 on Broker needs Cluster(Alter) => alter_replica_log_dirs;
+    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest): 0..=0 on Broker needs PerItem => alter_share_group_offsets;
+    AlterUserScramCredentials(AlterUserScramCredentialsRequest): 0..=0 on Both needs Cluster(Alter) => alter_user_scram_credentials;
+    ApiVersions(ApiVersionsRequest): 0..=4 on Both needs Nothing => api_versions;
+    AssignReplicasToDirs(AssignReplicasToDirsRequest): 0..=0 on Controller needs Cluster(ClusterAction) => assign_replicas_to_dirs;
+    BeginQuorumEpoch(BeginQuorumEpochRequest): 0..=1 on Controller needs Cluster(ClusterAction) => begin_quorum_epoch;
+    BrokerHeartbeat(BrokerHeartbeatRequest): 0..=2 on Controller needs Cluster(ClusterAction) => broker_heartbeat;
+    BrokerRegistration(BrokerRegistrationRequest): 0..=4 on Controller needs Cluster(ClusterAction) => broker_registration;
+    ConsumerGroupDescribe(ConsumerGroupDescribeRequest): 0..=1 on Broker needs PerItem => consumer_group_describe;
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest): 0..=1 on Broker needs PerItem => consumer_group_heartbeat;
+    ControllerRegistration(ControllerRegistrationRequest): 0..=0 on Controller needs Cluster(ClusterAction) => controller_registration;
+    CreateAcls(CreateAclsRequest): 1..=3 on Both needs Cluster(Alter) => create_acls;
+    CreateDelegationToken(CreateDelegationTokenRequest): 1..=3 on Both needs PerItem => create_delegation_token;
+    CreatePartitions(CreatePartitionsRequest): 0..=3 on Both needs PerItem => create_partitions;
+    CreateTopics(CreateTopicsRequest): 2..=7 on Both needs PerItem => create_topics;
+    DeleteAcls(DeleteAclsRequest): 1..=3 on Both needs Cluster(Alter) => delete_acls;
+    DeleteGroups(DeleteGroupsRequest): 0..=2 on Broker needs PerItem => delete_groups;
+    DeleteRecords(DeleteRecordsRequest): 0..=2 on Broker needs PerItem => delete_records;
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest): 0..=0 on Broker needs PerItem => delete_share_group_offsets;
+    DeleteShareGroupState(DeleteShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => delete_share_group_state;
+    DeleteTopics(DeleteTopicsRequest): 1..=6 on Both needs PerItem => delete_topics;
+    DescribeAcls(DescribeAclsRequest): 1..=3 on Both needs Cluster(Describe) => describe_acls;
+    DescribeClientQuotas(DescribeClientQuotasRequest): 0..=1 on Broker needs Cluster(DescribeConfigs) => describe_client_quotas;
+    DescribeCluster(DescribeClusterRequest): 0..=2 on Both needs PerItem => describe_cluster;
+    DescribeConfigs(DescribeConfigsRequest): 1..=4 on Both needs PerItem => describe_configs;
+    DescribeDelegationToken(DescribeDelegationTokenRequest): 1..=3 on Both needs PerItem => describe_delegation_token;
+    DescribeGroups(DescribeGroupsRequest): 0..=6 on Broker needs PerItem => describe_groups;
+    DescribeLogDirs(DescribeLogDirsRequest): 1..=5 on Broker needs Cluster(Describe) => describe_log_dirs;
+    DescribeProducers(DescribeProducersRequest): 0..=0 on Broker needs PerItem => describe_producers;
+    DescribeQuorum(DescribeQuorumRequest): 0..=2 on Both needs Cluster(Describe) => describe_quorum;
+    DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest): 0..=1 on Broker needs PerItem => describe_share_group_offsets;
+    DescribeTopicPartitions(DescribeTopicPartitionsRequest): 0..=0 on Broker needs PerItem => describe_topic_partitions;
+    DescribeTransactions(DescribeTransactionsRequest): 0..=0 on Broker needs PerItem => describe_transactions;
+    DescribeUserScramCredentials(DescribeUserScramCredentialsRequest): 0..=0 on Both needs Cluster(Describe) => describe_user_scram_credentials;
+    ElectLeaders(ElectLeadersRequest): 0..=2 on Both needs PerItem => elect_leaders;
+    EndQuorumEpoch(EndQuorumEpochRequest): 0..=1 on Controller needs Cluster(ClusterAction) => end_quorum_epoch;
+    EndTxn(EndTxnRequest): 0..=5 on Broker needs PerItem => end_txn;
+    Envelope(EnvelopeRequest): 0..=0 on Controller needs Cluster(ClusterAction) => envelope;
+    ExpireDelegationToken(ExpireDelegationTokenRequest): 1..=2 on Both needs PerItem => expire_delegation_token;
+    Fetch(FetchRequest): 4..=18 on Broker needs PerItem => fetch;
+    Fetch(FetchRequest): 4..=18 on Controller needs Cluster(ClusterAction) => fetch_metadata_log;
+    FetchSnapshot(FetchSnapshotRequest): 0..=1 on Controller needs Cluster(ClusterAction) => fetch_snapshot;
+    FindCoordinator(FindCoordinatorRequest): 0..=6 on Broker needs PerItem => find_coordinator;
+    GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest): 0..=0 on Broker needs Nothing => get_telemetry_subscriptions;
+    Heartbeat(HeartbeatRequest): 0..=4 on Broker needs PerItem => heartbeat;
+    IncrementalAlterConfigs(IncrementalAlterConfigsRequest): 0..=1 on Both needs PerItem => incremental_alter_configs;
+    InitProducerId(InitProducerIdRequest): 0..=5 on Broker needs PerItem => init_producer_id;
+    InitializeShareGroupState(InitializeShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => initialize_share_group_state;
+    JoinGroup(JoinGroupRequest): 0..=9 on Broker needs PerItem => join_group;
+    LeaveGroup(LeaveGroupRequest): 0..=5 on Broker needs PerItem => leave_group;
+    ListConfigResources(ListConfigResourcesRequest): 0..=1 on Broker needs Cluster(DescribeConfigs) => list_config_resources;
+    ListGroups(ListGroupsRequest): 0..=5 on Broker needs PerItem => list_groups;
+    ListOffsets(ListOffsetsRequest): 1..=11 on Broker needs PerItem => list_offsets;
+    ListPartitionReassignments(ListPartitionReassignmentsRequest): 0..=0 on Both needs Cluster(Describe) => list_partition_reassignments;
+    ListTransactions(ListTransactionsRequest): 0..=2 on Broker needs PerItem => list_transactions;
+    Metadata(MetadataRequest): 0..=13 on Broker needs PerItem => metadata;
+    OffsetCommit(OffsetCommitRequest): 2..=10 on Broker needs PerItem => offset_commit;
+    OffsetDelete(OffsetDeleteRequest): 0..=0 on Broker needs PerItem => offset_delete;
+    OffsetFetch(OffsetFetchRequest): 1..=10 on Broker needs PerItem => offset_fetch;
+    OffsetForLeaderEpoch(OffsetForLeaderEpochRequest): 2..=4 on Broker needs PerItem => offset_for_leader_epoch;
+    Produce(ProduceRequest): 3..=13 on Broker needs PerItem => produce;
+    PushTelemetry(PushTelemetryRequest): 0..=0 on Broker needs Nothing => push_telemetry;
+    ReadShareGroupState(ReadShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => read_share_group_state;
+    ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest): 0..=1 on Broker needs Cluster(ClusterAction) => read_share_group_state_summary;
+    RemoveRaftVoter(RemoveRaftVoterRequest): 0..=0 on Both needs Cluster(Alter) => remove_raft_voter;
+    RenewDelegationToken(RenewDelegationTokenRequest): 1..=2 on Both needs PerItem => renew_delegation_token;
+    SaslAuthenticate(SaslAuthenticateRequest): 0..=2 on Both needs Nothing => sasl_authenticate;
+    SaslHandshake(SaslHandshakeRequest): 0..=1 on Both needs Nothing => sasl_handshake;
+    ShareAcknowledge(ShareAcknowledgeRequest): 1..=2 on Broker needs PerItem => share_acknowledge;
+    ShareFetch(ShareFetchRequest): 1..=2 on Broker needs PerItem => share_fetch;
+    ShareGroupDescribe(ShareGroupDescribeRequest): 1..=1 on Broker needs PerItem => share_group_describe;
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest): 1..=1 on Broker needs PerItem => share_group_heartbeat;
+    StreamsGroupDescribe(StreamsGroupDescribeRequest): 0..=0 on Broker needs PerItem => streams_group_describe;
+    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest): 0..=0 on Broker needs PerItem => streams_group_heartbeat;
+    SyncGroup(SyncGroupRequest): 0..=5 on Broker needs PerItem => sync_group;
+    TxnOffsetCommit(TxnOffsetCommitRequest): 0..=5 on Broker needs PerItem => txn_offset_commit;
+    UnregisterBroker(UnregisterBrokerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_broker;
+    UpdateFeatures(UpdateFeaturesRequest): 0..=2 on Both needs Cluster(Alter) => update_features;
+    UpdateRaftVoter(UpdateRaftVoterRequest): 0..=0 on Controller needs Cluster(ClusterAction) => update_raft_voter;
+    Vote(VoteRequest): 0..=2 on Controller needs Cluster(ClusterAction) => vote;
+    WriteShareGroupState(WriteShareGroupStateRequest): 0..=1 on Broker needs Cluster(ClusterAction) => write_share_group_state;
+    WriteTxnMarkers(WriteTxnMarkersRequest): 1..=2 on Broker needs PerItem => write_txn_markers;
 }
 
 impl ServedApi {

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`net`] | ports, connections and sockets |
 //! | [`handlers`] | a file for each API |
+//! | [`access`] | what a client may do |
 //! | [`coordinators`] | groups, transactions and the state of share groups |
 //! | [`share`] | which member of a share group has which records |
 //! | [`inter_broker`] | calls to the other brokers of the cluster |
@@ -39,6 +40,7 @@
 //! - A fetch of large file regions costs as much as `sendfile` itself, so nothing more can be saved
 //!   there.
 
+mod access;
 pub mod config;
 mod context;
 pub(crate) mod controller_link;

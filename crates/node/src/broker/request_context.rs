@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::AbortHandle;
 
+use super::access::remembered::RememberedRights;
 use super::quota::account::Account;
 use crate::common::uuid::Uuid;
 use crate::protocol::api_key::ApiKey;
@@ -107,6 +108,7 @@ pub struct ConnectionFacts {
     software: OnceLock<(String, String)>,
     /// The identifier under which the client sends its metrics.
     telemetry_instance: Mutex<Option<Uuid>>,
+    pub(crate) rights: RememberedRights,
 }
 
 impl ConnectionFacts {

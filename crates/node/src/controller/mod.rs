@@ -11,6 +11,7 @@
 //! Kafka's `QuorumController` and the control managers below it (KIP-631), and `ControllerApis` for
 //! what is checked before an operation.
 
+pub mod acls;
 pub mod activation;
 pub mod alter_partition;
 pub mod api_error;

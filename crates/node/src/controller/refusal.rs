@@ -1,8 +1,10 @@
 //! Builds the responses to requests that the controller did not handle, because it is stopping or
-//! is not the active one.
+//! is not the active one, or because the client lacks the right.
 //!
 //! Source: the `getErrorResponse` methods of Kafka's request classes.
 
+use super::acls;
+use super::api_error::ApiError;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::*;
@@ -13,7 +15,7 @@ pub trait Refuse: Request {
     fn refuse(&self, code: ErrorCode) -> Self::Response;
 }
 
-fn text(code: ErrorCode) -> Option<String> {
+pub(crate) fn text(code: ErrorCode) -> Option<String> {
     Some(code.message().to_owned())
 }
 
@@ -116,31 +118,77 @@ impl Refuse for AlterUserScramCredentialsRequest {
     }
 }
 
+impl Refuse for CreateAclsRequest {
+    fn refuse(&self, code: ErrorCode) -> CreateAclsResponse {
+        acls::refuse_creations(self, ApiError::generic(code))
+    }
+}
+
+impl Refuse for DeleteAclsRequest {
+    fn refuse(&self, code: ErrorCode) -> DeleteAclsResponse {
+        acls::refuse_filters(self, ApiError::generic(code))
+    }
+}
+
+impl Refuse for ElectLeadersRequest {
+    fn refuse(&self, code: ErrorCode) -> ElectLeadersResponse {
+        use elect_leaders_response::*;
+        let error_code = code.code();
+        let partition = |&partition_id| PartitionResult { partition_id, error_code, error_message: text(code), ..Default::default() };
+        let results = self.topic_partitions.iter().flatten().map(|topic| ReplicaElectionResult {
+            topic: topic.topic.clone(),
+            partition_result: topic.partitions.iter().map(partition).collect(),
+            ..Default::default()
+        });
+        ElectLeadersResponse { error_code, replica_election_results: results.collect(), ..Default::default() }
+    }
+}
+
+impl Refuse for AlterPartitionReassignmentsRequest {
+    fn refuse(&self, code: ErrorCode) -> AlterPartitionReassignmentsResponse {
+        use alter_partition_reassignments_response::*;
+        let error_code = code.code();
+        let partition = |partition_index| ReassignablePartitionResponse {
+            partition_index,
+            error_code,
+            error_message: text(code),
+            ..Default::default()
+        };
+        let responses = self.topics.iter().map(|topic| ReassignableTopicResponse {
+            name: topic.name.clone(),
+            partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),
+            ..Default::default()
+        });
+        AlterPartitionReassignmentsResponse { error_code, error_message: text(code), responses: responses.collect(), ..Default::default() }
+    }
+}
+
+/// Takes each request with its response, and the response's field for a text if it has one.
 macro_rules! refuse_at_the_top {
-    ($($request:ident $response:ident),* $(,)?) => {
+    ($($request:ident $response:ident $($text:ident)?),* $(,)?) => {
         $(
             impl Refuse for $request {
                 fn refuse(&self, code: ErrorCode) -> $response {
-                    $response { error_code: code.code(), ..Default::default() }
+                    $response { error_code: code.code(), $($text: text(code),)? ..Default::default() }
                 }
             }
         )*
     };
 }
 
+pub(crate) use refuse_at_the_top;
+
 refuse_at_the_top! {
-    AddRaftVoterRequest AddRaftVoterResponse,
+    AddRaftVoterRequest AddRaftVoterResponse error_message,
     AllocateProducerIdsRequest AllocateProducerIdsResponse,
     AssignReplicasToDirsRequest AssignReplicasToDirsResponse,
-    AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse,
     AlterPartitionRequest AlterPartitionResponse,
     BrokerHeartbeatRequest BrokerHeartbeatResponse,
     BrokerRegistrationRequest BrokerRegistrationResponse,
     ControllerRegistrationRequest ControllerRegistrationResponse,
-    DescribeQuorumRequest DescribeQuorumResponse,
-    ElectLeadersRequest ElectLeadersResponse,
-    ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse,
-    RemoveRaftVoterRequest RemoveRaftVoterResponse,
-    UnregisterBrokerRequest UnregisterBrokerResponse,
-    UpdateFeaturesRequest UpdateFeaturesResponse,
+    DescribeQuorumRequest DescribeQuorumResponse error_message,
+    ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse error_message,
+    RemoveRaftVoterRequest RemoveRaftVoterResponse error_message,
+    UnregisterBrokerRequest UnregisterBrokerResponse error_message,
+    UpdateFeaturesRequest UpdateFeaturesResponse error_message,
 }

@@ -413,7 +413,8 @@ impl Controller {
     /// `ReplicationControlManager.deleteTopics`.
     ///
     /// Differs: the results have the order of the request, with invalid ones first. Kafka shuffles
-    /// them to hide which topics exist, which matters only with an authorizer.
+    /// them to hide which topics exist. Here the handler answers for hidden topics, in an order
+    /// that does not depend on their existence.
     pub fn delete_topics(
         &mut self,
         request: &DeleteTopicsRequest,
@@ -486,7 +487,7 @@ fn collision(name: &str, existing: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidTopicException, format!("Topic '{name}' collides with existing topic: {existing}"))
 }
 
-fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
+pub(crate) fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.to_owned(),
         error_code: error.code.code(),
@@ -498,11 +499,12 @@ fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
 
 /// Returns the items that occur once, in their order, and those that occur several times.
 fn without_repeated<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
-    let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
-    for &item in items {
-        if !seen.insert(item) {
-            repeated.insert(item);
-        }
-    }
+    let repeated = repeated(items.iter().copied());
     (items.iter().copied().filter(|item| !repeated.contains(item)).collect(), repeated)
+}
+
+/// Returns the items that occur several times. The controller refuses such topics in any request.
+pub(crate) fn repeated<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
+    let mut seen = BTreeSet::new();
+    items.filter(|item| !seen.insert(item.clone())).collect()
 }

@@ -64,7 +64,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("socket.connection.setup.timeout.ms", Long, "10000", Any, Medium).harmless("nodes wait three seconds for a connection to each other"),
     define("socket.connection.setup.timeout.max.ms", Long, "30000", Any, Medium).harmless("nodes wait three seconds for a connection to each other"),
     define("config.providers", List, "", AnyDistinct, Low).cluster_wide(),
-    define("authorizer.class.name", String, "", NonNull, Low).refused("nobody would be authorized, because ACLs are not enforced yet"),
+    define("authorizer.class.name", String, "", NonNull, Low),
     no_default("early.start.listeners", List, AnyDistinctOrNull, High).harmless("each listener opens as soon as it can serve"),
     no_default("broker.rack", String, Any, Medium),
     define("controlled.shutdown.enable", Boolean, "true", Any, Medium).harmless("a broker always hands its partitions over"),

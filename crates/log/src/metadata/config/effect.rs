@@ -88,7 +88,7 @@ mod tests {
                  classes; remove the setting to go on without it"
             )
         );
-        for name in ["alter.config.policy.class.name", "authorizer.class.name", "client.quota.callback.class"] {
+        for name in ["alter.config.policy.class.name", "client.quota.callback.class"] {
             assert!(refusal(name, "com.example.X").is_some(), "{name}");
             assert_eq!(refusal(name, ""), None, "{name}");
         }

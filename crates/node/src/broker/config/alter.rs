@@ -3,14 +3,19 @@
 //! change.
 //!
 //! Sources: `ConfigAdminManager`, `RuntimeLoggerManager`.
+//!
+//! Differs: Kafka tries a broker's new values before it checks the client's rights. Here the rights
+//! come first, because trying a value may read files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::DynamicConfig;
+use crate::broker::access::{Access, Resource};
 use crate::broker::node::loggers;
 use crate::broker::request_context::{ListenerKind, RequestContext};
 use crate::metadata::config::{self, ConfigError, ConfigType, DefaultValue};
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use crate::protocol::acls::AclOperation::{AlterConfigs, ClusterAction};
 use crate::protocol::error_code::ErrorCode;
 
 type Properties = BTreeMap<String, String>;
@@ -61,9 +66,27 @@ impl<'a> Via<'a> {
     }
 }
 
+/// Refuses an alteration that the client may not make.
+type Authorize<'a> = &'a dyn Fn(&Alteration<'_>) -> Result<(), Verdict>;
+
+/// Checks the client's right to make an alteration on a listener of this kind.
+pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+    let is_of_loggers = alteration.resource_type == ConfigResourceType::BrokerLogger.code();
+    let allowed = match listener {
+        ListenerKind::Controller if is_of_loggers => access.check(ClusterAction, Resource::CLUSTER),
+        _ => access.check_configs(AlterConfigs, alteration.resource_type, alteration.resource_name),
+    };
+    allowed.map_err(|error| (error, (!is_of_loggers).then(|| error.message().to_owned())))
+}
+
 /// Returns the broker's answers, in the order of `alterations`. An answer is `None` if the
 /// controller must answer.
-pub(crate) fn preprocess(config: &DynamicConfig, via: Via<'_>, alterations: &[Alteration<'_>]) -> Vec<Option<Verdict>> {
+pub(crate) fn preprocess(
+    config: &DynamicConfig,
+    via: Via<'_>,
+    alterations: &[Alteration<'_>],
+    authorize: Authorize<'_>,
+) -> Vec<Option<Verdict>> {
     let mut seen = BTreeSet::new();
     let repeated: BTreeSet<_> = alterations
         .iter()
@@ -74,12 +97,12 @@ pub(crate) fn preprocess(config: &DynamicConfig, via: Via<'_>, alterations: &[Al
         if repeated.contains(&(alteration.resource_type, alteration.resource_name)) {
             return Some((ErrorCode::InvalidRequest, Some("Each resource must appear at most once.".to_owned())));
         }
-        check(config, via, alteration).unwrap_or_else(Some)
+        check(config, via, alteration, authorize).unwrap_or_else(Some)
     };
     alterations.iter().map(verdict).collect()
 }
 
-fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>) -> Result<Option<Verdict>, Verdict> {
+fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, authorize: Authorize<'_>) -> Result<Option<Verdict>, Verdict> {
     let mut names = BTreeSet::new();
     if !alteration.changes.iter().all(|change| names.insert(change.name)) {
         return Err(invalid_request("Error due to duplicate config keys".to_owned()));
@@ -89,6 +112,7 @@ fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>) -> R
     if !nulls.is_empty() {
         return Err(invalid_request(format!("Null value not supported for : {}", nulls.join(", "))));
     }
+    authorize(alteration)?;
     match ConfigResourceType::from_code(alteration.resource_type) {
         Some(ConfigResourceType::Broker) => {
             match via {
@@ -260,7 +284,7 @@ mod tests {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
         let changes = changes.iter().map(|&(name, operation, value)| Change { name, operation, value }).collect();
         let alteration = Alteration { resource_type: resource.0, resource_name: resource.1, replaces_all: false, changes };
-        let [verdict] = &preprocess(&config, Via::Broker, &[alteration])[..] else { panic!("one resource, one verdict") };
+        let [verdict] = &preprocess(&config, Via::Broker, &[alteration], &|_| Ok(()))[..] else { panic!("one resource, one verdict") };
         verdict.clone().map(|(code, text)| (code, text.unwrap_or_default()))
     }
 
@@ -325,7 +349,7 @@ mod tests {
     fn a_resource_appears_once() {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
         let alteration = |resource_name| Alteration { resource_type: 2, resource_name, replaces_all: true, changes: Vec::new() };
-        let verdicts = preprocess(&config, Via::Broker, &[alteration("a"), alteration("b"), alteration("a")]);
+        let verdicts = preprocess(&config, Via::Broker, &[alteration("a"), alteration("b"), alteration("a")], &|_| Ok(()));
         assert_eq!(verdicts.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false, true]);
     }
 
@@ -346,7 +370,7 @@ mod tests {
         let verdict = |via: Via<'_>, operation: i8, value: &str| {
             let changes = vec![Change { name: "cordoned.log.dirs", operation, value: Some(value) }];
             let alteration = Alteration { resource_type: 4, resource_name: "9", replaces_all: false, changes };
-            preprocess(&config, via, &[alteration]).remove(0).map(|(code, _)| code)
+            preprocess(&config, via, &[alteration], &|_| Ok(())).remove(0).map(|(code, _)| code)
         };
         assert_eq!(verdict(Via::Broker, SET, "/a"), Some(ErrorCode::InvalidRequest), "this is not broker 9");
         assert_eq!(verdict(Via::OtherBroker, SET, "/a"), None);

@@ -23,8 +23,10 @@ pub use dynamic::DynamicConfig;
 pub use endpoint::{Endpoint, SecurityProtocol};
 pub use schema::NodeConfigSchema;
 
+use crate::broker::access::settings as access_settings;
 use crate::common::config_providers;
 use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, synonyms};
+use crate::security::acl::Authorizer;
 use crate::storage::config::LogConfig;
 
 /// The config that enables the endpoint for metrics, as `HOST:PORT`. Kafka does not have this
@@ -151,6 +153,8 @@ pub struct BrokerConfig {
     topic_values: ConfigValues,
     log_defaults: Arc<LogConfig>,
     warnings: Vec<String>,
+    /// The authorizer with which the node begins, before it has loaded any ACL.
+    pub(crate) authorizer: Option<Authorizer>,
 }
 
 impl BrokerConfig {
@@ -313,6 +317,7 @@ impl BrokerConfig {
             metadata_max_idle_interval_ms: int("metadata.max.idle.interval.ms"),
             metadata_log_max_record_bytes_between_snapshots: long("metadata.log.max.record.bytes.between.snapshots"),
             metadata_log_max_snapshot_interval_ms: long("metadata.log.max.snapshot.interval.ms"),
+            authorizer: access_settings::authorizer(&originals).map_err(|error| ConfigError::Config(error.0))?,
             warnings: warnings(&originals),
             roles_are_given,
             topic_values: ConfigValues::new(),
@@ -500,7 +505,10 @@ fn definition(name: &str) -> Option<&'static Definition> {
 /// elsewhere.
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
-    name == METRICS_LISTENER || definition(name).is_some() || prefixes.iter().any(|prefix| name.starts_with(prefix))
+    name == METRICS_LISTENER
+        || access_settings::OF_AUTHORIZER.contains(&name)
+        || definition(name).is_some()
+        || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns the warning about a setting that a node does not know.
@@ -532,6 +540,7 @@ fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
     if !without_effect.is_empty() {
         warnings.push(format!("these settings have no effect: {}", without_effect.join(", ")));
     }
+    warnings.extend(access_settings::warnings(originals));
     warnings
 }
 

@@ -9,10 +9,12 @@ use std::sync::Arc;
 
 use tracing::{info, warn};
 
+use crate::broker::access::Resource;
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
+use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
-use crate::controller::PartitionChangeQuota;
+use crate::protocol::acls::AclOperation::Create;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -24,12 +26,18 @@ const NONE: i16 = -1;
 /// still do not exist, each with the reason. When this function returns, the metadata image
 /// contains the others.
 ///
-/// `quota` is the quota of the client that named the topics. It is `None` for the coordinators'
-/// topics, because the broker creates those for itself.
-pub(crate) async fn create(broker: &Arc<Broker>, quota: Option<PartitionChangeQuota>, names: &[&str]) -> Vec<(String, ErrorCode)> {
-    let (creatable, invalid): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| topic_name::validate(name).is_ok());
-    let mut refused: Vec<(String, ErrorCode)> =
-        invalid.into_iter().map(|name| (name.to_owned(), ErrorCode::InvalidTopicException)).collect();
+/// The rights and the quota of the `client` that named the topics apply. It is `None` for the
+/// coordinators' topics, because the broker creates those for itself.
+pub(crate) async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
+    let access = client.map(|ctx| broker.access(ctx).or_on_cluster(Create));
+    let (mut creatable, mut refused) = (Vec::new(), Vec::new());
+    for &name in names {
+        let allowed = access.map_or(Ok(()), |access| access.check(Create, Resource::topic(name)));
+        match allowed.and_then(|()| topic_name::validate(name).map_err(|_| ErrorCode::InvalidTopicException)) {
+            Ok(()) => creatable.push(name),
+            Err(error) => refused.push((name.to_owned(), error)),
+        }
+    }
     if creatable.is_empty() {
         return refused;
     }
@@ -39,7 +47,9 @@ pub(crate) async fn create(broker: &Arc<Broker>, quota: Option<PartitionChangeQu
         timeout_ms: config.request_timeout_ms,
         ..Default::default()
     };
-    for result in broker.controller.create_topics(request, quota).await.topics {
+    let controller = client.map_or_else(|| broker.controller.clone(), |ctx| broker.controller.on_behalf_of(ctx));
+    let quota = client.and_then(|ctx| broker.quotas.topic_creation(ctx));
+    for result in controller.create_topics(request, quota).await.topics {
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None => info!("created topic {} because it was asked for", result.name),
             // Another request has created the topic in the meantime.

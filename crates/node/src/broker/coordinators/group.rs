@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::log::CoordinatorLog;
+use crate::broker::access::TopicFilter;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::request_context::RequestContext;
 use crate::common::clock::Clock;
@@ -140,17 +141,23 @@ impl GroupCoordinator {
     }
 
     /// Returns a function that takes the regular expressions that a shard wants to resolve, and
-    /// resolves them in tasks of their own, so that the shard need not wait.
-    fn regex_resolver(&self, partition: i32) -> impl FnOnce(&mut GroupShard) + Send + 'static {
+    /// resolves them in tasks of their own, so that the shard need not wait. They match only the
+    /// topics that are `visible` to the member whose request has caused the resolution.
+    fn regex_resolver(&self, partition: i32, visible: Option<TopicFilter>) -> impl FnOnce(&mut GroupShard) + Send + 'static {
         let (runtime, tasks) = (Arc::clone(&self.runtime), self.tasks.clone());
         move |shard| {
             while let Some(resolution) = shard.take_regex_resolution() {
-                tasks.spawn(resolve(Arc::clone(&runtime), partition, resolution));
+                tasks.spawn(resolve(Arc::clone(&runtime), partition, resolution, visible.clone()));
             }
         }
     }
 
-    pub(crate) async fn join_group(&self, ctx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
+    pub(crate) async fn join_group(
+        &self,
+        ctx: &RequestContext,
+        request: JoinGroupRequest,
+        visible: Option<TopicFilter>,
+    ) -> JoinGroupResponse {
         let failed =
             |member_id: String, error: ErrorCode| JoinGroupResponse { member_id, error_code: error.code(), ..JoinGroupResponse::default() };
         if let Err(error) = validate_join_group(&self.config, &request) {
@@ -158,7 +165,7 @@ impl GroupCoordinator {
         }
         let client = client(ctx);
         let partition = self.partition_for(&request.group_id);
-        let resolve_regexes = self.regex_resolver(partition);
+        let resolve_regexes = self.regex_resolver(partition, visible);
         let parked = self.runtime.park(partition, move |shard, now, waiter| {
             let effects = shard.join_group(now, &client, request, waiter);
             resolve_regexes(shard);
@@ -209,6 +216,7 @@ impl GroupCoordinator {
         &self,
         ctx: &RequestContext,
         request: ConsumerGroupHeartbeatRequest,
+        visible: Option<TopicFilter>,
     ) -> ConsumerGroupHeartbeatResponse {
         let failed = |error: ErrorCode, error_message: Option<String>| ConsumerGroupHeartbeatResponse {
             error_code: error.code(),
@@ -220,7 +228,7 @@ impl GroupCoordinator {
         }
         let client = client(ctx);
         let partition = self.partition_for(&request.group_id);
-        let resolve_regexes = self.regex_resolver(partition);
+        let resolve_regexes = self.regex_resolver(partition, visible);
         let changes_subscription =
             request.member_epoch > 0 && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some());
         let beat = self.runtime.write(partition, move |shard, now| {
@@ -540,9 +548,21 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Finds the topics that match a group's regular expressions, and passes the result to the group's
 /// shard. The shard serves other requests in the meantime.
-async fn resolve(runtime: Arc<Runtime<GroupShard, CoordinatorLog>>, partition: i32, resolution: RegexResolution) {
+async fn resolve(
+    runtime: Arc<Runtime<GroupShard, CoordinatorLog>>,
+    partition: i32,
+    resolution: RegexResolution,
+    visible: Option<TopicFilter>,
+) {
     let group_id = resolution.group_id.clone();
-    let resolved = tokio::task::spawn_blocking(move || resolve_regexes(&resolution)).await.ok();
+    let resolving = tokio::task::spawn_blocking(move || {
+        let mut resolved = resolve_regexes(&resolution);
+        if let Some(is_visible) = visible {
+            resolved.values_mut().for_each(|regex| regex.topics.retain(|topic| is_visible(topic)));
+        }
+        resolved
+    });
+    let resolved = resolving.await.ok();
     let stored = runtime.write(partition, move |shard, now| Ok(((), shard.regexes_resolved(now, &group_id, resolved)))).await;
     if let Err(error) = stored {
         tracing::debug!(partition, %error, "resolved regular expressions could not be stored");

@@ -71,11 +71,11 @@ impl StreamsTopics {
         if topics.is_empty() {
             return;
         }
-        let (this, principal) = (Arc::clone(self), Arc::clone(&ctx.principal));
+        let (this, controller, principal) = (Arc::clone(self), self.controller.on_behalf_of(ctx), Arc::clone(&ctx.principal));
         tokio::spawn(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
             tracing::info!(%principal, topics = names.join(", "), "creating internal topics of a streams group");
-            let response = this.controller.create_topics(CreateTopicsRequest { topics, ..request }, quota).await;
+            let response = controller.create_topics(CreateTopicsRequest { topics, ..request }, quota).await;
             let mut errors = Vec::new();
             for result in response.topics {
                 let code = ErrorCode::from_code(result.error_code);

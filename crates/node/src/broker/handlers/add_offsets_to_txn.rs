@@ -9,15 +9,23 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::coordinator::transaction::ProducerIdAndEpoch;
+use crate::protocol::acls::AclOperation::{Read, Write};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
+    let access = broker.access(ctx);
+    let allowed = access.check(Write, Resource::transactional_id(&request.transactional_id));
+    let allowed = allowed.and_then(|()| access.check(Read, Resource::group(&request.group_id)));
+    if let Err(error) = allowed {
+        return AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() };
+    }
     let partition = TopicPartition::new(topic_name::CONSUMER_OFFSETS, broker.groups.partition_for(&request.group_id));
     let producer = ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch };
     let added = broker.transactions.add_partitions(request.transactional_id, producer, [partition].into(), 0).await;

@@ -12,12 +12,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::common::topic_partition::{TopicPartition, by_topic, with_each};
 use crate::coordinator::transaction::ProducerIdAndEpoch;
 use crate::coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
+use crate::protocol::acls::AclOperation::{ClusterAction, Write};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use crate::protocol::messages::add_partitions_to_txn_response::{
@@ -37,15 +39,19 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             topics: request.v3_and_below_topics,
             ..Default::default()
         };
-        let result = add(Arc::clone(broker), ctx.api_version, transaction).await;
-        return AddPartitionsToTxnResponse { results_by_topic_v3_and_below: result.topic_results, ..Default::default() };
+        let results_by_topic_v3_and_below = add_for_producer(broker, ctx, transaction).await;
+        return AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() };
+    }
+    if let Err(error) = broker.access(ctx).check(ClusterAction, Resource::CLUSTER) {
+        return AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() };
     }
     let mut response = AddPartitionsToTxnResponse::default();
     let mut transactions = request.transactions.into_iter();
     loop {
         // Each waits until its change is replicated, so they must not wait for each other.
         let adding = transactions.by_ref().take(CONCURRENT_TRANSACTIONS);
-        let adding: Vec<_> = adding.map(|transaction| tokio::spawn(add(Arc::clone(broker), ctx.api_version, transaction))).collect();
+        let adding: Vec<_> =
+            adding.map(|transaction| tokio::spawn(add(Arc::clone(broker), ctx.api_version, transaction, BTreeSet::new()))).collect();
         if adding.is_empty() {
             return response;
         }
@@ -55,18 +61,38 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     }
 }
 
-async fn add(broker: Arc<Broker>, api_version: i16, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
+async fn add_for_producer(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    transaction: AddPartitionsToTxnTransaction,
+) -> Vec<AddPartitionsToTxnTopicResult> {
+    let access = broker.access(ctx);
+    if let Err(error) = access.check(Write, Resource::transactional_id(&transaction.transactional_id)) {
+        return topic_results(with_each(partitions_of(&transaction), |_| error));
+    }
+    // Only coordinators write to internal topics, so a client's transaction cannot include them.
+    let is_denied = |name: &&String| topic_name::is_internal(name) || !access.may(Write, Resource::topic(name));
+    let denied = transaction.topics.iter().map(|topic| &topic.name).filter(is_denied).cloned().collect();
+    add(Arc::clone(broker), ctx.api_version, transaction, denied).await.topic_results
+}
+
+fn partitions_of(transaction: &AddPartitionsToTxnTransaction) -> BTreeSet<TopicPartition> {
+    let topics = transaction.topics.iter();
+    topics.flat_map(|topic| topic.partitions.iter().map(|&partition| TopicPartition::new(topic.name.clone(), partition))).collect()
+}
+
+async fn add(
+    broker: Arc<Broker>,
+    api_version: i16,
+    transaction: AddPartitionsToTxnTransaction,
+    denied_topics: BTreeSet<String>,
+) -> AddPartitionsToTxnResult {
     let image = broker.image();
-    let asked = transaction
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|&partition| TopicPartition::new(topic.name.clone(), partition)));
-    let partitions: BTreeSet<TopicPartition> = asked.collect();
+    let partitions = partitions_of(&transaction);
     let producer = ProducerIdAndEpoch { producer_id: transaction.producer_id, producer_epoch: transaction.producer_epoch };
     let id = transaction.transactional_id.clone();
     let exists = |it: &TopicPartition| image.topics.partition(&it.topic, it.partition).is_some();
-    // Only coordinators write to internal topics, so a client's transaction cannot include them.
-    let forbidden = |it: &TopicPartition| api_version < 4 && topic_name::is_internal(&it.topic);
+    let forbidden = |it: &TopicPartition| denied_topics.contains(&it.topic);
     let errors: Vec<(TopicPartition, ErrorCode)> = if partitions.iter().any(|it| !exists(it) || forbidden(it)) {
         let error = |it: &TopicPartition| match exists(it) {
             _ if forbidden(it) => ErrorCode::TopicAuthorizationFailed,

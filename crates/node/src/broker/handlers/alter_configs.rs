@@ -3,7 +3,7 @@
 //! values it can use. The controller handles the other resources. Source:
 //! `KafkaApis.handleAlterConfigsRequest`, `ConfigAdminManager`.
 
-use crate::broker::config::alter::{Alteration, Change, Verdict, Via, preprocess};
+use crate::broker::config::alter::{Alteration, Change, Verdict, Via, authorize, preprocess};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::protocol::error_code::ErrorCode;
@@ -26,7 +26,8 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConf
         })
         .collect();
     let image = node.image();
-    let verdicts = preprocess(&node.dynamic_config, Via::of(ctx, &image), &alterations);
+    let verdicts =
+        preprocess(&node.dynamic_config, Via::of(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
     let mut remaining = AlterConfigsRequest { resources: Vec::new(), validate_only: request.validate_only, ..Default::default() };
     remaining.resources.extend(request.resources.iter().zip(&verdicts).filter(|(_, verdict)| verdict.is_none()).map(|(it, _)| it.clone()));
     let answers = match remaining.resources.is_empty() {

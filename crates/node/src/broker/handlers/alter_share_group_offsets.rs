@@ -1,13 +1,18 @@
 //! AlterShareGroupOffsets, version 0: sets the offsets from which a share group continues to read.
 //! The group must have no members (KIP-932). Source:
 //! `KafkaApis.handleAlterShareGroupOffsetsRequest`.
+//!
+//! Differs: Kafka tells the id of a topic that the client may not read, and so that it exists.
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::groups;
+use crate::protocol::acls::AclOperation::Read;
 use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use crate::protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
@@ -15,7 +20,7 @@ use crate::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOf
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
-    _ctx: &RequestContext,
+    ctx: &RequestContext,
     mut request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
     let failed = |error: ErrorCode, message: String| AlterShareGroupOffsetsResponse {
@@ -26,31 +31,31 @@ pub(crate) async fn handle(
     if !broker.share_groups_enabled() {
         return failed(ErrorCode::UnsupportedVersion, ErrorCode::UnsupportedVersion.message().to_owned());
     }
+    if let Err(error) = broker.access(ctx).check(Read, Resource::group(&request.group_id)) {
+        return failed(error, error.message().to_owned());
+    }
     let image = broker.image();
-    let (known, unknown) = request.topics.into_iter().partition(|topic| image.topics.topic(&topic.topic_name).is_some());
-    request.topics = known;
-    let unknown: Vec<_> = unknown;
+    let mut refused = Vec::new();
+    request.topics.retain(|topic| {
+        let allowed = broker.access(ctx).check(Read, Resource::topic(&topic.topic_name));
+        let found = allowed.and_then(|()| image.topics.topic(&topic.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition));
+        found.inspect_err(|&error| refused.push(refusal(topic, error))).is_ok()
+    });
     match groups::alter_offsets(broker, request).await {
         Ok(mut responses) => {
-            let error = ErrorCode::UnknownTopicOrPartition;
-            responses.extend(unknown.into_iter().map(|topic| {
-                AlterShareGroupOffsetsResponseTopic {
-                    partitions: topic
-                        .partitions
-                        .iter()
-                        .map(|partition| AlterShareGroupOffsetsResponsePartition {
-                            partition_index: partition.partition_index,
-                            error_code: error.code(),
-                            error_message: Some(error.message().to_owned()),
-                            ..Default::default()
-                        })
-                        .collect(),
-                    topic_name: topic.topic_name,
-                    ..Default::default()
-                }
-            }));
+            responses.extend(refused);
             AlterShareGroupOffsetsResponse { responses, ..Default::default() }
         }
         Err(error) => failed(error.error, error.message),
     }
+}
+
+fn refusal(topic: &AlterShareGroupOffsetsRequestTopic, error: ErrorCode) -> AlterShareGroupOffsetsResponseTopic {
+    let partitions = topic.partitions.iter().map(|partition| AlterShareGroupOffsetsResponsePartition {
+        partition_index: partition.partition_index,
+        error_code: error.code(),
+        error_message: Some(error.message().to_owned()),
+        ..Default::default()
+    });
+    AlterShareGroupOffsetsResponseTopic { topic_name: topic.topic_name.clone(), partitions: partitions.collect(), ..Default::default() }
 }

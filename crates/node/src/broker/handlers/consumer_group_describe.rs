@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::describe_groups::GROUP_OPERATIONS;
+use crate::broker::access::groups::described;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::protocol::error_code::ErrorCode;
@@ -14,17 +14,12 @@ use crate::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescr
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
-    _ctx: &RequestContext,
+    ctx: &RequestContext,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let groups = if broker.groups.is_consumer_protocol_enabled() {
-        let mut groups = broker.groups.describe_consumer_groups(request.group_ids).await;
-        if request.include_authorized_operations {
-            for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-                group.authorized_operations = GROUP_OPERATIONS;
-            }
-        }
-        groups
+        let describe = |ids| broker.groups.describe_consumer_groups(ids);
+        described(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await
     } else {
         let error_code = ErrorCode::UnsupportedVersion.code();
         request.group_ids.into_iter().map(|group_id| DescribedGroup { group_id, error_code, ..Default::default() }).collect()

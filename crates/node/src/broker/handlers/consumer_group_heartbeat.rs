@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::protocol::acls::AclOperation::{Describe, Read};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
@@ -20,5 +22,10 @@ pub(crate) async fn handle(
         let error_message = Some(error.message().to_owned());
         return ConsumerGroupHeartbeatResponse { error_code: error.code(), error_message, ..Default::default() };
     }
-    broker.groups.consumer_group_heartbeat(ctx, request).await
+    let access = broker.access(ctx);
+    let allowed = access.check(Read, Resource::group(&request.group_id));
+    if let Err(error) = allowed.and_then(|()| access.check_topics(Describe, request.subscribed_topic_names.iter().flatten())) {
+        return ConsumerGroupHeartbeatResponse { error_code: error.code(), ..Default::default() };
+    }
+    broker.groups.consumer_group_heartbeat(ctx, request, access.visible_topics()).await
 }

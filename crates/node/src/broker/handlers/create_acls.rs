@@ -1,17 +1,15 @@
-//! CreateAcls, versions 1-3: refuses every ACL, because no authorizer is configured. Sources:
-//! `AclApis.handleCreateAcls`, `CreateAclsRequest.getErrorResponse`.
+//! CreateAcls, versions 1-3: adds ACLs. The controller decides, if it has an
+//! authorizer. Source: `AclApis.handleCreateAcls`.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_acls_response::AclCreationResult;
+use crate::controller::acls::{refuse_creations, security_disabled};
 use crate::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-pub(crate) async fn handle(_node: &Node, _ctx: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
-    let refused = AclCreationResult {
-        error_code: ErrorCode::SecurityDisabled.code(),
-        error_message: Some("No Authorizer is configured.".to_owned()),
-        ..Default::default()
-    };
-    CreateAclsResponse { results: vec![refused; request.creations.len()], ..Default::default() }
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
+    let controller = node.controller.on_behalf_of(ctx);
+    match node.access_control {
+        Some(_) => controller.create_acls(request).await,
+        None => controller.forward(&request).await.unwrap_or_else(|| refuse_creations(&request, security_disabled())),
+    }
 }

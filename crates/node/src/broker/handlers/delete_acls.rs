@@ -1,17 +1,15 @@
-//! DeleteAcls, versions 1-3: refuses every filter, because no authorizer is configured. Sources:
-//! `AclApis.handleDeleteAcls`, `DeleteAclsRequest.getErrorResponse`.
+//! DeleteAcls, versions 1-3: removes the ACLs that match filters. The controller decides, if it has an
+//! authorizer. Source: `AclApis.handleDeleteAcls`.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_acls_response::DeleteAclsFilterResult;
+use crate::controller::acls::{refuse_filters, security_disabled};
 use crate::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
-pub(crate) async fn handle(_node: &Node, _ctx: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let refused = DeleteAclsFilterResult {
-        error_code: ErrorCode::SecurityDisabled.code(),
-        error_message: Some("No Authorizer is configured.".to_owned()),
-        ..Default::default()
-    };
-    DeleteAclsResponse { filter_results: vec![refused; request.filters.len()], ..Default::default() }
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
+    let controller = node.controller.on_behalf_of(ctx);
+    match node.access_control {
+        Some(_) => controller.delete_acls(request).await,
+        None => controller.forward(&request).await.unwrap_or_else(|| refuse_filters(&request, security_disabled())),
+    }
 }

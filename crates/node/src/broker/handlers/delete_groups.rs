@@ -7,21 +7,28 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::groups;
+use crate::protocol::acls::AclOperation::Delete;
+use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
 use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut seen = HashSet::new();
+    request.groups_names.retain(|group| seen.insert(group.clone()));
+    let denied = broker.access(ctx).take_denied(Delete, &mut request.groups_names, |id| Resource::group(id));
     let (mut results, mut groups) = (Vec::new(), Vec::new());
-    for group_id in request.groups_names.into_iter().filter(|group| seen.insert(group.clone())) {
+    for group_id in request.groups_names {
         match groups::prepare_deletion(broker, &group_id).await {
             Ok(()) => groups.push(group_id),
             Err(error) => results.push(DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }),
         }
     }
     results.extend(broker.groups.delete_groups(groups).await);
+    let error_code = ErrorCode::GroupAuthorizationFailed.code();
+    results.extend(denied.into_iter().map(|group_id| DeletableGroupResult { group_id, error_code, ..Default::default() }));
     DeleteGroupsResponse { results, ..Default::default() }
 }

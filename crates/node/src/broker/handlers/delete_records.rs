@@ -9,9 +9,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
+use crate::protocol::acls::AclOperation::Delete;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -26,14 +28,16 @@ struct Pending {
     offset: i64,
 }
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let image = broker.image();
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
     let mut pending = Vec::new();
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
+        let is_allowed = broker.access(ctx).may(Delete, Resource::topic(&result.name));
         for wanted in topic.partitions {
             let deleted = match image.topics.partition(&result.name, wanted.partition_index) {
+                _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
                 None => Err(ErrorCode::UnknownTopicOrPartition),
                 Some(_) if topic_name::is_internal(&result.name) => Err(ErrorCode::InvalidTopicException),
                 Some(_) => broker.replicas.partition(&result.name, wanted.partition_index).and_then(|partition| {

@@ -3,16 +3,19 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::groups;
+use crate::protocol::acls::AclOperation::{Delete, Read};
 use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use crate::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
-    _ctx: &RequestContext,
-    request: DeleteShareGroupOffsetsRequest,
+    ctx: &RequestContext,
+    mut request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
     let failed = |error: ErrorCode, message: String| DeleteShareGroupOffsetsResponse {
         error_code: error.code(),
@@ -22,8 +25,18 @@ pub(crate) async fn handle(
     if !broker.share_groups_enabled() {
         return failed(ErrorCode::UnsupportedVersion, ErrorCode::UnsupportedVersion.message().to_owned());
     }
+    if let Err(error) = broker.access(ctx).check(Delete, Resource::group(&request.group_id)) {
+        return failed(error, error.message().to_owned());
+    }
+    let denied = broker.access(ctx).take_denied(Read, &mut request.topics, |topic| Resource::topic(&topic.topic_name));
+    let denied = denied.into_iter().map(|topic| DeleteShareGroupOffsetsResponseTopic {
+        topic_name: topic.topic_name,
+        error_code: ErrorCode::TopicAuthorizationFailed.code(),
+        error_message: Some(ErrorCode::TopicAuthorizationFailed.message().to_owned()),
+        ..Default::default()
+    });
     match groups::delete_offsets(broker, request).await {
-        Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },
+        Ok(responses) => DeleteShareGroupOffsetsResponse { responses: denied.chain(responses).collect(), ..Default::default() },
         Err(error) => failed(error.error, error.message),
     }
 }

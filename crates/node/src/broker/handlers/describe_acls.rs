@@ -1,12 +1,16 @@
-//! DescribeAcls, versions 1-3: refuses the request, because no authorizer is configured. Source:
+//! DescribeAcls, versions 1-3: returns the ACLs that match a filter, as this node knows them. Source:
 //! `AclApis.handleDescribeAcls`.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
+use crate::controller::acls::describe_acls;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
-pub(crate) async fn handle(_node: &Node, _ctx: &RequestContext, _request: DescribeAclsRequest) -> DescribeAclsResponse {
+pub(crate) async fn handle(node: &Node, _ctx: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
+    if node.access_control.is_some() {
+        return describe_acls(&node.image().acls, request);
+    }
     DescribeAclsResponse {
         error_code: ErrorCode::SecurityDisabled.code(),
         error_message: Some("No Authorizer is configured on the broker".to_owned()),

@@ -5,10 +5,11 @@
 //! A broker names any live broker as the controller. The client may not be able to reach the
 //! controllers, and every broker forwards requests to them.
 
-use super::metadata::CLUSTER_OPERATIONS;
+use crate::broker::access::Resource;
 use crate::broker::context::Node;
 use crate::broker::request_context::{ListenerKind, RequestContext};
 use crate::metadata::image::MetadataImage;
+use crate::protocol::acls::AclOperation::Alter;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -17,6 +18,13 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
+    let access = node.access(ctx);
+    // Only administrators talk to controllers (KIP-919).
+    if ctx.listener_kind == ListenerKind::Controller
+        && let Err(error) = access.check(Alter, Resource::CLUSTER)
+    {
+        return DescribeClusterResponse { error_code: error.code(), error_message: Some(error.message().to_owned()), ..Default::default() };
+    }
     let refused = |code: ErrorCode, text: String| {
         let code = if ctx.api_version == 0 { ErrorCode::InvalidRequest } else { code };
         DescribeClusterResponse { error_code: code.code(), error_message: Some(text), ..Default::default() }
@@ -48,7 +56,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeC
         cluster_id: node.cluster_id.clone(),
         controller_id,
         brokers: nodes,
-        cluster_authorized_operations: if request.include_cluster_authorized_operations { CLUSTER_OPERATIONS } else { i32::MIN },
+        cluster_authorized_operations: if request.include_cluster_authorized_operations { access.cluster_operations() } else { i32::MIN },
         endpoint_type: own,
         ..Default::default()
     }

@@ -7,14 +7,27 @@
 use crate::broker::config::describe;
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
+use crate::protocol::acls::AclOperation::DescribeConfigs;
+use crate::protocol::messages::describe_configs_response::DescribeConfigsResult;
 use crate::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-pub(crate) async fn handle(node: &Node, _ctx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let image = node.image();
-    let results = request
-        .resources
-        .iter()
-        .map(|resource| describe(&node.dynamic_config, &image, resource, request.include_synonyms, request.include_documentation))
-        .collect();
+    let (mut results, mut denied) = (Vec::new(), Vec::new());
+    for resource in request.resources {
+        match node.access(ctx).check_configs(DescribeConfigs, resource.resource_type, &resource.resource_name) {
+            Ok(()) => {
+                results.push(describe(&node.dynamic_config, &image, &resource, request.include_synonyms, request.include_documentation))
+            }
+            Err(error) => denied.push(DescribeConfigsResult {
+                error_code: error.code(),
+                error_message: Some(error.message().to_owned()),
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name,
+                ..Default::default()
+            }),
+        }
+    }
+    results.extend(denied);
     DescribeConfigsResponse { results, ..Default::default() }
 }

@@ -7,19 +7,13 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::groups::described;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-/// The operations on a group, as bits: read, delete, describe, describe configs, alter configs.
-pub(super) const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
-
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
-    let mut groups = broker.groups.describe_groups(request.groups, ctx.api_version).await;
-    if ctx.api_version >= 3 && request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.authorized_operations = GROUP_OPERATIONS;
-        }
-    }
+    let describe = |ids| broker.groups.describe_groups(ids, ctx.api_version);
+    let groups = described(broker.access(ctx), request.groups, request.include_authorized_operations, describe).await;
     DescribeGroupsResponse { groups, ..Default::default() }
 }

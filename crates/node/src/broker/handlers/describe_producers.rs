@@ -3,28 +3,24 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
+use crate::protocol::acls::AclOperation::Read;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: DescribeProducersRequest) -> DescribeProducersResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut response = TopicResponse { name: topic.name, ..Default::default() };
+        let found = check_topic(broker, ctx, &response.name);
         for partition_index in topic.partition_indexes {
             // As in Kafka, an error that concerns the topic has a text, and one that concerns the
             // partition has none.
-            let producers = match topic_name::validate(&response.name) {
-                Err(message) => Err((ErrorCode::InvalidTopicException, Some(message))),
-                Ok(()) if broker.image().topics.topic(&response.name).is_none() => {
-                    let code = ErrorCode::UnknownTopicOrPartition;
-                    Err((code, Some(code.message().to_owned())))
-                }
-                Ok(()) => producers(broker, &response.name, partition_index).map_err(|code| (code, None)),
-            };
+            let producers = found.clone().and_then(|()| producers(broker, &response.name, partition_index).map_err(|code| (code, None)));
             response.partitions.push(match producers {
                 Ok(active_producers) => PartitionResponse { partition_index, active_producers, ..Default::default() },
                 Err((code, error_message)) => {
@@ -35,6 +31,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
         topics.push(response);
     }
     DescribeProducersResponse { topics, ..Default::default() }
+}
+
+fn check_topic(broker: &Broker, ctx: &RequestContext, name: &str) -> Result<(), (ErrorCode, Option<String>)> {
+    topic_name::validate(name).map_err(|message| (ErrorCode::InvalidTopicException, Some(message)))?;
+    let allowed = broker.access(ctx).check(Read, Resource::topic(name));
+    let found = allowed.and_then(|()| broker.image().topics.topic(name).map(drop).ok_or(ErrorCode::UnknownTopicOrPartition));
+    found.map_err(|code| (code, Some(code.message().to_owned())))
 }
 
 fn producers(broker: &Broker, topic: &str, partition: i32) -> Result<Vec<ProducerState>, ErrorCode> {

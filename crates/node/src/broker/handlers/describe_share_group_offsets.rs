@@ -9,12 +9,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::coordinators::end_offsets::end_offsets;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::coordinator::share::{SharePartitionKey, StateSummary, UNINITIALIZED_DELIVERY_COMPLETE_COUNT, UNINITIALIZED_START_OFFSET};
+use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use crate::protocol::messages::describe_share_group_offsets_response::{
@@ -27,14 +29,14 @@ const UNINITIALIZED_LAG: i64 = -1;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
-    _ctx: &RequestContext,
+    ctx: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in request.groups {
         let group_id = group.group_id.clone();
         let described = match broker.share_groups_enabled() {
-            true => describe(broker, group).await,
+            true => describe(broker, broker.access(ctx), group).await,
             false => Err(ErrorCode::UnsupportedVersion),
         };
         groups.push(match described {
@@ -42,7 +44,7 @@ pub(crate) async fn handle(
             Err(error) => DescribeShareGroupOffsetsResponseGroup {
                 group_id,
                 error_code: error.code(),
-                error_message: Some(error.message().to_owned()),
+                error_message: (error != ErrorCode::GroupAuthorizationFailed).then(|| error.message().to_owned()),
                 ..Default::default()
             },
         });
@@ -52,20 +54,23 @@ pub(crate) async fn handle(
 
 async fn describe(
     broker: &Arc<Broker>,
+    access: Access<'_>,
     group: DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<Vec<DescribeShareGroupOffsetsResponseTopic>, ErrorCode> {
+    access.check(Describe, Resource::group(&group.group_id))?;
     let image = broker.image();
     let mut wanted: BTreeMap<Uuid, (String, Vec<i32>)> = BTreeMap::new();
-    let mut unknown = Vec::new();
+    let (mut unknown, mut denied) = (Vec::new(), Vec::new());
     match group.topics {
         None => {
             for (topic_id, partitions) in broker.groups.initialized_share_partitions(&group.group_id).await? {
-                if let Some(topic) = image.topics.topic_by_id(topic_id) {
+                if let Some(topic) = image.topics.topic_by_id(topic_id).filter(|topic| access.may(Describe, Resource::topic(&topic.name))) {
                     wanted.insert(topic_id, (topic.name.clone(), partitions.into_iter().collect()));
                 }
             }
         }
-        Some(topics) => {
+        Some(mut topics) => {
+            denied = access.take_denied(Describe, &mut topics, |topic| Resource::topic(&topic.topic_name));
             for topic in topics {
                 match image.topics.topic(&topic.topic_name) {
                     Some(known) => {
@@ -91,7 +96,18 @@ async fn describe(
         described.push(DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions, ..Default::default() });
     }
     described.extend(unknown);
+    described.extend(denied.into_iter().map(|topic| denied_topic(topic.topic_name, topic.partitions)));
     Ok(described)
+}
+
+fn denied_topic(topic_name: String, partitions: Vec<i32>) -> DescribeShareGroupOffsetsResponseTopic {
+    let error = ErrorCode::TopicAuthorizationFailed;
+    let partitions = partitions.into_iter().map(|index| DescribeShareGroupOffsetsResponsePartition {
+        error_code: error.code(),
+        error_message: Some(error.message().to_owned()),
+        ..without_offset(index)
+    });
+    DescribeShareGroupOffsetsResponseTopic { topic_name, partitions: partitions.collect(), ..Default::default() }
 }
 
 fn without_offset(partition_index: i32) -> DescribeShareGroupOffsetsResponsePartition {

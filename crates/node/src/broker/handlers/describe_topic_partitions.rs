@@ -8,11 +8,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::metadata::TOPIC_OPERATIONS;
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::metadata::image::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
+use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -25,7 +26,10 @@ pub(crate) async fn handle(
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let limit = request.response_partition_limit.min(broker.config().max_request_partition_size_limit).max(1);
-    describe(&broker.image(), &ctx.listener_name, &request, usize::try_from(limit).unwrap_or(1))
+    let access = broker.access(ctx);
+    let may_describe = |name: &str| access.may(Describe, Resource::topic(name));
+    let operations = |name: &str| access.operations(Resource::topic(name));
+    describe(&broker.image(), &ctx.listener_name, &request, usize::try_from(limit).unwrap_or(1), may_describe, operations)
 }
 
 fn describe(
@@ -33,6 +37,8 @@ fn describe(
     listener_name: &str,
     request: &DescribeTopicPartitionsRequest,
     limit: usize,
+    may_describe: impl Fn(&str) -> bool,
+    operations: impl Fn(&str) -> i32,
 ) -> DescribeTopicPartitionsResponse {
     let cursor = request.cursor.as_ref();
     let first_topic = cursor.map_or("", |cursor| cursor.topic_name.as_str());
@@ -40,15 +46,12 @@ fn describe(
     let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= first_topic).collect();
     let cursor_is_wrong = cursor.is_some_and(|cursor| cursor.partition_index < 0 || !all && !named.contains(first_topic));
     if cursor_is_wrong {
-        let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-            error_code: ErrorCode::InvalidRequest.code(),
-            name: Some(topic.name.clone()),
-            ..Default::default()
-        });
+        let topics = request.topics.iter().map(|topic| refusal(&topic.name, ErrorCode::InvalidRequest));
         return DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() };
     }
+    let (named, denied): (Vec<&str>, Vec<&str>) = named.into_iter().partition(|name| may_describe(name));
     let names: Box<dyn Iterator<Item = &str>> = match all {
-        true => Box::new(image.topics.iter_from(first_topic).map(|topic| topic.name.as_str())),
+        true => Box::new(image.topics.iter_from(first_topic).map(|topic| topic.name.as_str()).filter(|name| may_describe(name))),
         false => Box::new(named.into_iter()),
     };
     let mut response = DescribeTopicPartitionsResponse::default();
@@ -64,7 +67,11 @@ fn describe(
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
                 Err(_) => ErrorCode::InvalidTopicException,
             };
-            response.topics.push(refusal(name, code));
+            response.topics.push(DescribeTopicPartitionsResponseTopic {
+                is_internal: topic_name::is_internal(name),
+                topic_authorized_operations: operations(name),
+                ..refusal(name, code)
+            });
             continue;
         };
         let start = cursor.filter(|_| name == first_topic).map_or(0, |cursor| cursor.partition_index);
@@ -76,7 +83,7 @@ fn describe(
             topic_id: topic.id,
             is_internal: topic_name::is_internal(name),
             partitions,
-            topic_authorized_operations: TOPIC_OPERATIONS,
+            topic_authorized_operations: operations(name),
             ..Default::default()
         });
         if end < topic.partition_count() {
@@ -84,6 +91,7 @@ fn describe(
             break;
         }
     }
+    response.topics.extend(denied.into_iter().map(|name| refusal(name, ErrorCode::TopicAuthorizationFailed)));
     response
 }
 
@@ -113,13 +121,7 @@ fn describe_partitions(
 }
 
 fn refusal(name: &str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
-    DescribeTopicPartitionsResponseTopic {
-        error_code: code.code(),
-        name: Some(name.to_owned()),
-        is_internal: topic_name::is_internal(name),
-        topic_authorized_operations: TOPIC_OPERATIONS,
-        ..Default::default()
-    }
+    DescribeTopicPartitionsResponseTopic { error_code: code.code(), name: Some(name.to_owned()), ..Default::default() }
 }
 
 #[cfg(test)]
@@ -171,7 +173,7 @@ mod tests {
     type Page = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 
     fn page(request: &DescribeTopicPartitionsRequest, limit: usize) -> Page {
-        let response = describe(&image(), "PLAINTEXT", request, limit);
+        let response = describe(&image(), "PLAINTEXT", request, limit, |_| true, |_| 0);
         let topics = response.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index).collect();
             (topic.name.unwrap_or_default(), topic.error_code, partitions)

@@ -1,10 +1,18 @@
 //! ElectLeaders, versions 0-2: starts preferred or unclean elections, for the named partitions or
 //! for all. The controller decides. Source: `ControllerApis.handleElectLeaders`.
 
+use crate::broker::access::Resource;
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
+use crate::controller::refusal::Refuse;
+use crate::protocol::acls::AclOperation::Alter;
 use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
-    node.controller.on_behalf_of(ctx).elect_leaders(request).await
+    let response = match node.access(ctx).check(Alter, Resource::CLUSTER) {
+        Ok(()) => node.controller.on_behalf_of(ctx).elect_leaders(request).await,
+        Err(error) => request.refuse(error),
+    };
+    // Version 0 has errors only for partitions.
+    if ctx.api_version == 0 { ElectLeadersResponse { error_code: 0, ..response } } else { response }
 }

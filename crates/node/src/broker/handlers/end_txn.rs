@@ -11,13 +11,18 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
 use crate::coordinator::transaction::{EndTransaction, ProducerIdAndEpoch};
+use crate::protocol::acls::AclOperation::Write;
 use crate::protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
+    if let Err(error) = broker.access(ctx).check(Write, Resource::transactional_id(&request.transactional_id)) {
+        return EndTxnResponse { error_code: error.code(), ..Default::default() };
+    }
     let end = EndTransaction {
         transactional_id: request.transactional_id,
         producer: ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch },

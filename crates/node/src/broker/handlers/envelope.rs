@@ -18,6 +18,10 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EnvelopeR
 
 async fn answer(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> Result<EnvelopeResponse, ErrorCode> {
     let client = envelope::client(ctx, &request)?;
+    // A node that has not loaded the metadata is not active yet, so the broker tries again.
+    if node.access_control.as_ref().is_some_and(|control| !control.is_loaded()) {
+        return Err(ErrorCode::NotController);
+    }
     let reply = dispatch::handle_forwarded(node, &client, request.request_data).await.map_err(|error| {
         tracing::warn!("a broker has forwarded a request that cannot be answered: {error}");
         match error {

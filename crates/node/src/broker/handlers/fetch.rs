@@ -12,15 +12,20 @@
 //!   the leader names a replica in the consumer's rack (KIP-392).
 //! - A follower reads up to the log's end, and no client quota holds it back. Its first read shows
 //!   the leader how far it has come.
+//!
+//! Differs: a follower without CLUSTER_ACTION does not get a session that can replace those of
+//! clients.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::fetch_session::{FetchContext, SessionTerms, TopicKey, WantedPartition};
 use crate::broker::leader_endpoints;
 use crate::broker::request_context::RequestContext;
 use crate::metadata::image::{MetadataImage, TopicImage};
+use crate::protocol::acls::AclOperation::{ClusterAction, Read};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -56,6 +61,8 @@ struct Limits {
     isolation: FetchIsolation,
     /// The id and epoch of the broker that fetches as a follower.
     follower: Option<(i32, i64)>,
+    /// The reader is a follower, and has the right to be one.
+    is_privileged: bool,
     /// The client can read from followers.
     reads_followers: bool,
     /// The rack and listener of a client that wants to read from a replica in its rack.
@@ -103,7 +110,8 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         _ => (request.replica_id, -1),
     };
     let follower = (replica_id >= 0).then_some((replica_id, broker_epoch));
-    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged: follower.is_some() };
+    let is_privileged = follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
+    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged };
     let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
     let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
     let burst = if follower.is_none() { broker.quotas.fetch_burst(ctx) } else { None };
@@ -118,6 +126,7 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
             _ => FetchIsolation::HighWatermark,
         },
         follower,
+        is_privileged,
         reads_followers: ctx.api_version >= 11 || replica_id == DEBUGGING_CONSUMER,
         place: (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
             .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name))),
@@ -154,7 +163,7 @@ async fn read_or_wait(
     wanted: &[WantedPartition],
     limits: &Limits,
 ) -> Vec<(TopicKey, PartitionData)> {
-    let partitions = find(broker, wanted, limits);
+    let partitions = find(broker, broker.access(ctx), wanted, limits);
     let is_follower = limits.follower.is_some();
     let wake_ups = || partitions.iter().flatten().map(|partition| partition.waiters(is_follower).wake_ups()).sum::<u64>();
     let mut is_over = limits.max_wait_ms == 0 || wanted.is_empty();
@@ -187,10 +196,13 @@ async fn read_or_wait(
 }
 
 /// Returns the partitions of a request in its order, with an error for each that cannot be read.
-fn find(broker: &Broker, wanted: &[WantedPartition], limits: &Limits) -> Vec<Result<Arc<Partition>, ErrorCode>> {
+fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits: &Limits) -> Vec<Result<Arc<Partition>, ErrorCode>> {
+    if limits.follower.is_some() && !limits.is_privileged {
+        return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
+    }
     // The partitions know a new topic a little earlier than clients.
     let image = if limits.follower.is_some() { broker.replicas.image() } else { broker.image() };
-    wanted
+    let mut partitions: Vec<_> = wanted
         .iter()
         .map(|wanted| match &wanted.topic {
             TopicKey::Name(name) => broker.replicas.partition(name, wanted.partition),
@@ -200,7 +212,32 @@ fn find(broker: &Broker, wanted: &[WantedPartition], limits: &Limits) -> Vec<Res
                 if partition.topic_id() == *id { Ok(partition) } else { Err(ErrorCode::InconsistentTopicId) }
             }
         })
-        .collect()
+        .collect();
+    if access.is_restricted() && limits.follower.is_none() {
+        deny_unreadable(access, &image, wanted, &mut partitions);
+    }
+    partitions
+}
+
+/// Replaces the partitions of each topic that the client may not read by the error. This includes
+/// those that only its session names, so a revoked right ends with the next request.
+fn deny_unreadable(
+    access: Access<'_>,
+    image: &MetadataImage,
+    wanted: &[WantedPartition],
+    partitions: &mut [Result<Arc<Partition>, ErrorCode>],
+) {
+    let mut start = 0;
+    for of_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
+        let name = match &of_topic[0].topic {
+            TopicKey::Name(name) => Ok(&**name),
+            TopicKey::Id(id) => image.topics.topic_by_id(*id).map(|topic| topic.name.as_str()).ok_or(ErrorCode::UnknownTopicId),
+        };
+        if let Err(error) = name.and_then(|name| access.for_partitions(of_topic.len()).check(Read, Resource::topic(name))) {
+            partitions[start..][..of_topic.len()].fill(Err(error));
+        }
+        start += of_topic.len();
+    }
 }
 
 /// Reads all partitions once. `is_first` is true for the first time in a request.

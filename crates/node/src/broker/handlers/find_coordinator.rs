@@ -11,12 +11,14 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::auto_topic_creation;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::common::uuid::Uuid;
 use crate::coordinator::java_hash;
+use crate::protocol::acls::AclOperation::{ClusterAction, Describe};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::find_coordinator_response::Coordinator;
 use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -32,9 +34,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             let found = find(broker, ctx, request.key_type, &key).await;
             let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
             let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
-            // Kafka sends a text only for types of keys that it does not know.
-            let known = [GROUP, TRANSACTION, SHARE].contains(&request.key_type);
-            let error_message = Some(if known { String::new() } else { error.message().to_owned() });
+            // Kafka sends a text only if it refuses the whole request.
+            let is_of_key = [GROUP, TRANSACTION, SHARE].contains(&request.key_type) && error != ErrorCode::ClusterAuthorizationFailed;
+            let error_message = Some(if is_of_key { String::new() } else { error.message().to_owned() });
             coordinators.push(Coordinator { key, node_id, host, port, error_code: error.code(), error_message, ..Default::default() });
         }
         return FindCoordinatorResponse { coordinators, ..Default::default() };
@@ -52,12 +54,17 @@ fn no_node() -> (i32, String, i32) {
 }
 
 async fn find(broker: &Arc<Broker>, ctx: &RequestContext, key_type: i8, key: &str) -> Result<(i32, String, i32), ErrorCode> {
-    let topic = match key_type {
-        GROUP => topic_name::CONSUMER_OFFSETS,
-        TRANSACTION => topic_name::TRANSACTION_STATE,
-        SHARE if ctx.api_version >= 6 && is_share_partition(key) => topic_name::SHARE_GROUP_STATE,
+    let access = broker.access(ctx);
+    let (allowed, topic) = match key_type {
+        GROUP => (access.check(Describe, Resource::group(key)), topic_name::CONSUMER_OFFSETS),
+        TRANSACTION => (access.check(Describe, Resource::transactional_id(key)), topic_name::TRANSACTION_STATE),
+        SHARE if ctx.api_version >= 6 => (access.check(ClusterAction, Resource::CLUSTER), topic_name::SHARE_GROUP_STATE),
         _ => return Err(ErrorCode::InvalidRequest),
     };
+    allowed?;
+    if key_type == SHARE && !is_share_partition(key) {
+        return Err(ErrorCode::InvalidRequest);
+    }
     if broker.image().topics.topic(topic).is_none() {
         auto_topic_creation::create(broker, None, &[topic]).await;
     }

@@ -3,7 +3,7 @@
 //! use, and it changes its own loggers. The controller handles the other resources. Source:
 //! `KafkaApis.handleIncrementalAlterConfigsRequest`, `ConfigAdminManager`.
 
-use crate::broker::config::alter::{Alteration, Change, Verdict, Via, alter_loggers, preprocess};
+use crate::broker::config::alter::{Alteration, Change, Verdict, Via, alter_loggers, authorize, preprocess};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::metadata::image::ConfigResourceType;
@@ -27,7 +27,8 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: Increment
         })
         .collect();
     let image = node.image();
-    let verdicts = preprocess(&node.dynamic_config, Via::of(ctx, &image), &alterations);
+    let verdicts =
+        preprocess(&node.dynamic_config, Via::of(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
     for (alteration, verdict) in alterations.iter().zip(&verdicts).filter(|_| !request.validate_only) {
         if alteration.resource_type == ConfigResourceType::BrokerLogger.code() && matches!(verdict, Some((ErrorCode::None, _))) {
             alter_loggers(alteration);

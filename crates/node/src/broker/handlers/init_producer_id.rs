@@ -11,17 +11,23 @@
 //!
 //! Neither Kafka 4.3 nor this broker announces version 6, which has the fields of KIP-939, because
 //! it is not stable yet.
+//!
+//! Differs: the audit log shows at INFO that an idempotent producer was refused; Kafka's only at
+//! TRACE.
 
 use std::sync::Arc;
 
+use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::coordinator::transaction::{InitProducerId, ProducerIdAndEpoch};
+use crate::protocol::acls::AclOperation::{IdempotentWrite, TwoPhaseCommit, Write};
+use crate::protocol::acls::ResourceType;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    match init(broker, request).await {
+    match init(broker, broker.access(ctx), request).await {
         Ok(ProducerIdAndEpoch { producer_id, producer_epoch }) => {
             InitProducerIdResponse { producer_id, producer_epoch, ..Default::default() }
         }
@@ -32,7 +38,18 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     }
 }
 
-async fn init(broker: &Arc<Broker>, request: InitProducerIdRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
+fn authorize(access: Access<'_>, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
+    let Some(id) = &request.transactional_id else {
+        // Since KIP-679 the right to write to any topic is enough.
+        let is_writer = !access.silently().may(IdempotentWrite, Resource::CLUSTER) && access.may_on_any(Write, ResourceType::Topic);
+        return if is_writer { Ok(()) } else { access.check(IdempotentWrite, Resource::CLUSTER) };
+    };
+    access.check(Write, Resource::transactional_id(id))?;
+    if request.enable2_pc { access.check(TwoPhaseCommit, Resource::transactional_id(id)) } else { Ok(()) }
+}
+
+async fn init(broker: &Arc<Broker>, access: Access<'_>, request: InitProducerIdRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
+    authorize(access, &request)?;
     let expected = match (request.producer_id, request.producer_epoch) {
         (-1, -1) => None,
         (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),

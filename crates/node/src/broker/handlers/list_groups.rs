@@ -6,13 +6,18 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     match broker.groups.list_groups(request.states_filter, request.types_filter).await {
-        Ok(groups) => ListGroupsResponse { groups, ..Default::default() },
+        Ok(mut groups) => {
+            broker.access(ctx).or_on_cluster(Describe).quietly().hide(&mut groups, |group| Resource::group(&group.group_id));
+            ListGroupsResponse { groups, ..Default::default() }
+        }
         Err(error) => ListGroupsResponse { error_code: error.code(), ..Default::default() },
     }
 }

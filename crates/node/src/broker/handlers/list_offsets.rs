@@ -19,10 +19,12 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::list_offsets_request::ListOffsetsPartition;
+use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::storage::log::{
@@ -35,7 +37,8 @@ const CONSUMER: i32 = -1;
 /// The replica id of a client that reads a follower's log.
 const DEBUGGING_CONSUMER: i32 = -2;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let denied = broker.access(ctx).take_denied(Describe, &mut request.topics, |topic| Resource::topic(&topic.name));
     let duplicates = duplicates(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -74,7 +77,15 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             topics.push(response);
         }
     }
+    topics.extend(denied.into_iter().map(denied_topic));
     ListOffsetsResponse { topics, ..Default::default() }
+}
+
+fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
+    let error_code = ErrorCode::TopicAuthorizationFailed.code();
+    let denied = |partition_index| ListOffsetsPartitionResponse { partition_index, error_code, ..Default::default() };
+    let partitions = topic.partitions.iter().map(|it| denied(it.partition_index)).collect();
+    ListOffsetsTopicResponse { name: topic.name, partitions, ..Default::default() }
 }
 
 fn list(

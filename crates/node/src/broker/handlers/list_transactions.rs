@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use regex::Regex;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::coordinator::transaction::{TransactionFilter, TransactionState};
@@ -21,7 +22,7 @@ use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsRespons
 /// The size limit of a compiled regular expression.
 const PATTERN_SIZE_LIMIT_BYTES: usize = 1 << 20;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let failed = |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
     let pattern = match request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(|it| whole(&it)).transpose() {
         Ok(pattern) => pattern,
@@ -49,7 +50,10 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
         transactional_id_pattern: pattern,
     };
     match broker.transactions.list_transactions(filter, broker.clock.now_ms()).await {
-        Ok(transaction_states) => ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() },
+        Ok(mut transaction_states) => {
+            broker.access(ctx).hide(&mut transaction_states, |state| Resource::transactional_id(&state.transactional_id));
+            ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
+        }
         Err(error) => failed(error),
     }
 }

@@ -8,35 +8,39 @@
 //! - If a partition's leader is unknown or fenced, the partition has the error
 //!   LEADER_NOT_AVAILABLE. If the leader does not have the client's listener, the error is
 //!   LISTENER_NOT_FOUND from version 6 on, and LEADER_NOT_AVAILABLE before.
-//! - Without an authorizer every operation is allowed, and the response says so.
+//! - A topic that the client may not describe is left out of the list of all topics. If the request
+//!   names it, the response does not tell whether it exists, nor the name that belongs to an id.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::auto_topic_creation;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::common::uuid::Uuid;
 use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 use crate::protocol::messages::{MetadataRequest, MetadataResponse};
 
-/// The operations on a topic, as bits: read, write, create, delete, alter, describe, describe
-/// configs, alter configs.
-pub(crate) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-/// The operations on the cluster, as bits: create, alter, describe, cluster action, describe
-/// configs, alter configs, idempotent write.
-pub(crate) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
+const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let version = ctx.api_version;
     let requested = request.topics.filter(|topics| !(version == 0 && topics.is_empty()));
     let mut image = broker.image();
+    let access = broker.access(ctx);
     let mut topics = Vec::new();
     match &requested {
-        None => topics.extend(image.topics.iter().map(|topic| describe(&image, topic, ctx))),
+        None => {
+            let all = image.topics.iter();
+            topics.reserve(all.size_hint().0);
+            let visible = all.filter(|topic| access.quietly().may(Describe, Resource::topic(&topic.name)));
+            topics.extend(visible.map(|topic| describe(&image, topic, ctx)));
+        }
         Some(requested) if version < 12 && requested.iter().any(|topic| topic.name.is_none() || !topic.topic_id.is_zero()) => {
             let error_code = ErrorCode::InvalidRequest.code();
             let refused = requested.iter().map(|topic| MetadataResponseTopic {
@@ -50,33 +54,36 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         Some(requested) if requested.iter().any(|topic| !topic.topic_id.is_zero()) => {
             let ids: BTreeSet<Uuid> = requested.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect();
             topics.extend(ids.into_iter().map(|id| match image.topics.topic_by_id(id) {
+                Some(topic) if !access.may(Describe, Resource::topic(&topic.name)) => refusal(DENIED, None, id),
                 Some(topic) => describe(&image, topic, ctx),
                 None => refusal(ErrorCode::UnknownTopicId, None, id),
             }));
         }
         Some(requested) => {
             let names: BTreeSet<&str> = requested.iter().filter_map(|topic| topic.name.as_deref()).collect();
+            let mut names = Vec::from_iter(names);
+            let hidden = access.take_denied(Describe, &mut names, |name| Resource::topic(name));
             let missing: Vec<&str> = names.iter().copied().filter(|name| image.topics.topic(name).is_none()).collect();
-            let mut refusals: Vec<(String, ErrorCode)> = Vec::new();
+            let mut refusals = BTreeMap::new();
             if !missing.is_empty() && request.allow_auto_topic_creation && broker.config().auto_create_topics_enable {
-                refusals = auto_topic_creation::create(broker, broker.quotas.topic_creation(ctx), &missing).await;
+                refusals.extend(auto_topic_creation::create(broker, Some(ctx), &missing).await);
                 image = broker.image();
             }
             topics.extend(names.into_iter().map(|name| match image.topics.topic(name) {
                 Some(topic) => describe(&image, topic, ctx),
-                None => {
-                    let refused = refusals.iter().find(|(refused, _)| refused == name).map(|&(_, code)| code);
-                    let code = refused.unwrap_or_else(|| match topic_name::validate(name).is_ok() {
-                        true => ErrorCode::UnknownTopicOrPartition,
-                        false => ErrorCode::InvalidTopicException,
-                    });
-                    refusal(code, Some(name), Uuid::ZERO)
-                }
+                None => refusal(refusals.get(name).copied().unwrap_or_else(|| why_missing(name)), Some(name), Uuid::ZERO),
             }));
+            topics.extend(
+                hidden.into_iter().map(|name| MetadataResponseTopic { is_internal: false, ..refusal(DENIED, Some(name), Uuid::ZERO) }),
+            );
         }
     }
     if version >= 8 && request.include_topic_authorized_operations {
-        topics.iter_mut().for_each(|topic| topic.topic_authorized_operations = TOPIC_OPERATIONS);
+        for topic in topics.iter_mut().filter(|topic| topic.error_code != DENIED.code()) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations = access.operations(Resource::topic(name));
+            }
+        }
     }
     let mut response = MetadataResponse {
         brokers: alive_brokers(&image, &ctx.listener_name),
@@ -86,9 +93,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         ..Default::default()
     };
     if (8..=10).contains(&version) && request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = access.cluster_operations();
     }
     response
+}
+
+fn why_missing(name: &str) -> ErrorCode {
+    if topic_name::validate(name).is_ok() { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException }
 }
 
 fn alive_brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResponseBroker> {

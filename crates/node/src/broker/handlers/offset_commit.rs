@@ -11,8 +11,11 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::metadata::image::{MetadataImage, TopicImage};
+use crate::protocol::acls::AclOperation::Read;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -22,13 +25,16 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     let by_id = ctx.api_version >= 10;
     let image = broker.image();
     let mut response = OffsetCommitResponse::default();
+    let access = broker.access(ctx);
+    let of_group = access.check(Read, Resource::group(&request.group_id));
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = if by_id { image.topics.topic_by_id(topic.topic_id) } else { image.topics.topic(&topic.name) };
-        let Some(found) = found else {
-            let error = if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-            topic.partitions.iter().for_each(|p| add(&mut response, &topic, p.partition_index, error));
-            continue;
+        let found = match of_group.and_then(|()| find(access, &image, &topic, by_id)) {
+            Ok(found) => found,
+            Err(error) => {
+                topic.partitions.iter().for_each(|p| add(&mut response, &topic, p.partition_index, error));
+                continue;
+            }
         };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
@@ -61,6 +67,21 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         }
     }
     response
+}
+
+/// Returns the topic if it exists and the client may read it.
+fn find<'a>(
+    access: Access<'_>,
+    image: &'a MetadataImage,
+    topic: &OffsetCommitRequestTopic,
+    by_id: bool,
+) -> Result<&'a Arc<TopicImage>, ErrorCode> {
+    if by_id {
+        let found = image.topics.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        return access.check(Read, Resource::topic(&found.name)).map(|()| found);
+    }
+    access.check(Read, Resource::topic(&topic.name))?;
+    image.topics.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 fn same_topic(topic: &OffsetCommitResponseTopic, name: &str, id: crate::common::uuid::Uuid) -> bool {

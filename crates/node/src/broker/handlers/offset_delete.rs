@@ -3,27 +3,33 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::protocol::acls::AclOperation::{Delete, Read};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, mut request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    if let Err(error) = broker.access(ctx).check(Delete, Resource::group(&request.group_id)) {
+        return OffsetDeleteResponse { error_code: error.code(), ..Default::default() };
+    }
     let image = broker.image();
-    let mut unknown: Vec<OffsetDeleteResponseTopic> = Vec::new();
+    let mut refused: Vec<OffsetDeleteResponseTopic> = Vec::new();
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
-        let exists = |index: i32| image.topics.partition(&topic.name, index).is_some();
+        let allowed = broker.access(ctx).check(Read, Resource::topic(&topic.name));
+        let exists = |index: i32| allowed.is_ok() && image.topics.partition(&topic.name, index).is_some();
         let (exist, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions).into_iter().partition(|p| exists(p.partition_index));
         if !missing.is_empty() {
             let partition = |index: i32| OffsetDeleteResponsePartition {
                 partition_index: index,
-                error_code: ErrorCode::UnknownTopicOrPartition.code(),
+                error_code: allowed.err().unwrap_or(ErrorCode::UnknownTopicOrPartition).code(),
                 ..Default::default()
             };
             let partitions = missing.iter().map(|p| partition(p.partition_index)).collect();
-            unknown.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions, ..Default::default() });
+            refused.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions, ..Default::default() });
         }
         if !exist.is_empty() {
             topic.partitions = exist;
@@ -37,11 +43,11 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, mut requ
         return response;
     }
     for topic in response.topics.drain(..) {
-        match unknown.iter_mut().find(|other| other.name == topic.name) {
+        match refused.iter_mut().find(|other| other.name == topic.name) {
             Some(other) => other.partitions.extend(topic.partitions),
-            None => unknown.push(topic),
+            None => refused.push(topic),
         }
     }
-    response.topics = unknown;
+    response.topics = refused;
     response
 }

@@ -10,9 +10,11 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::uuid::Uuid;
+use crate::protocol::acls::AclOperation::Describe;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use crate::protocol::messages::offset_fetch_response::{
@@ -65,10 +67,14 @@ async fn fetch_group(
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
+    let access = broker.access(ctx);
+    if let Err(error) = access.check(Describe, Resource::group(&group.group_id)) {
+        return group_error(&group, error, ctx.api_version);
+    }
     let by_id = ctx.api_version >= 10;
     let image = broker.image();
     let asked = group.clone();
-    let mut unknown = Vec::new();
+    let mut refused = Vec::new();
     if by_id && let Some(topics) = group.topics.take() {
         let mut known = Vec::with_capacity(topics.len());
         for mut topic in topics {
@@ -77,16 +83,23 @@ async fn fetch_group(
                     topic.name.clone_from(&found.name);
                     known.push(topic);
                 }
-                None => unknown.push(topic_error(&topic, ErrorCode::UnknownTopicId)),
+                None => refused.push(topic_error(&topic, ErrorCode::UnknownTopicId)),
             }
         }
         group.topics = Some(known);
+    }
+    if let Some(topics) = &mut group.topics {
+        let denied = access.take_denied(Describe, topics, |topic| Resource::topic(&topic.name));
+        refused.extend(denied.iter().map(|topic| topic_error(topic, ErrorCode::TopicAuthorizationFailed)));
     }
     let all = group.topics.is_none();
     let mut response = match broker.groups.fetch_offsets(group, require_stable).await {
         Ok(response) => response,
         Err(error) => return group_error(&asked, error, ctx.api_version),
     };
+    if all {
+        access.hide(&mut response.topics, |topic| Resource::topic(&topic.name));
+    }
     if by_id && all {
         // The coordinator stores offsets by topic name. A deleted topic no longer has an id, so the
         // response omits it.
@@ -95,7 +108,7 @@ async fn fetch_group(
             !topic.topic_id.is_zero()
         });
     }
-    response.topics.extend(unknown);
+    response.topics.extend(refused);
     response
 }
 

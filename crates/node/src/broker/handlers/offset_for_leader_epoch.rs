@@ -4,23 +4,26 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::protocol::acls::AclOperation::{ClusterAction, Describe};
 use crate::protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
-    _ctx: &RequestContext,
+    ctx: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    let access = broker.access(ctx).or_on_cluster(ClusterAction);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut result = OffsetForLeaderTopicResult { topic: topic.topic, ..Default::default() };
+        let allowed = access.check(Describe, Resource::topic(&result.topic));
         for wanted in topic.partitions {
-            let log = broker
-                .replicas
-                .partition(&result.topic, wanted.partition)
+            let log = allowed
+                .and_then(|()| broker.replicas.partition(&result.topic, wanted.partition))
                 .and_then(|partition| partition.leader_log(wanted.current_leader_epoch));
             let unknown = EpochEndOffset { partition: wanted.partition, leader_epoch: -1, end_offset: -1, ..Default::default() };
             result.partitions.push(match log.map(|log| log.end_offset_for_epoch(wanted.leader_epoch)) {

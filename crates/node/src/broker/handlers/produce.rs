@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::coordinators::transaction_verification::{self, TransactionSupport, Verified};
 use crate::broker::leader_endpoints;
@@ -29,6 +30,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::coordinator::transaction::ProducerIdAndEpoch;
 use crate::metadata::image::MetadataImage;
+use crate::protocol::acls::AclOperation::Write;
 use crate::protocol::batch::{BatchError, BatchHeader, BatchView, Batches};
 use crate::protocol::compression::Compression;
 use crate::protocol::error_code::ErrorCode;
@@ -160,12 +162,17 @@ impl Transaction {
     async fn of(broker: &Broker, ctx: &RequestContext, image: &MetadataImage, request: &ProduceRequest) -> Result<Transaction, ErrorCode> {
         let mut batches = Vec::new();
         let mut producer = None;
+        let mut transactional_id = None;
         for topic in &request.topic_data {
             for data in &topic.partition_data {
                 let Some(Records::Bytes(records)) = &data.records else { continue };
-                let Some(header) = BatchHeader::parse(records).ok().filter(|it| it.is_transactional() && it.has_producer_id()) else {
+                let Some(header) = BatchHeader::parse(records).ok().filter(|it| it.is_transactional()) else { continue };
+                if transactional_id.is_none() {
+                    transactional_id = Some(authorized_transactional_id(broker.access(ctx), request)?);
+                }
+                if !header.has_producer_id() {
                     continue;
-                };
+                }
                 let this = ProducerIdAndEpoch { producer_id: header.producer_id, producer_epoch: header.producer_epoch };
                 if *producer.get_or_insert(this) != this {
                     return Err(ErrorCode::InvalidProducerIdMapping);
@@ -175,15 +182,17 @@ impl Transaction {
                     _ => Some(topic.name.as_str()),
                 };
                 // A batch that will be refused must not add its partition to the transaction.
-                let may_join =
-                    |name: &&str| image.topics.partition(name, data.index).is_some() && validate(ctx.api_version, records).is_ok();
+                let may_join = |name: &&str| {
+                    image.topics.partition(name, data.index).is_some()
+                        && validate(ctx.api_version, records).is_ok()
+                        && broker.access(ctx).silently().may(Write, Resource::topic(name))
+                };
                 if let Some(name) = name.filter(may_join) {
                     batches.push((TopicPartition::new(name, data.index), header.base_sequence));
                 }
             }
         }
-        let Some(producer) = producer else { return Ok(Transaction::default()) };
-        let Some(transactional_id) = &request.transactional_id else { return Err(ErrorCode::TransactionalIdAuthorizationFailed) };
+        let (Some(producer), Some(transactional_id)) = (producer, transactional_id) else { return Ok(Transaction::default()) };
         let support = TransactionSupport::of_produce(ctx.api_version);
         let verified = transaction_verification::verify(broker, transactional_id, producer, &batches, support).await;
         Ok(Transaction { verify: transaction_verification::is_required(broker), verified, support: Some(support) })
@@ -223,6 +232,12 @@ impl Transaction {
     }
 }
 
+/// Returns the transactional id of a request with transactional batches, if the client may use it.
+fn authorized_transactional_id<'a>(access: Access<'_>, request: &'a ProduceRequest) -> Result<&'a str, ErrorCode> {
+    let id = request.transactional_id.as_deref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    access.check(Write, Resource::transactional_id(id)).map(|()| id)
+}
+
 /// What the partitions of a request have in common.
 struct Shared<'a> {
     broker: &'a Broker,
@@ -244,14 +259,17 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
             None => refusal = Some(ErrorCode::UnknownTopicId),
         }
     }
+    if refusal.is_none() {
+        refusal = broker.access(ctx).for_partitions(topic.partition_data.len()).check(Write, Resource::topic(&response.name)).err();
+    }
+    let is_counted = refusal.is_none() && image.topics.topic(&response.name).is_some();
     if topic_name::is_internal(&response.name)
         && image.topics.topic(&response.name).is_some()
         && ctx.client_id.as_deref() != Some(ADMIN_CLIENT_ID)
     {
         refusal = refusal.or(Some(ErrorCode::InvalidTopicException));
     }
-    let exists = image.topics.topic(&response.name).is_some();
-    let counters = exists.then(|| broker.metrics.topics.of(&response.name));
+    let counters = is_counted.then(|| broker.metrics.topics.of(&response.name));
     for data in topic.partition_data {
         let index = data.index;
         let partition_at = response.partition_responses.len();

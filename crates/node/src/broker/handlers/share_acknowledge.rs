@@ -25,7 +25,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if !broker.share_groups_enabled() {
         return failed(ErrorCode::UnsupportedVersion);
     }
-    let key = match acknowledgements::session_key(request.group_id, request.member_id) {
+    let key = match acknowledgements::authorized_key(broker.access(ctx), request.group_id, request.member_id) {
         Ok(key) => key,
         Err(error) => return failed(error),
     };
@@ -43,7 +43,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         })
     });
     let rules = AcknowledgementRules { supports_renew: ctx.api_version >= 2, is_renew: request.is_renew_ack };
-    let acknowledged = acknowledgements::begin(broker, &key, rules, batches.collect()).finish().await;
+    let acknowledged = acknowledgements::begin(broker, broker.access(ctx), &key, rules, batches.collect()).finish().await;
     if request.share_session_epoch == FINAL_EPOCH {
         broker.shares.release_session(&key);
     }

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::leader_endpoints;
 use crate::broker::request_context::RequestContext;
@@ -21,6 +22,7 @@ use crate::broker::share::{
     AcknowledgementBatch, AcquireMode, FetchedPartition, SessionContext, SessionKey, ShareError, ShareFetch, TopicIdPartition,
     acknowledge_type,
 };
+use crate::protocol::acls::AclOperation::Read;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
@@ -36,7 +38,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if !broker.share_groups_enabled() {
         return failed(ErrorCode::UnsupportedVersion);
     }
-    let key = match acknowledgements::session_key(request.group_id.clone(), request.member_id.clone()) {
+    let key = match acknowledgements::authorized_key(broker.access(ctx), request.group_id.clone(), request.member_id.clone()) {
         Ok(key) => key,
         Err(error) => return failed(error),
     };
@@ -74,7 +76,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             })
         });
         let rules = AcknowledgementRules { supports_renew: ctx.api_version >= 2, is_renew: request.is_renew_ack };
-        Some(acknowledgements::begin(broker, &key, rules, batches.collect()))
+        Some(acknowledgements::begin(broker, broker.access(ctx), &key, rules, batches.collect()))
     } else {
         None
     };
@@ -132,15 +134,15 @@ async fn fetch(
     };
     let image = broker.image();
     let (mut fetched, mut known) = (Vec::new(), Vec::new());
-    for &(topic_id, index) in partitions {
-        let error = match image.topics.topic_by_id(topic_id) {
-            None => Some(ErrorCode::UnknownTopicId),
-            Some(topic) if topic.partition(index).is_none() => Some(ErrorCode::UnknownTopicOrPartition),
-            Some(_) => None,
-        };
-        match error {
-            Some(code) => fetched.push(FetchedPartition::failed((topic_id, index), ShareError { code, message: None })),
-            None => known.push((topic_id, index)),
+    for of_topic in partitions.chunk_by(|a, b| a.0 == b.0) {
+        let access = broker.access(ctx).for_partitions(of_topic.len());
+        let topic = image.topics.topic_by_id(of_topic[0].0).ok_or(ErrorCode::UnknownTopicId);
+        let topic = topic.and_then(|topic| access.check(Read, Resource::topic(&topic.name)).map(|()| topic));
+        for &(topic_id, index) in of_topic {
+            match topic.and_then(|topic| topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)) {
+                Ok(_) => known.push((topic_id, index)),
+                Err(code) => fetched.push(FetchedPartition::failed((topic_id, index), ShareError { code, message: None })),
+            }
         }
     }
     if known.is_empty() {

@@ -3,24 +3,20 @@
 
 use std::sync::Arc;
 
-use super::describe_groups::GROUP_OPERATIONS;
+use crate::broker::access::groups::described;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::share_group_describe_response::DescribedGroup;
 use crate::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     if !broker.share_groups_enabled() {
         let error_code = ErrorCode::UnsupportedVersion.code();
         let groups = request.group_ids.into_iter().map(|group_id| DescribedGroup { group_id, error_code, ..Default::default() });
         return ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
     }
-    let mut groups = broker.groups.describe_share_groups(request.group_ids).await;
-    if request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.authorized_operations = GROUP_OPERATIONS;
-        }
-    }
+    let describe = |ids| broker.groups.describe_share_groups(ids);
+    let groups = described(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await;
     ShareGroupDescribeResponse { groups, ..Default::default() }
 }

@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::acknowledgements::is_member_id_valid;
 use crate::broker::share::groups;
+use crate::protocol::acls::AclOperation::{Describe, Read};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
@@ -15,8 +17,14 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if !broker.share_groups_enabled() {
         return failed(ErrorCode::UnsupportedVersion);
     }
+    if let Err(error) = broker.access(ctx).check(Read, Resource::group(&request.group_id)) {
+        return failed(error);
+    }
     if !is_member_id_valid(&request.member_id) {
         return failed(ErrorCode::InvalidRequest);
+    }
+    if let Err(error) = broker.access(ctx).check_topics(Describe, request.subscribed_topic_names.iter().flatten()) {
+        return failed(error);
     }
     let (response, initialization) = broker.groups.share_group_heartbeat(ctx, request).await;
     if let Some(initialization) = initialization {

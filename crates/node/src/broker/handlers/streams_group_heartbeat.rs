@@ -5,12 +5,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::coordinator::group::streams::StatusCode;
+use crate::protocol::acls::AclOperation::{Create, Describe, Read};
 use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::protocol::messages::streams_group_heartbeat_request::Topology;
+use crate::protocol::messages::streams_group_heartbeat_response::Status;
 use crate::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 /// The number of topics whose errors a status shows.
@@ -29,26 +33,55 @@ pub(crate) async fn handle(
     if !broker.groups.is_streams_protocol_enabled() {
         return failed(ErrorCode::UnsupportedVersion, ErrorCode::UnsupportedVersion.message().to_owned());
     }
+    let access = broker.access(ctx);
+    let denied = |error: ErrorCode| StreamsGroupHeartbeatResponse { error_code: error.code(), ..Default::default() };
+    if let Err(error) = access.check(Read, Resource::group(&request.group_id)) {
+        return denied(error);
+    }
     if let Some(topology) = &request.topology
         && let Err(message) = check_names(topology)
     {
         return failed(ErrorCode::StreamsInvalidTopology, message);
     }
+    if let Err(error) = access.check_topics(Describe, request.topology.iter().flat_map(topics_of)) {
+        return denied(error);
+    }
     let group_id = request.group_id.clone();
     let answer = broker.groups.streams_group_heartbeat(ctx, request).await;
     let mut response = answer.response;
-    if answer.topics_to_create.is_empty() {
-        return response;
+    if !answer.topics_to_create.is_empty() {
+        create_topics(broker, ctx, &group_id, answer.topics_to_create, &mut response);
     }
-    let names: Vec<String> = answer.topics_to_create.iter().map(|topic| topic.name.clone()).collect();
+    response
+}
+
+/// Begins to create the internal topics if the client may create all of them. Adds to the response
+/// why they are still missing.
+fn create_topics(
+    broker: &Broker,
+    ctx: &RequestContext,
+    group_id: &str,
+    topics: Vec<CreatableTopic>,
+    response: &mut StreamsGroupHeartbeatResponse,
+) {
+    let mut names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let status_code = StatusCode::MissingInternalTopics as i8;
+    let missing = response.status.iter_mut().flatten().find(|status| status.status_code == status_code);
+    let denied = broker.access(ctx).or_on_cluster(Create).take_denied(Create, &mut names, |name| Resource::topic(name));
+    if !denied.is_empty() {
+        let status_detail = format!("Unauthorized to CREATE on topics {}.", denied.join(", "));
+        match missing {
+            Some(status) => status.status_detail += &format!("; {status_detail}"),
+            None => response.status.get_or_insert_default().push(Status { status_code, status_detail, ..Default::default() }),
+        }
+        return;
+    }
     // Errors are kept for two heartbeats: long enough to tell every member, and short enough to try
     // again soon.
-    let keep_ms = u64::try_from(broker.groups.streams_heartbeat_interval_ms(&group_id)).unwrap_or(0) * 2;
-    let topics =
-        CreateTopicsRequest { topics: answer.topics_to_create, timeout_ms: broker.config().request_timeout_ms, ..Default::default() };
+    let keep_ms = u64::try_from(broker.groups.streams_heartbeat_interval_ms(group_id)).unwrap_or(0) * 2;
+    let topics = CreateTopicsRequest { topics, timeout_ms: broker.config().request_timeout_ms, ..Default::default() };
     broker.streams_topics.create(ctx, broker.quotas.topic_creation(ctx), topics, keep_ms);
     let errors = broker.streams_topics.errors(&names);
-    let missing = response.status.iter_mut().flatten().find(|status| status.status_code == StatusCode::MissingInternalTopics as i8);
     if let Some(status) = missing
         && !errors.is_empty()
     {
@@ -58,11 +91,10 @@ pub(crate) async fn handle(
         }
         status.status_detail += &format!("; Creation failed: {shown}.");
     }
-    response
 }
 
-/// Refuses a topology that uses Kafka's internal topics or invalid topic names.
-fn check_names(topology: &Topology) -> Result<(), String> {
+/// Returns each topic once, in the order of the topology.
+fn topics_of(topology: &Topology) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     for subtopology in &topology.subtopologies {
         names.extend(subtopology.source_topics.iter().map(String::as_str));
@@ -70,9 +102,14 @@ fn check_names(topology: &Topology) -> Result<(), String> {
         names.extend(subtopology.repartition_source_topics.iter().map(|topic| topic.name.as_str()));
         names.extend(subtopology.state_changelog_topics.iter().map(|topic| topic.name.as_str()));
     }
-    // Each name is kept once, in the order of the topology.
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(*name));
+    names
+}
+
+/// Refuses a topology that uses Kafka's internal topics or invalid topic names.
+fn check_names(topology: &Topology) -> Result<(), String> {
+    let names = topics_of(topology);
     let chosen = |choose: &dyn Fn(&str) -> bool| names.iter().copied().filter(|name| choose(name)).collect::<Vec<_>>();
     let internal = chosen(&topic_name::is_internal);
     if !internal.is_empty() {

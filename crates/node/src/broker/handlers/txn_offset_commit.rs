@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::transaction_verification::{self, TransactionSupport};
 use crate::broker::request_context::RequestContext;
@@ -16,6 +17,7 @@ use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::coordinator::runtime::{TransactionalProducer, operation_error};
 use crate::coordinator::transaction::ProducerIdAndEpoch;
+use crate::protocol::acls::AclOperation::{Read, Write};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use crate::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
@@ -25,10 +27,17 @@ use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse}
 const NO_SEQUENCE: i32 = -1;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+    let access = broker.access(ctx);
+    let allowed = access.check(Write, Resource::transactional_id(&request.transactional_id));
+    let allowed = allowed.and_then(|()| access.check(Read, Resource::group(&request.group_id)));
     let image = broker.image();
     let mut response = TxnOffsetCommitResponse::default();
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
+        if let Err(error) = allowed.and_then(|()| access.check(Read, Resource::topic(&topic.name))) {
+            topic.partitions.iter().for_each(|it| add(&mut response, &topic.name, it.partition_index, error));
+            continue;
+        }
         let found = image.topics.topic(&topic.name);
         let (exist, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
             .into_iter()

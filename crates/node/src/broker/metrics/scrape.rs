@@ -1,5 +1,6 @@
 //! Answers one scrape: reads the counters and looks up everything else.
 
+mod access;
 mod cluster;
 mod groups;
 mod node;
@@ -40,6 +41,7 @@ pub(super) async fn scrape(broker: &Arc<Broker>, format: Format) -> String {
         cluster::quorum(&mut out, broker, &image, quorum, &now, &earlier);
     }
     cluster::other_nodes(&mut out);
+    access::authorizer(&mut out, broker, &image);
     groups::groups(&mut out, broker).await;
     groups::share_coordinator(&mut out, broker);
     node::telemetry(&mut out, broker);

@@ -10,6 +10,7 @@
 //! `LoggingController`, `RuntimeLoggerManager`.
 
 mod json;
+mod one_line;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -23,17 +24,22 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
+use self::one_line::OneLine;
 use super::load_bar::LogLines;
 use crate::common::loggers::{Line, logger_name, module_path};
 
 /// The logger that contains all others.
 pub(crate) const ROOT: &str = "root";
 
+/// The audit log. It has Kafka's name, because programs that collect it look for that.
+pub(crate) const AUTHORIZER: &str = "kafka.authorizer.logger";
+
 /// The levels of Kafka's loggers, in the order in which its texts name them.
 pub(crate) const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
-/// The topmost modules.
-const TOP: [&str; 12] = [
+/// The loggers that always exist.
+const TOP: [&str; 13] = [
+    AUTHORIZER,
     "ottla",
     "ottla::broker",
     "ottla::client",
@@ -221,7 +227,7 @@ pub(crate) fn start(format: LogFormat) {
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // If the log cannot be written, because a disk is full or nobody reads a pipe, its lines are
     // lost. Reporting this would write to standard error too, and panic.
-    let lines = fmt::layer().event_format(Line).with_writer(|| LogLines).with_ansi(colour).log_internal_errors(false);
+    let lines = fmt::layer().event_format(Line).with_writer(|| OneLine(LogLines)).with_ansi(colour).log_internal_errors(false);
     let (plain, objects) = match format {
         LogFormat::Text => (Some(lines), None),
         LogFormat::Json => (None, Some(json::Lines)),

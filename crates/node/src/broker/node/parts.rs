@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use crate::broker::access::AccessControl;
 use crate::broker::config::{BrokerConfig, DynamicConfig, NodeConfigSchema};
 use crate::broker::context::Node;
 use crate::broker::controller_link::heartbeat_connections::HeartbeatConnections;
@@ -70,6 +71,9 @@ impl NodeParts {
         // The configs come first, because all other parts use them. The cache comes last, so that a
         // client that sees a topic in the metadata can produce to it.
         let mut all: Vec<Arc<dyn Publisher>> = vec![Arc::clone(&dynamic_config) as _, Arc::clone(&quotas) as _];
+        let authorizer = dynamic_config.static_config().authorizer.clone();
+        let access_control = authorizer.map(|authorizer| Arc::new(AccessControl::new(authorizer, Arc::clone(&clock))));
+        all.extend(access_control.clone().map(|control| control as _));
         all.extend(publishers);
         all.extend([Arc::clone(&elections) as Arc<dyn Publisher>, Arc::clone(&metadata) as _]);
         let cluster_id = quorum.cluster_id().to_owned();
@@ -87,6 +91,7 @@ impl NodeParts {
             controller,
             heartbeat_connections: HeartbeatConnections::default(),
             metadata,
+            access_control,
             quotas,
         });
         if node.config().is_controller() {

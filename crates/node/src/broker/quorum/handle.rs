@@ -204,6 +204,14 @@ impl ControllerHandle {
         self.change(request, None, Into::into).await
     }
 
+    pub async fn create_acls(&self, request: CreateAclsRequest) -> CreateAclsResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    pub async fn delete_acls(&self, request: DeleteAclsRequest) -> DeleteAclsResponse {
+        self.change(request, None, Into::into).await
+    }
+
     pub async fn elect_leaders(&self, request: ElectLeadersRequest) -> ElectLeadersResponse {
         self.change(request, None, Into::into).await
     }

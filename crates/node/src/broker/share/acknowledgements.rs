@@ -6,15 +6,23 @@ use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::share::{AcknowledgementBatch, SessionKey, ShareError, TopicIdPartition, acknowledge_type};
+use crate::protocol::acls::AclOperation::Read;
 use crate::protocol::error_code::ErrorCode;
 
 /// The longest member id that a client of share groups may have.
 const MAX_MEMBER_ID_LENGTH: usize = 36;
 
+/// As [`session_key`], for a client that may read the group.
+pub(crate) fn authorized_key(access: Access<'_>, group_id: Option<String>, member_id: Option<String>) -> Result<SessionKey, ErrorCode> {
+    group_id.iter().try_for_each(|id| access.check(Read, Resource::group(id)))?;
+    session_key(group_id, member_id)
+}
+
 /// Returns the group and the member that sent a request, or an error if one of them is invalid.
-pub(crate) fn session_key(group_id: Option<String>, member_id: Option<String>) -> Result<SessionKey, ErrorCode> {
+fn session_key(group_id: Option<String>, member_id: Option<String>) -> Result<SessionKey, ErrorCode> {
     let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
     let member_id = member_id.filter(|id| is_member_id_valid(id)).ok_or(ErrorCode::InvalidRequest)?;
     Ok(SessionKey { group_id, member_id })
@@ -56,6 +64,7 @@ impl Acknowledgements {
 /// returns, and are persisted later.
 pub(crate) fn begin(
     broker: &Arc<Broker>,
+    access: Access<'_>,
     key: &SessionKey,
     rules: AcknowledgementRules,
     partitions: Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)>,
@@ -67,6 +76,7 @@ pub(crate) fn begin(
         let refused = match image.topics.topic_by_id(topic_id) {
             None => Some(ErrorCode::UnknownTopicId),
             Some(_) if !are_valid(&batches, rules) => Some(ErrorCode::InvalidRequest),
+            Some(topic) if !access.may(Read, Resource::topic(&topic.name)) => Some(ErrorCode::TopicAuthorizationFailed),
             Some(topic) if topic.partition(index).is_none() => Some(ErrorCode::UnknownTopicOrPartition),
             Some(_) => None,
         };

@@ -70,8 +70,10 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
         Response::BrokerHeartbeat(response) => vec![response.error_code],
         Response::BrokerRegistration(response) => vec![response.error_code],
         Response::ControllerRegistration(response) => vec![response.error_code],
+        Response::CreateAcls(response) => response.results.iter().map(|it| it.error_code).collect(),
         Response::CreatePartitions(response) => response.results.iter().map(|it| it.error_code).collect(),
         Response::CreateTopics(response) => response.topics.iter().map(|it| it.error_code).collect(),
+        Response::DeleteAcls(response) => response.filter_results.iter().map(|it| it.error_code).collect(),
         Response::DeleteTopics(response) => response.responses.iter().map(|it| it.error_code).collect(),
         Response::ElectLeaders(response) if response.error_code != 0 => vec![response.error_code],
         Response::ElectLeaders(response) => {

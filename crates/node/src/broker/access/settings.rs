@@ -1,0 +1,69 @@
+//! The properties that give a node an authorizer.
+//!
+//! Differs: Kafka 4 does not start with the authorizers that kept their ACLs in ZooKeeper. Here
+//! their names stand for `StandardAuthorizer`, which has the same rules.
+
+use std::collections::BTreeMap;
+
+use crate::security::acl::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, Authorizer, SUPER_USERS};
+use crate::security::principal::Principal;
+use crate::security::settings::{SettingError, Settings};
+
+const CLASS_NAME: &str = "authorizer.class.name";
+const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const FORMER: [&str; 2] = ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+
+/// The authorizer's own properties, which Kafka does not list among a broker's configs.
+pub(crate) const OF_AUTHORIZER: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND];
+
+/// Returns the authorizer, still without ACLs, if the properties ask for one.
+pub(crate) fn authorizer(properties: &BTreeMap<String, String>) -> Result<Option<Authorizer>, SettingError> {
+    let settings = Settings::from_iter(properties);
+    match settings.text(CLASS_NAME) {
+        None => Ok(None),
+        Some(class) if class == STANDARD || FORMER.contains(&class) => Authorizer::new(&settings).map(Some),
+        Some(class) => Err(SettingError(format!("{CLASS_NAME}={class}: ottla loads no Java classes; {STANDARD} is built in"))),
+    }
+}
+
+/// Returns warnings about properties that probably do not do what the operator expects.
+pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
+    let settings = Settings::from_iter(properties);
+    let Ok(Some(authorizer)) = authorizer(properties) else {
+        let set = OF_AUTHORIZER.into_iter().filter(|name| settings.text(name).is_some());
+        return set.map(|name| format!("{name} has no effect, and every client may do everything: set {CLASS_NAME}={STANDARD}")).collect();
+    };
+    let mut warnings = Vec::new();
+    if let Some(class) = settings.text(CLASS_NAME).filter(|class| *class != STANDARD) {
+        warnings.push(format!("{CLASS_NAME}={class} kept its ACLs in ZooKeeper; {STANDARD} is used instead"));
+    }
+    if authorizer.is_super_user(&Principal::anonymous()) {
+        warnings.push(format!("{SUPER_USERS} has User:ANONYMOUS, so every client without a login or a certificate may do everything"));
+    }
+    if settings.text(SUPER_USERS).is_some_and(|users| users.split(',').skip(1).any(|rest| rest.trim_start().starts_with("User:"))) {
+        warnings.push(format!("{SUPER_USERS}: a comma is part of a name; separate users with semicolons"));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn doubtful_properties_get_a_warning() {
+        for (class, users, said) in [
+            (STANDARD, "User:CN=a,O=b;User:c", None),
+            ("", "", None),
+            ("", "User:a", Some("super.users has no effect")),
+            (FORMER[0], "User:a", Some("StandardAuthorizer is used instead")),
+            (STANDARD, "User:a; User:ANONYMOUS", Some("without a login")),
+            (STANDARD, "User:a, User:b", Some("semicolons")),
+        ] {
+            let properties = [(CLASS_NAME, class), (SUPER_USERS, users)].map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+            assert_eq!(authorizer(&properties).expect("valid").is_none(), class.is_empty());
+            let warnings = warnings(&properties);
+            assert!(said.map_or(warnings.is_empty(), |said| warnings.len() == 1 && warnings[0].contains(said)), "{warnings:?}");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The responses to requests that are refused as a whole, because the client lacks a right on the
+//! cluster. Those to the controller's requests are in [`crate::controller::refusal`]. Source: the
+//! `getErrorResponse` methods of Kafka's request classes.
+
+use crate::controller::refusal::{Refuse, refuse_at_the_top, text};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::*;
+
+refuse_at_the_top! {
+    BeginQuorumEpochRequest BeginQuorumEpochResponse,
+    DescribeAclsRequest DescribeAclsResponse error_message,
+    DescribeLogDirsRequest DescribeLogDirsResponse,
+    EndQuorumEpochRequest EndQuorumEpochResponse,
+    EnvelopeRequest EnvelopeResponse,
+    FetchRequest FetchResponse,
+    FetchSnapshotRequest FetchSnapshotResponse,
+    ListConfigResourcesRequest ListConfigResourcesResponse,
+    UpdateRaftVoterRequest UpdateRaftVoterResponse,
+    VoteRequest VoteResponse,
+}
+
+impl Refuse for AlterReplicaLogDirsRequest {
+    fn refuse(&self, code: ErrorCode) -> AlterReplicaLogDirsResponse {
+        use alter_replica_log_dirs_response::*;
+        let partition =
+            |&partition_index| AlterReplicaLogDirPartitionResult { partition_index, error_code: code.code(), ..Default::default() };
+        let results = self.dirs.iter().flat_map(|dir| &dir.topics).map(|topic| AlterReplicaLogDirTopicResult {
+            topic_name: topic.name.clone(),
+            partitions: topic.partitions.iter().map(partition).collect(),
+            ..Default::default()
+        });
+        AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
+    }
+}
+
+impl Refuse for DescribeClientQuotasRequest {
+    fn refuse(&self, code: ErrorCode) -> DescribeClientQuotasResponse {
+        DescribeClientQuotasResponse { error_code: code.code(), error_message: None, entries: None, ..Default::default() }
+    }
+}
+
+impl Refuse for DescribeUserScramCredentialsRequest {
+    fn refuse(&self, code: ErrorCode) -> DescribeUserScramCredentialsResponse {
+        use describe_user_scram_credentials_response::*;
+        let result = DescribeUserScramCredentialsResult { error_code: code.code(), error_message: None, ..Default::default() };
+        let results = vec![result; self.users.as_ref().map_or(0, Vec::len)];
+        DescribeUserScramCredentialsResponse { error_code: code.code(), error_message: None, results, ..Default::default() }
+    }
+}
+
+macro_rules! refuse_share_partitions {
+    ($($request:ident $module:ident::$topic:ident),* $(,)?) => {
+        $(
+            impl Refuse for $request {
+                fn refuse(&self, code: ErrorCode) -> Self::Response {
+                    let refused = $module::PartitionResult { error_code: code.code(), error_message: text(code), ..Default::default() };
+                    let partition = |partition| $module::PartitionResult { partition, ..refused.clone() };
+                    let results = self.topics.iter().map(|topic| $module::$topic {
+                        topic_id: topic.topic_id,
+                        partitions: topic.partitions.iter().map(|it| partition(it.partition)).collect(),
+                        ..Default::default()
+                    });
+                    Self::Response { results: results.collect(), ..Default::default() }
+                }
+            }
+        )*
+    };
+}
+
+refuse_share_partitions! {
+    DeleteShareGroupStateRequest delete_share_group_state_response::DeleteStateResult,
+    InitializeShareGroupStateRequest initialize_share_group_state_response::InitializeStateResult,
+    ReadShareGroupStateRequest read_share_group_state_response::ReadStateResult,
+    ReadShareGroupStateSummaryRequest read_share_group_state_summary_response::ReadStateSummaryResult,
+    WriteShareGroupStateRequest write_share_group_state_response::WriteStateResult,
+}
