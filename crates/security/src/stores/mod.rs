@@ -48,6 +48,16 @@ enum StoredKey {
     Unusable(StoreError),
 }
 
+impl StoredKey {
+    fn decrypt(self, password: &str) -> Result<Vec<u8>, StoreError> {
+        match self {
+            StoredKey::Plain(key) => Ok(key),
+            StoredKey::Encrypted(key) => encryption::decrypt_key(&key, password),
+            StoredKey::Unusable(error) => Err(error),
+        }
+    }
+}
+
 /// The content of a store.
 #[derive(Default)]
 pub struct Store {
@@ -82,13 +92,14 @@ impl Store {
     /// Decrypts the keys. It skips those of an unsupported type, unless no others are left.
     pub fn identities(self, key_password: &str) -> Result<Vec<Identity>, StoreError> {
         let if_none = if self.keys.is_empty() { StoreError::NoKey } else { StoreError::UnsupportedKey };
-        let all = self.keys.into_iter().map(|(key, chain)| match key {
-            StoredKey::Plain(key) => Identity::new(&key, chain),
-            StoredKey::Encrypted(key) => Identity::new(&encryption::decrypt_key(&key, key_password)?, chain),
-            StoredKey::Unusable(error) => Err(error),
-        });
+        let all = self.keys.into_iter().map(|(key, chain)| Identity::new(&key.decrypt(key_password)?, chain));
         let usable: Vec<_> = all.filter(|identity| !matches!(identity, Err(StoreError::UnsupportedKey))).collect::<Result<_, _>>()?;
         if usable.is_empty() { Err(if_none) } else { Ok(usable) }
+    }
+
+    /// Decrypts the first key, which needs no certificate.
+    pub(crate) fn first_key(self, key_password: &str) -> Result<Vec<u8>, StoreError> {
+        self.keys.into_iter().next().ok_or(StoreError::NoKey)?.0.decrypt(key_password)
     }
 
     pub(crate) fn certificates(self) -> Result<Vec<Certificate>, StoreError> {

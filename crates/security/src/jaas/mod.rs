@@ -1,0 +1,94 @@
+//! Finds the JAAS options of a client or a listener: in `sasl.jaas.config`, or else in the file that
+//! `-Djava.security.auth.login.config` names in `KAFKA_OPTS`. Source: `JaasContext`.
+
+mod syntax;
+#[cfg(test)]
+mod tests;
+
+pub use self::syntax::{LoginModule, parse_file, parse_property};
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+use crate::text_file;
+
+pub(crate) const PROPERTY: &str = "sasl.jaas.config";
+pub(crate) const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+pub(crate) const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+pub(crate) const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+
+/// The login modules of a client, or of one mechanism of a listener.
+#[derive(Debug, Default)]
+pub(crate) struct JaasContext {
+    pub(crate) modules: Vec<LoginModule>,
+}
+
+impl JaasContext {
+    pub(crate) fn of_client(settings: &Settings) -> Result<JaasContext, SettingError> {
+        JaasContext::load(settings, &["KafkaClient"])
+    }
+
+    /// `settings` are those of one mechanism of `listener`.
+    pub(crate) fn of_listener(settings: &Settings, listener: &str) -> Result<JaasContext, SettingError> {
+        JaasContext::load(settings, &[&format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer"])
+    }
+
+    fn load(settings: &Settings, sections: &[&str]) -> Result<JaasContext, SettingError> {
+        let Some(text) = settings.prefixed_text(PROPERTY) else {
+            return JaasContext::of_file(&std::env::var("KAFKA_OPTS").unwrap_or_default(), sections);
+        };
+        parse_property(text).and_then(|module| JaasContext::new(vec![module])).map_err(|problem| settings.error(PROPERTY, problem))
+    }
+
+    /// Reads the first of `sections` that the file has.
+    fn of_file(java_options: &str, sections: &[&str]) -> Result<JaasContext, SettingError> {
+        let Some(path) = system_property(java_options, "java.security.auth.login.config") else { return Ok(JaasContext::default()) };
+        // A second `=` tells Java to read no other file.
+        let path = path.trim_start_matches('=');
+        let path = text_file::path_of_url(path).unwrap_or_else(|| path.into());
+        let text = text_file::read(&path).map_err(|problem| SettingError(format!("the JAAS file in KAFKA_OPTS: {problem}")))?;
+        let context = parse_file(&text).and_then(|mut file| {
+            let mut modules = sections.iter().find_map(|section| file.remove(*section)).unwrap_or_default();
+            // A section serves all mechanisms, and the others work without GSSAPI.
+            modules.retain(|module| !module.class.ends_with(".Krb5LoginModule"));
+            for (key, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
+                *value =
+                    expand(value.expose(), java_options).ok_or(format!("{key} has a ${{NAME}}, but KAFKA_OPTS has no -DNAME=VALUE"))?;
+            }
+            JaasContext::new(modules)
+        });
+        context.map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
+    }
+
+    fn new(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
+        match modules.iter().find(|module| ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE].contains(&module.class.as_str())) {
+            Some(other) => {
+                Err(format!("ottla cannot run the Java class {:?}; use {PLAIN_MODULE}, {SCRAM_MODULE} or {OAUTH_MODULE}", other.class))
+            }
+            None => Ok(JaasContext { modules }),
+        }
+    }
+
+    /// Returns the options of all modules of `class`. The first module that has an option counts.
+    pub(crate) fn module(&self, class: &str) -> LoginModule {
+        let modules = self.modules.iter().rev().filter(|module| module.class == class);
+        LoginModule { class: class.to_owned(), options: modules.flat_map(|module| module.options.clone()).collect() }
+    }
+}
+
+/// Returns the value of the last `-Dname=value`.
+fn system_property<'a>(java_options: &'a str, name: &str) -> Option<&'a str> {
+    let prefix = format!("-D{name}=");
+    let unquoted = |text: &'a str| text.trim_matches(['"', '\'']);
+    java_options.split_whitespace().rev().find_map(|option| unquoted(option).strip_prefix(&prefix)).map(unquoted)
+}
+
+/// Replaces each `${name}` with that system property. Returns `None` if one is not set.
+fn expand(mut value: &str, java_options: &str) -> Option<Secret> {
+    let mut expanded = String::new();
+    while let Some((before, rest)) = value.split_once("${")
+        && let Some((name, after)) = rest.split_once('}')
+    {
+        expanded.extend([before, if name == "/" { name } else { system_property(java_options, name)? }]);
+        value = after;
+    }
+    Some(Secret::new(expanded + value))
+}

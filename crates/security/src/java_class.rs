@@ -1,0 +1,69 @@
+//! The SASL properties that name Java classes. ottla does what Kafka's own classes do, and refuses
+//! any other class: to ignore one could admit clients that it would keep out.
+
+use crate::settings::{SettingError, Settings};
+
+const PACKAGE: &str = "org.apache.kafka.common.security.";
+
+/// A property, and the classes below [`PACKAGE`] that it may name.
+pub(crate) struct ClassProperty {
+    pub(crate) key: &'static str,
+    classes: &'static [&'static str],
+}
+
+pub(crate) const UNSECURED_VALIDATOR: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+pub(crate) const UNSECURED_LOGIN: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
+pub(crate) const JWT_BEARER_RETRIEVER: &str = "oauthbearer.JwtBearerJwtRetriever";
+
+// The package `secured` is where Kafka 3 had two of the handlers.
+pub(crate) const SERVER_HANDLER: ClassProperty = ClassProperty {
+    key: "sasl.server.callback.handler.class",
+    classes: &[
+        "plain.internals.PlainServerCallbackHandler",
+        "scram.internals.ScramServerCallbackHandler",
+        "oauthbearer.OAuthBearerValidatorCallbackHandler",
+        "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+        UNSECURED_VALIDATOR,
+    ],
+};
+pub(crate) const LOGIN_HANDLER: ClassProperty = ClassProperty {
+    key: "sasl.login.callback.handler.class",
+    classes: &["oauthbearer.OAuthBearerLoginCallbackHandler", "oauthbearer.secured.OAuthBearerLoginCallbackHandler", UNSECURED_LOGIN],
+};
+pub(crate) const CLIENT_HANDLER: ClassProperty = ClassProperty {
+    key: "sasl.client.callback.handler.class",
+    classes: &["authenticator.SaslClientCallbackHandler", "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler"],
+};
+pub(crate) const LOGIN: ClassProperty =
+    ClassProperty { key: "sasl.login.class", classes: &["authenticator.DefaultLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"] };
+pub(crate) const JWT_RETRIEVER: ClassProperty = ClassProperty {
+    key: "sasl.oauthbearer.jwt.retriever.class",
+    classes: &[
+        "oauthbearer.DefaultJwtRetriever",
+        "oauthbearer.ClientCredentialsJwtRetriever",
+        "oauthbearer.FileJwtRetriever",
+        JWT_BEARER_RETRIEVER,
+    ],
+};
+pub(crate) const JWT_VALIDATOR: ClassProperty = ClassProperty {
+    key: "sasl.oauthbearer.jwt.validator.class",
+    classes: &["oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator", "oauthbearer.ClientJwtValidator"],
+};
+
+impl ClassProperty {
+    /// Returns the class that the property names, without [`PACKAGE`].
+    pub(crate) fn read<'a>(&self, settings: &'a Settings) -> Result<Option<&'a str>, SettingError> {
+        let Some(name) = settings.text(self.key) else { return Ok(None) };
+        match name.strip_prefix(PACKAGE) {
+            Some(class) if self.classes.contains(&class) => Ok(Some(class)),
+            _ => {
+                Err(settings
+                    .error(self.key, format!("ottla cannot run the Java class {name}; remove the property to use the built-in login")))
+            }
+        }
+    }
+}
+
+pub(crate) fn full_name(class: &str) -> String {
+    format!("{PACKAGE}{class}")
+}

@@ -1,0 +1,143 @@
+//! The JWT with which a client proves its identity to an issuer (RFC 7523). Each request reads the
+//! files again, so they can be replaced. Sources: `AssertionSupplierFactory`, `AssertionUtils`.
+
+use std::path::{Path, PathBuf};
+
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair};
+use serde_json::{Value, json};
+
+use super::jwt::{self, Object};
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+use crate::stores::{Store, StoreError};
+use crate::{os_random, text_file};
+
+fn key(name: &str) -> String {
+    format!("sasl.oauthbearer.assertion.{name}")
+}
+
+pub(super) enum Assertion {
+    File(PathBuf),
+    Signed(Box<Signer>),
+}
+
+impl Assertion {
+    pub(super) fn is_configured(settings: &Settings) -> bool {
+        settings.text(&key("file")).or(settings.text(&key("claim.iss"))).is_some()
+    }
+
+    pub(super) fn new(settings: &Settings) -> Result<Assertion, SettingError> {
+        let assertion = match settings.text(&key("file")) {
+            Some(path) => Assertion::File(path.into()),
+            None => Assertion::Signed(Box::new(Signer::new(settings)?)),
+        };
+        // A mistake in a file shows before the first connection.
+        assertion.create(0).map_err(SettingError)?;
+        Ok(assertion)
+    }
+
+    pub(super) fn create(&self, now_ms: i64) -> Result<Secret, String> {
+        match self {
+            Assertion::File(path) => Ok(Secret::new(text_file::read(path).map_err(about("file"))?.trim())),
+            Assertion::Signed(signer) => signer.sign(now_ms / 1000),
+        }
+    }
+}
+
+fn about(name: &str) -> impl Fn(String) -> String {
+    move |problem| format!("{}: {problem}", key(name))
+}
+
+pub(super) struct Signer {
+    algorithm: String,
+    key_file: PathBuf,
+    passphrase: Option<Secret>,
+    template_file: Option<PathBuf>,
+    claims: Object,
+    exp_seconds: u32,
+    nbf_seconds: u32,
+    includes_jti: bool,
+}
+
+impl Signer {
+    fn new(settings: &Settings) -> Result<Signer, SettingError> {
+        let text = |name: &str| settings.text(&key(name));
+        let claim = |name: &str| Some((name.to_owned(), text(&format!("claim.{name}"))?.into()));
+        let no_key = || SettingError(format!("an assertion needs {} or {}", key("private.key.file"), key("file")));
+        Ok(Signer {
+            algorithm: text("algorithm").unwrap_or("RS256").to_uppercase(),
+            key_file: text("private.key.file").ok_or_else(no_key)?.into(),
+            passphrase: text("private.key.passphrase").map(Secret::new),
+            template_file: text("template.file").map(PathBuf::from),
+            claims: ["aud", "iss", "sub"].into_iter().filter_map(claim).collect(),
+            exp_seconds: settings.number(&key("claim.exp.seconds"), 300)?,
+            nbf_seconds: settings.number(&key("claim.nbf.seconds"), 60)?,
+            includes_jti: settings.boolean(&key("claim.jti.include"), false)?,
+        })
+    }
+
+    fn sign(&self, now_seconds: i64) -> Result<Secret, String> {
+        let template = self.template_file.as_deref().map(read_template).transpose().map_err(about("template.file"))?;
+        let (header, payload) = template.unwrap_or_default();
+        let mut header = Value::from(header);
+        header["alg"] = json!(self.algorithm);
+        header["typ"] = json!("JWT");
+        let mut claims: Value = self.claims.clone().into_iter().chain(payload).collect();
+        claims["iat"] = json!(now_seconds);
+        claims["exp"] = json!(now_seconds + i64::from(self.exp_seconds));
+        claims["nbf"] = json!(now_seconds - i64::from(self.nbf_seconds));
+        if self.includes_jti {
+            claims["jti"] = json!(os_random::nonce()?);
+        }
+        SigningKey::read(&self.key_file, self.passphrase.as_ref(), &self.algorithm)
+            .map_err(about("private.key.file"))?
+            .sign(&header, &claims)
+    }
+}
+
+/// Returns the header and the claims.
+fn read_template(path: &Path) -> Result<(Object, Object), String> {
+    let json: Option<Object> = serde_json::from_str(&text_file::read(path)?).ok();
+    let part = |name| json.as_ref()?.get(name).map_or(Some(Object::new()), |part| part.as_object().cloned());
+    part("header").zip(part("payload")).ok_or_else(|| format!("{} is not JSON with the objects \"header\" and \"payload\"", path.display()))
+}
+
+pub(super) enum SigningKey {
+    Rsa(RsaKeyPair),
+    P256(EcdsaKeyPair),
+}
+
+impl SigningKey {
+    pub(super) fn read(path: &Path, passphrase: Option<&Secret>, algorithm: &str) -> Result<SigningKey, String> {
+        let text = text_file::read(path)?;
+        // Kafka also takes base64 without the first and the last line of PEM.
+        let label = if passphrase.is_some() { "ENCRYPTED PRIVATE KEY" } else { "PRIVATE KEY" };
+        let pem = if text.contains("--BEGIN") { text } else { format!("-----BEGIN {label}-----{text}-----END {label}-----") };
+        let der = Store::read(pem.as_bytes(), None).and_then(|store| store.first_key(passphrase.map_or("", Secret::expose)));
+        let der = der.map_err(|error| match error {
+            StoreError::KeyPassword => format!("{} {error}: check {}", path.display(), key("private.key.passphrase")),
+            StoreError::Damaged => format!("{} is not a private key in PEM", path.display()),
+            _ => format!("{} {error}", path.display()),
+        })?;
+        let parsed = match algorithm {
+            "RS256" => RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).map(SigningKey::Rsa).ok(),
+            "ES256" => EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &SystemRandom::new()).map(SigningKey::P256).ok(),
+            _ => None,
+        };
+        const NEEDS: &str = "RS256 needs an RSA key of 2048 to 4096 bits, and ES256 a P-256 key in PKCS#8 with its public half";
+        parsed.ok_or_else(|| format!("{} cannot sign with {algorithm}: {NEEDS}", path.display()))
+    }
+
+    pub(super) fn sign(&self, header: &Value, claims: &Value) -> Result<Secret, String> {
+        let (signed, random) = (jwt::signed_part(header, claims), SystemRandom::new());
+        let signature = match self {
+            SigningKey::Rsa(key) => {
+                let mut signature = vec![0; key.public().modulus_len()];
+                key.sign(&RSA_PKCS1_SHA256, &random, signed.as_bytes(), &mut signature).map(|()| jwt::encode(signature))
+            }
+            SigningKey::P256(key) => key.sign(&random, signed.as_bytes()).map(jwt::encode),
+        };
+        Ok(Secret::new(format!("{signed}.{}", signature.map_err(|_| "the private key cannot sign the assertion")?)))
+    }
+}

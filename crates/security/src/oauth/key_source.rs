@@ -1,0 +1,96 @@
+//! Keeps an issuer's keys current. A login never waits for the issuer: a token that no key fits is
+//! refused, and makes a task load the keys again. Source: `RefreshingHttpsJwks`.
+//!
+//! Differs: Kafka pauses between reloads for each unknown key id. We pause for all together, so
+//! that strangers cannot make the broker flood the issuer.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::http::Endpoint;
+use super::jwks::{ALGORITHMS, Jwks};
+use super::jwt::Jwt;
+use crate::jaas::LoginModule;
+use crate::settings::{SettingError, Settings};
+use crate::text_file;
+
+pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+
+/// The least time between two reloads that tokens or failures cause.
+const PAUSE: Duration = Duration::from_secs(10);
+
+pub(super) struct KeySource {
+    keys: watch::Receiver<Jwks>,
+    reload: Arc<Notify>,
+    task: JoinHandle<()>,
+}
+
+impl KeySource {
+    pub(super) async fn start(settings: &Settings, module: &LoginModule) -> Result<KeySource, SettingError> {
+        let location = match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
+            Some(path) => Location::File(path),
+            None => Location::Http(Box::new(Endpoint::new(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?)),
+        };
+        const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
+        let interval = Duration::from_millis(settings.number(REFRESH, 3_600_000)?);
+        if interval.is_zero() {
+            return Err(settings.error(REFRESH, "must be at least 1"));
+        }
+        let keys = location.load().await.map_err(|problem| settings.error(JWKS_URL, problem))?;
+        if keys.is_empty() {
+            return Err(settings.error(JWKS_URL, format!("the JWKS has no key for {ALGORITHMS}; an RSA key needs at least 2048 bits")));
+        }
+        let (sender, keys) = watch::channel(keys);
+        let reload = Arc::new(Notify::new());
+        Ok(KeySource { keys, task: tokio::spawn(refresh(location, interval, reload.clone(), sender)), reload })
+    }
+
+    pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), String> {
+        self.keys.borrow().verify(jwt).inspect_err(|_| self.reload.notify_one())
+    }
+}
+
+impl Drop for KeySource {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn refresh(location: Location, interval: Duration, reload: Arc<Notify>, keys: watch::Sender<Jwks>) {
+    let pause = PAUSE.min(interval);
+    let mut wait = interval;
+    loop {
+        let _ = timeout(wait, reload.notified()).await;
+        wait = match location.load().await {
+            Ok(loaded) => {
+                keys.send_replace(loaded);
+                interval - pause
+            }
+            Err(problem) => {
+                tracing::warn!("Cannot reload {JWKS_URL}, so the previous keys stay in use: {problem}");
+                Duration::ZERO
+            }
+        };
+        sleep(pause).await;
+    }
+}
+
+enum Location {
+    File(PathBuf),
+    Http(Box<Endpoint>),
+}
+
+impl Location {
+    async fn load(&self) -> Result<Jwks, String> {
+        let (name, text) = match self {
+            Location::File(path) => (path.display().to_string(), text_file::read(path)?),
+            Location::Http(endpoint) => (endpoint.to_string(), endpoint.fetch(None).await?),
+        };
+        Jwks::parse(&text).map_err(|problem| format!("{name} is not a JWKS: {problem}"))
+    }
+}

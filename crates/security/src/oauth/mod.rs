@@ -1,0 +1,13 @@
+//! The tokens of OAUTHBEARER: how a client gets one, and how a broker checks it.
+
+mod assertion;
+mod http;
+pub mod jwks;
+pub mod jwt;
+mod key_source;
+mod retriever;
+#[cfg(test)]
+mod tests;
+pub(crate) mod token_source;
+mod unsecured;
+pub(crate) mod validator;

@@ -1,0 +1,79 @@
+//! Gets a token from an issuer, for a client's secret (RFC 6749) or for an assertion (RFC 7523).
+//! Sources: `ClientCredentialsJwtRetriever`, `JwtBearerJwtRetriever`, `JwtResponseParser`.
+//!
+//! Differs: the client leaves it to the broker to judge the token, which need not even be a JWT.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::Value;
+
+use super::assertion::Assertion;
+use super::http::{Endpoint, Form, url_encode};
+use super::jwt::Jwt;
+use crate::jaas::LoginModule;
+use crate::java_class::{JWT_BEARER_RETRIEVER, JWT_RETRIEVER};
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+
+pub(super) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
+const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
+
+pub(super) struct Retriever {
+    endpoint: Endpoint,
+    /// What all requests have in common.
+    form: Form,
+    /// The field that carries an assertion, and where that comes from.
+    assertion: Option<(&'static str, Assertion)>,
+}
+
+pub(super) struct Token {
+    pub(super) value: Secret,
+    pub(super) expires_at_ms: i64,
+}
+
+impl Retriever {
+    pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<Retriever, SettingError> {
+        let endpoint = Endpoint::new(settings, module, TOKEN_URL, "sasl.login")?;
+        let client_id = settings.text(CLIENT_ID).or(module.text("clientId"));
+        let mut form = Form { authorization: None, fields: vec![("grant_type", "client_credentials".to_owned())] };
+        let mut encode: fn(&str) -> String = url_encode;
+        let assertion = if JWT_RETRIEVER.read(settings)? == Some(JWT_BEARER_RETRIEVER) {
+            form.fields = vec![("grant_type", encode("urn:ietf:params:oauth:grant-type:jwt-bearer"))];
+            Some(("assertion", Assertion::new(settings)?))
+        } else if Assertion::is_configured(settings) {
+            form.fields.push(("client_assertion_type", encode("urn:ietf:params:oauth:client-assertion-type:jwt-bearer")));
+            form.fields.extend(client_id.map(|id| ("client_id", encode(id))));
+            Some(("client_assertion", Assertion::new(settings)?))
+        } else {
+            // As in Kafka, this property also decides about the scope.
+            if !settings.boolean("sasl.oauthbearer.header.urlencode", false)? {
+                encode = str::to_owned;
+            }
+            let credentials = client_id.zip(settings.text(CLIENT_SECRET).or(module.text("clientSecret")));
+            let (id, secret) = credentials.ok_or_else(|| settings.error(TOKEN_URL, format!("also set {CLIENT_ID} and {CLIENT_SECRET}")))?;
+            form.authorization = Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", encode(id), encode(secret)))));
+            None
+        };
+        form.fields.extend(settings.text("sasl.oauthbearer.scope").or(module.text("scope")).map(|scope| ("scope", encode(scope))));
+        Ok(Retriever { endpoint, form, assertion })
+    }
+
+    pub(super) async fn retrieve(&self, now_ms: i64) -> Result<Token, String> {
+        let mut form = self.form.clone();
+        if let Some((field, assertion)) = &self.assertion {
+            form.fields.push((field, url_encode(assertion.create(now_ms)?.expose())));
+        }
+        let body = self.endpoint.fetch(Some(&form)).await.map_err(|problem| format!("cannot get a token from {problem}"))?;
+        parse_response(&body, now_ms).ok_or_else(|| format!("the response of {} has no access_token: check {TOKEN_URL}", self.endpoint))
+    }
+}
+
+/// A token whose lifetime is unknown serves for one login.
+fn parse_response(body: &str, now_ms: i64) -> Option<Token> {
+    let json: Value = serde_json::from_str(body).ok()?;
+    let value =
+        ["access_token", "id_token"].iter().filter_map(|name| json[name].as_str()).map(str::trim).find(|value| !value.is_empty())?;
+    let claimed = Jwt::parse(value).and_then(|jwt| jwt.time_ms("exp")).unwrap_or_default();
+    let announced = now_ms.saturating_add(json["expires_in"].as_i64().unwrap_or(0).max(0).saturating_mul(1000));
+    Some(Token { value: Secret::new(value), expires_at_ms: claimed.unwrap_or(announced) })
+}

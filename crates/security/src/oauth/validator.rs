@@ -1,0 +1,162 @@
+//! Decides whether a broker accepts a token. Sources: `BrokerJwtValidator` with jose4j's
+//! `JwtConsumer`, `OAuthBearerUnsecuredValidatorCallbackHandler`.
+//!
+//! Differs:
+//! - Tokens need a signature unless the unsecured handler is named. Kafka checks no signature
+//!   unless both its other handler and a JWKS are named.
+//! - The scope of a signed token is not read. Kafka refuses blank and repeated scopes, and does
+//!   nothing else with them.
+
+use serde_json::Value;
+
+use super::jwt::Jwt;
+use super::key_source::{JWKS_URL, KeySource};
+use crate::jaas::{self, LoginModule};
+use crate::java_class::{self, JWT_VALIDATOR, SERVER_HANDLER, UNSECURED_VALIDATOR};
+use crate::quote::quote;
+use crate::settings::{SettingError, Settings};
+
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+
+/// Whom a valid token stands for, and until when.
+pub(crate) struct Bearer {
+    pub(crate) name: String,
+    pub(crate) expires_at_ms: i64,
+}
+
+pub(crate) struct BadToken {
+    /// The JSON for the client.
+    pub(crate) status: String,
+    pub(crate) reason: String,
+}
+
+impl From<String> for BadToken {
+    fn from(reason: String) -> BadToken {
+        BadToken { status: r#"{"status":"invalid_token"}"#.to_owned(), reason }
+    }
+}
+
+pub(crate) struct Validator {
+    subject_claim: String,
+    clock_skew_ms: i64,
+    rules: Rules,
+}
+
+enum Rules {
+    Signed(Signed),
+    Unsecured(Unsecured),
+}
+
+struct Signed {
+    keys: KeySource,
+    audiences: Vec<String>,
+    issuer: Option<String>,
+}
+
+struct Unsecured {
+    scope_claim: String,
+    required_scopes: Vec<String>,
+}
+
+impl Validator {
+    pub(crate) async fn new(settings: &Settings, module: &LoginModule) -> Result<Validator, SettingError> {
+        JWT_VALIDATOR.read(settings)?;
+        if SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
+            return Validator::unsecured(module).map_err(|problem| settings.error(jaas::PROPERTY, problem));
+        }
+        if settings.text(JWKS_URL).is_none() {
+            let (handler, class) = (settings.prefixed(SERVER_HANDLER.key), java_class::full_name(UNSECURED_VALIDATOR));
+            return Err(SettingError(format!(
+                "OAUTHBEARER needs the issuer's keys: set {JWKS_URL} (or, to accept unsigned tokens in a test, {handler}={class})"
+            )));
+        }
+        Ok(Validator {
+            subject_claim: settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
+            clock_skew_ms: i64::from(settings.number("sasl.oauthbearer.clock.skew.seconds", 30u32)?) * 1000,
+            rules: Rules::Signed(Signed {
+                keys: KeySource::start(settings, module).await?,
+                audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
+                issuer: settings.text(ISSUER).map(str::to_owned),
+            }),
+        })
+    }
+
+    fn unsecured(module: &LoginModule) -> Result<Validator, &'static str> {
+        let option = |name, default| module.text(&format!("unsecuredValidator{name}")).unwrap_or(default);
+        let skew: u32 =
+            option("AllowableClockSkewMs", "0").parse().map_err(|_| "unsecuredValidatorAllowableClockSkewMs must be 0 or more")?;
+        let rules = Rules::Unsecured(Unsecured {
+            scope_claim: option("ScopeClaimName", "scope").to_owned(),
+            required_scopes: option("RequiredScope", "").split_whitespace().map(str::to_owned).collect(),
+        });
+        Ok(Validator { subject_claim: option("PrincipalClaimName", "sub").to_owned(), clock_skew_ms: skew.into(), rules })
+    }
+
+    pub(crate) fn is_unsecured(&self) -> bool {
+        matches!(self.rules, Rules::Unsecured(_))
+    }
+
+    pub(crate) fn validate(&self, token: &str, now_ms: i64) -> Result<Bearer, BadToken> {
+        let jwt = Jwt::parse(token)?;
+        let start_claim = match &self.rules {
+            Rules::Signed(rules) => rules.check(&jwt).map(|()| "nbf")?,
+            Rules::Unsecured(rules) => rules.check(&jwt).map(|()| "iat")?,
+        };
+        let name = jwt.claim(&self.subject_claim).and_then(Value::as_str).map(|name| name.trim_matches(|c| c <= ' '));
+        let name = name.filter(|name| !name.is_empty()).ok_or_else(|| missing(&self.subject_claim))?;
+        let expires_at_ms = jwt.time_ms("exp")?.ok_or_else(|| missing("exp"))?;
+        let starts_at_ms = jwt.time_ms(start_claim)?.unwrap_or(0);
+        let problem = if now_ms - self.clock_skew_ms >= expires_at_ms {
+            format!("expired {} s ago", (now_ms - expires_at_ms) / 1000)
+        } else if now_ms + self.clock_skew_ms < starts_at_ms {
+            format!("is not valid for another {} s: compare the clocks", starts_at_ms.saturating_sub(now_ms) / 1000)
+        } else if expires_at_ms < starts_at_ms.max(jwt.time_ms("iat")?.unwrap_or(0)) {
+            "expires before it begins".to_owned()
+        } else {
+            return Ok(Bearer { name: name.to_owned(), expires_at_ms });
+        };
+        Err(format!("the token of {} {problem}", quote(name)).into())
+    }
+}
+
+impl Signed {
+    fn check(&self, jwt: &Jwt<'_>) -> Result<(), String> {
+        self.keys.verify(jwt)?;
+        jwt.time_ms("iat")?.ok_or_else(|| missing("iat"))?;
+        if let Some(expected) = &self.issuer {
+            let issuer = jwt.claim("iss").and_then(Value::as_str).ok_or_else(|| missing("iss"))?;
+            if issuer != expected {
+                return Err(format!("the token's issuer is {}, but {ISSUER} is {expected:?}", quote(issuer)));
+            }
+        }
+        // A token with an audience is for that audience alone, even if the broker expects none.
+        let audiences = jwt.strings("aud");
+        match jwt.claim("aud") {
+            None if self.audiences.is_empty() => Ok(()),
+            None => Err(missing("aud")),
+            Some(_) if self.audiences.iter().any(|expected| audiences.contains(&expected.as_str())) => Ok(()),
+            Some(_) => Err(format!("the token's audience is {}, which {AUDIENCE} does not list", quote(&audiences.join(",")))),
+        }
+    }
+}
+
+impl Unsecured {
+    fn check(&self, jwt: &Jwt<'_>) -> Result<(), BadToken> {
+        if jwt.algorithm() != "none" || !jwt.signature.is_empty() {
+            return Err("the token is signed, but the listener has the handler for unsecured tokens".to_owned().into());
+        }
+        let scopes = jwt.strings(&self.scope_claim);
+        match self.required_scopes.iter().find(|required| !scopes.iter().any(|scope| scope.trim() == *required)) {
+            Some(lacking) => Err(BadToken {
+                status: format!(r#"{{"status":"insufficient_scope", "scope":"[{}]"}}"#, self.required_scopes.join(", ")),
+                reason: format!("the token lacks the scope {lacking}"),
+            }),
+            None => Ok(()),
+        }
+    }
+}
+
+fn missing(claim: &str) -> String {
+    format!("the token lacks the claim {claim}")
+}

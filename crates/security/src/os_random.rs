@@ -1,0 +1,14 @@
+//! Random bytes that nobody can predict.
+
+use ring::rand::{SecureRandom, SystemRandom};
+
+pub(crate) fn bytes<const N: usize>() -> Result<[u8; N], String> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "the operating system provides no random numbers")?;
+    Ok(bytes)
+}
+
+/// Returns 128 random bits as hexadecimal digits.
+pub(crate) fn nonce() -> Result<String, String> {
+    Ok(format!("{:032x}", u128::from_be_bytes(bytes()?)))
+}

@@ -1,0 +1,166 @@
+//! The credentials of a client, and its half of one login. Source: `SaslClientCallbackHandler`.
+//!
+//! Differs: librdkafka's `sasl.mechanisms`, `sasl.username` and `sasl.password` work too.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::mechanism::{GSSAPI, Mechanism};
+use super::scram::client::{ScramClient, ScramExchange};
+use super::{oauthbearer, plain};
+use crate::jaas::{self, JaasContext, LoginModule};
+use crate::oauth::token_source::TokenSource;
+use crate::quote::quote;
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+use crate::{java_class, os_random};
+
+/// Logs in to brokers. All connections of a client share one, and with it the keys or the token.
+#[derive(Clone)]
+pub struct SaslClient {
+    mechanism: Mechanism,
+    credentials: Credentials,
+}
+
+#[derive(Clone)]
+enum Credentials {
+    Plain { user: String, password: Secret },
+    Scram(Arc<ScramClient>),
+    OAuthBearer { tokens: Arc<TokenSource>, extensions: Secret },
+}
+
+impl SaslClient {
+    /// Reads a client's properties. It does not use the network.
+    pub fn new(settings: &Settings) -> Result<SaslClient, SettingError> {
+        let name = settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).unwrap_or(GSSAPI);
+        let mechanism = Mechanism::parse(name).map_err(|problem| settings.error("sasl.mechanism", problem))?;
+        let context = match librdkafka_login(settings)? {
+            Some(module) => JaasContext { modules: vec![module] },
+            None => JaasContext::of_client(settings)?,
+        };
+        SaslClient::with(mechanism, settings, &context)
+    }
+
+    /// Reads how a node logs in to `listener` of other nodes, from its properties for that listener.
+    pub fn of_node(settings: &Settings, listener: &str, mechanism: &str) -> Result<SaslClient, SettingError> {
+        let settings = settings.of_mechanism(mechanism);
+        let mechanism = Mechanism::parse(mechanism)
+            .map_err(|problem| SettingError(format!("the SASL mechanism between nodes on listener {listener}: {problem}")))?;
+        SaslClient::with(mechanism, &settings, &JaasContext::of_listener(&settings, listener)?)
+    }
+
+    fn with(mechanism: Mechanism, settings: &Settings, context: &JaasContext) -> Result<SaslClient, SettingError> {
+        for property in [java_class::CLIENT_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
+            property.read(settings)?;
+        }
+        let credentials = match mechanism {
+            Mechanism::Plain => {
+                let Account { user, password, .. } = Account::find(settings, context, jaas::PLAIN_MODULE)?;
+                Credentials::Plain { user, password }
+            }
+            Mechanism::Scram(mechanism) => {
+                let Account { user, password, is_token } = Account::find(settings, context, jaas::SCRAM_MODULE)?;
+                Credentials::Scram(Arc::new(ScramClient::new(mechanism, user, password, is_token)))
+            }
+            Mechanism::OAuthBearer => {
+                let module = context.module(jaas::OAUTH_MODULE);
+                let extensions = oauthbearer::extensions(&module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
+                Credentials::OAuthBearer { tokens: Arc::new(TokenSource::new(settings, &module)?), extensions }
+            }
+        };
+        Ok(SaslClient { mechanism, credentials })
+    }
+
+    pub fn mechanism(&self) -> &'static str {
+        self.mechanism.name()
+    }
+
+    /// Begins a login and returns its first message. OAUTHBEARER may have to fetch a token for it.
+    pub async fn begin(&self, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), String> {
+        let (state, message) = match &self.credentials {
+            Credentials::Plain { user, password } => (State::SentPassword, plain::client_message(user, password)),
+            Credentials::Scram(client) => {
+                let (exchange, message) = client.begin(os_random::nonce()?);
+                (State::Scram(exchange), message)
+            }
+            Credentials::OAuthBearer { tokens, extensions } => {
+                // The box keeps the HTTP client out of the future of every connection.
+                (State::SentToken, oauthbearer::client_message(&Box::pin(tokens.token(now_ms)).await?, extensions)?)
+            }
+        };
+        Ok((ClientExchange(state), message))
+    }
+}
+
+impl fmt::Debug for SaslClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SaslClient").field(&self.mechanism()).finish()
+    }
+}
+
+/// Returns `sasl.username` and `sasl.password` as a login module, unless there is JAAS text.
+fn librdkafka_login(settings: &Settings) -> Result<Option<LoginModule>, SettingError> {
+    match [jaas::PROPERTY, "sasl.username", "sasl.password"].map(|key| settings.text(key)) {
+        [Some(_), ..] | [_, None, None] => Ok(None),
+        [_, Some(user), Some(password)] => {
+            let options = [("username", user), ("password", password)].map(|(key, value)| (key.to_owned(), Secret::new(value)));
+            Ok(Some(LoginModule { class: jaas::PLAIN_MODULE.to_owned(), options: options.into() }))
+        }
+        _ => Err(SettingError("only one of sasl.username and sasl.password is set: set both".to_owned())),
+    }
+}
+
+struct Account {
+    user: String,
+    password: Secret,
+    is_token: bool,
+}
+
+impl Account {
+    /// Prefers the module of `class`. As in Java, the name and password of another one work too.
+    fn find(settings: &Settings, context: &JaasContext, class: &str) -> Result<Account, SettingError> {
+        [&context.module(class)].into_iter().chain(&context.modules).find_map(Account::of).ok_or_else(|| {
+            let property = settings.prefixed(jaas::PROPERTY);
+            SettingError(format!(
+                "the login needs a user name and a password: set {property}={class} required username=\"NAME\" password=\"PASSWORD\";"
+            ))
+        })
+    }
+
+    fn of(module: &LoginModule) -> Option<Account> {
+        let option = |key| module.options.get(key).filter(|value| !value.expose().is_empty());
+        let is_token = module.text("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        Some(Account { user: option("username")?.expose().to_owned(), password: option("password")?.clone(), is_token })
+    }
+}
+
+/// The client's half of one login.
+pub struct ClientExchange(State);
+
+enum State {
+    SentPassword,
+    Scram(ScramExchange),
+    SentToken,
+    TokenRefused(String),
+}
+
+impl ClientExchange {
+    /// Takes the broker's reply. Returns the next message, or `None` if the client is logged in.
+    pub fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        match &mut self.0 {
+            State::Scram(exchange) => exchange.step(reply),
+            State::SentToken if !reply.is_empty() => {
+                self.0 = State::TokenRefused(quote(&String::from_utf8_lossy(reply)));
+                Ok(Some(oauthbearer::SEPARATOR.into()))
+            }
+            State::SentPassword | State::SentToken => Ok(None),
+            State::TokenRefused(status) => Err(format!("the broker refused the token: {status}")),
+        }
+    }
+}
+
+impl fmt::Debug for ClientExchange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientExchange").finish_non_exhaustive()
+    }
+}

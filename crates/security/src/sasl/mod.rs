@@ -1,0 +1,21 @@
+//! Both halves of a SASL login with PLAIN, SCRAM or OAUTHBEARER.
+//!
+//! An exchange takes a message and returns the next one. The broker and the client carry the
+//! messages in SaslAuthenticate requests.
+
+mod client;
+mod gs2;
+mod mechanism;
+mod oauthbearer;
+mod plain;
+mod scram;
+mod server;
+mod step;
+#[cfg(test)]
+pub(crate) mod tests;
+mod users;
+
+pub use self::client::{ClientExchange, SaslClient};
+pub use self::server::{SaslServer, ServerExchange};
+pub use self::step::{Login, Refusal, Step};
+pub use self::users::{ScramUser, TokenUser, Users};

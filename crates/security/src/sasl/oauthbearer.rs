@@ -1,0 +1,82 @@
+//! The messages of OAUTHBEARER (RFC 7628): the client sends a token. The broker answers a bad one
+//! with JSON, and ends the login when the client has acknowledged that.
+//!
+//! Sources: `OAuthBearerClientInitialResponse`, `OAuthBearerSaslServer`.
+//!
+//! Differs: a client cannot try another token in place of the acknowledgement. That would evade the
+//! delay after a failed login.
+
+use super::gs2;
+use super::mechanism::Mechanism;
+use super::step::{Login, Refusal, check_authorization_id};
+use crate::jaas::LoginModule;
+use crate::oauth::validator::Validator;
+use crate::secret::Secret;
+
+/// Ends each attribute and the message. Alone, it acknowledges an error.
+pub(super) const SEPARATOR: &str = "\x01";
+
+/// Returns the extensions among the JAAS options, as a part of the client's message.
+pub(super) fn extensions(module: &LoginModule) -> Result<Secret, String> {
+    let encode = |(key, value): (&str, &str)| {
+        let extension = format!("{key}={value}");
+        if key == "auth" || attribute(&extension) != Some((key, value)) {
+            return Err(format!("the extension {key:?} needs a name of letters other than auth, and a value of printable ASCII"));
+        }
+        Ok(extension + SEPARATOR)
+    };
+    module.below("extension_").chain(module.below("unsecuredLoginExtension_")).map(encode).collect::<Result<String, _>>().map(Secret::new)
+}
+
+pub(super) fn client_message(token: &Secret, extensions: &Secret) -> Result<Vec<u8>, String> {
+    if !is_token(token.expose()) {
+        return Err("what sasl.oauthbearer.token.endpoint.url provides is not a token: it is empty, or has spaces or quotes".to_owned());
+    }
+    Ok([gs2::HEADER, SEPARATOR, "auth=Bearer ", token.expose(), SEPARATOR, extensions.expose(), SEPARATOR].concat().into_bytes())
+}
+
+pub(super) enum Verdict {
+    Accepted(Login),
+    /// The broker sends the refusal's text as a challenge first.
+    BadToken(Refusal),
+}
+
+pub(super) fn check(validator: &Validator, message: &[u8], now_ms: i64) -> Result<Verdict, Refusal> {
+    let malformed = || Refusal::invalid_credentials(Mechanism::OAuthBearer.name(), "the OAUTHBEARER message is malformed");
+    let (id, token) = parse(message).ok_or_else(malformed)?;
+    let bearer = match validator.validate(token, now_ms) {
+        Ok(bearer) => bearer,
+        Err(bad) => return Ok(Verdict::BadToken(Refusal::new(bad.status, bad.reason))),
+    };
+    check_authorization_id(&id, &bearer.name).map_err(|refusal| {
+        let told = format!(
+            "Authentication failed: Client requested an authorization id ({id:.1000}) that is different from the token's principal name ({:.1000})",
+            bearer.name
+        );
+        Refusal { told, ..refusal }
+    })?;
+    Ok(Verdict::Accepted(Login { expires_at_ms: Some(bearer.expires_at_ms), ..Login::of_user(&bearer.name) }))
+}
+
+/// Returns the authorization id and the token. The broker has no use for extensions.
+fn parse(message: &[u8]) -> Option<(String, &str)> {
+    let (authorization_id, rest) = gs2::split_header(message)?;
+    let mut auth = None;
+    for part in rest.strip_prefix(SEPARATOR)?.strip_suffix(SEPARATOR)?.strip_suffix(SEPARATOR)?.split(SEPARATOR) {
+        if let ("auth", value) = attribute(part)? {
+            auth = Some(value);
+        }
+    }
+    let (scheme, token) = auth?.split_once(' ')?;
+    let token = token.trim_start_matches(' ');
+    (scheme.eq_ignore_ascii_case("bearer") && is_token(token)).then_some((authorization_id, token))
+}
+
+fn attribute(text: &str) -> Option<(&str, &str)> {
+    gs2::attribute(text).filter(|(_, value)| value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t\r\n".contains(&byte)))
+}
+
+fn is_token(text: &str) -> bool {
+    let text = text.trim_end_matches('=');
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_~+/.".contains(&byte))
+}

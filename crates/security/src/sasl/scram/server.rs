@@ -1,0 +1,123 @@
+//! The broker's half of SCRAM, for users and for delegation tokens. Source: `ScramSaslServer`.
+//!
+//! Differs:
+//! - An unknown user gets a made-up salt and is refused at the end, as a wrong password is. Kafka
+//!   refuses one message earlier, which tells strangers who exists.
+//! - librdkafka before 2.6.1 puts its own nonce in front of the combined one. Kafka 4 refuses that.
+//!   We accept it: the proof still covers our nonce, so nobody can replay it.
+//! - An expired token is refused even if the controller has not removed it yet.
+
+use std::collections::HashMap;
+use std::sync::{LazyLock, Mutex, PoisonError};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use ottla_wire::common::scram::Mechanism;
+
+use super::keys::{Keys, is_valid_proof, sign};
+use super::messages::{ClientFinal, ClientFirst};
+use crate::delegation_token::TokenKey;
+use crate::os_random;
+use crate::quote::quote;
+use crate::sasl::step::{Login, Refusal, Step, check_authorization_id};
+use crate::sasl::users::{ScramUser, Users};
+
+/// The key of the made-up salts. All listeners share it, so that they give the same answers.
+static SALT_KEY: LazyLock<Result<[u8; 32], String>> = LazyLock::new(os_random::bytes);
+
+pub(in crate::sasl) struct ScramServer {
+    mechanism: Mechanism,
+    token_key: Option<TokenKey>,
+    /// The keys of each token that a client has named. They are derived once, and only for tokens
+    /// that exist, so that strangers cannot keep the broker busy.
+    token_users: Mutex<HashMap<String, ScramUser>>,
+}
+
+/// A login that waits for the client's proof.
+pub(in crate::sasl) struct Challenged {
+    first: ClientFirst,
+    nonce: String,
+    pub(in crate::sasl) challenge: String,
+}
+
+impl ScramServer {
+    pub(in crate::sasl) fn new(mechanism: Mechanism, token_key: Option<TokenKey>) -> ScramServer {
+        ScramServer { mechanism, token_key, token_users: Mutex::default() }
+    }
+
+    /// Answers the client's first message.
+    pub(in crate::sasl) fn challenge(&self, message: &[u8], users: &dyn Users, server_nonce: &str) -> Result<Challenged, Refusal> {
+        let first = ClientFirst::parse(message).ok_or_else(|| self.refusal("the first SCRAM message is malformed"))?;
+        check_authorization_id(&first.authorization_id, &first.user)?;
+        let made_up = (self.made_up_salt(&first).map_err(|reason| self.refusal(reason))?, self.mechanism.min_iterations());
+        let user = users.scram(self.mechanism, &first.user).filter(|_| !first.is_token);
+        let (salt, iterations) = user.map_or(made_up, |user| (user.salt, user.iterations));
+        let nonce = format!("{}{server_nonce}", first.nonce);
+        let challenge = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
+        Ok(Challenged { first, nonce, challenge })
+    }
+
+    /// Checks the client's final message.
+    pub(in crate::sasl) fn verify(&self, challenged: &Challenged, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Refusal> {
+        let Challenged { first, nonce, challenge } = challenged;
+        let last = ClientFinal::parse(message).ok_or_else(|| self.refusal("the final SCRAM message is malformed"))?;
+        if last.nonce != nonce && last.nonce.strip_prefix(&first.nonce) != Some(nonce) {
+            return Err(self.refusal(format!("user {} answered with the nonce of another login", quote(&first.user))));
+        }
+        let auth_message = format!("{},{challenge},{}", first.bare, last.without_proof);
+        let found = if first.is_token { self.find_token(first, users, now_ms) } else { self.find_user(&first.user, users) };
+        // An unknown user takes as long to refuse as a wrong password.
+        let is_valid = is_valid_proof(self.mechanism, found.as_ref().map_or(&[], |(user, _)| &user.stored_key), &auth_message, &last.proof);
+        let (user, login) = found.map_err(|reason| self.refusal(reason))?;
+        if !is_valid {
+            let kind = if first.is_token { "delegation token" } else { "user" };
+            return Err(self.refusal(format!("wrong password for {kind} {}", quote(&first.user))));
+        }
+        let reply = format!("v={}", BASE64_STANDARD.encode(sign(self.mechanism, &user.server_key, &auth_message)));
+        Ok(Step::Done { reply: reply.into_bytes(), login })
+    }
+
+    fn find_user(&self, name: &str, users: &dyn Users) -> Result<(ScramUser, Login), String> {
+        let Some(user) = users.scram(self.mechanism, name) else {
+            let other = [Mechanism::ScramSha256, Mechanism::ScramSha512].into_iter().find(|other| users.scram(*other, name).is_some());
+            return Err(match other {
+                Some(other) => format!("user {} has a password only for {}", quote(name), other.name()),
+                None if users.token(name).is_some() => format!("{} is a delegation token: the client must set tokenauth=true", quote(name)),
+                None => format!("unknown user {}", quote(name)),
+            });
+        };
+        let least = self.mechanism.min_iterations();
+        if user.iterations < least {
+            return Err(format!("the password of user {} has fewer than {least} iterations: set it again", quote(name)));
+        }
+        Ok((user, Login::of_user(name)))
+    }
+
+    fn find_token(&self, first: &ClientFirst, users: &dyn Users, now_ms: i64) -> Result<(ScramUser, Login), String> {
+        let id = &first.user;
+        let key = self.token_key.as_ref().ok_or("the client has a delegation token, but delegation.token.secret.key is not set")?;
+        let token = users.token(id).ok_or_else(|| format!("unknown delegation token {}", quote(id)))?;
+        if token.expires_at_ms <= now_ms {
+            return Err(format!("delegation token {} has expired", quote(id)));
+        }
+        let salt = self.made_up_salt(first)?;
+        let mut known = self.token_users.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() == known.capacity() && !known.contains_key(id) {
+            known.retain(|id, _| users.token(id).is_some());
+        }
+        let derive = || Keys::derive(self.mechanism, &BASE64_STANDARD.encode(key.hmac(id)), salt, self.mechanism.min_iterations()).user;
+        let user = known.entry(id.clone()).or_insert_with(derive).clone();
+        Ok((user, Login { principal: token.owner, token_authenticated: true, expires_at_ms: Some(token.expires_at_ms) }))
+    }
+
+    /// Returns the salt of a token or of an unknown user. It looks like a stored salt, and does not
+    /// change while the process runs.
+    fn made_up_salt(&self, first: &ClientFirst) -> Result<Bytes, String> {
+        let hash = sign(self.mechanism, SALT_KEY.as_ref()?, &format!("{},{}", first.is_token, first.user));
+        Ok(hash.as_ref().iter().take(26).filter_map(|byte| char::from_digit(u32::from(byte % 32), 32)).collect::<String>().into())
+    }
+
+    fn refusal(&self, reason: impl Into<String>) -> Refusal {
+        Refusal::invalid_credentials(self.mechanism.name(), reason)
+    }
+}

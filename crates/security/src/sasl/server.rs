@@ -1,0 +1,168 @@
+//! The mechanisms of a listener, and the broker's half of one login. Source: `SaslChannelBuilder`.
+//!
+//! Differs: SCRAM and OAUTHBEARER need no JAAS text.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::mechanism::{GSSAPI, Mechanism};
+use super::oauthbearer::{self, Verdict};
+use super::plain::PlainServer;
+use super::scram::server::{Challenged, ScramServer};
+use super::step::{Refusal, Step};
+use super::users::Users;
+use crate::delegation_token::TokenKey;
+use crate::jaas::{self, JaasContext};
+use crate::oauth::validator::Validator;
+use crate::settings::{SettingError, Settings};
+use crate::{java_class, os_random};
+
+const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
+
+/// Checks the logins on one listener.
+#[derive(Clone)]
+pub struct SaslServer {
+    mechanisms: Vec<(&'static str, Checker)>,
+    warnings: Vec<String>,
+}
+
+#[derive(Clone)]
+enum Checker {
+    Plain(Arc<PlainServer>),
+    Scram(Arc<ScramServer>),
+    OAuthBearer(Arc<Validator>),
+}
+
+impl SaslServer {
+    /// Reads the properties of `listener`. For OAUTHBEARER it loads the issuer's keys, and keeps
+    /// them current until the server and its exchanges are dropped.
+    pub async fn new(settings: &Settings, listener: &str) -> Result<SaslServer, SettingError> {
+        let mut server = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() };
+        let (kerberos, mut names): (Vec<_>, Vec<_>) = settings.list(ENABLED_MECHANISMS).into_iter().partition(|name| *name == GSSAPI);
+        if names.is_empty() {
+            names.push(GSSAPI);
+        } else if !kerberos.is_empty() {
+            server.warnings.push(format!("listener {listener} does not offer GSSAPI, because ottla does not support Kerberos"));
+        }
+        for name in names {
+            let mechanism = Mechanism::parse(name).map_err(|problem| settings.error(ENABLED_MECHANISMS, problem))?;
+            let checker = server.checker(mechanism, &settings.of_mechanism(name), listener).await?;
+            server.mechanisms.push((mechanism.name(), checker));
+        }
+        Ok(server)
+    }
+
+    async fn checker(&mut self, mechanism: Mechanism, settings: &Settings, listener: &str) -> Result<Checker, SettingError> {
+        for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
+            property.read(settings)?;
+        }
+        let context = JaasContext::of_listener(settings, listener)?;
+        let property = settings.prefixed(jaas::PROPERTY);
+        if settings.text(jaas::PROPERTY).is_some() && settings.prefixed_text(jaas::PROPERTY).is_none() {
+            self.warnings.push(format!("{} is ignored: a node reads {property}", settings.name(jaas::PROPERTY)));
+        }
+        Ok(match mechanism {
+            Mechanism::Plain => {
+                let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE));
+                let no_users = format!(
+                    "listener {listener} has no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";",
+                    jaas::PLAIN_MODULE
+                );
+                if context.modules.is_empty() {
+                    return Err(SettingError(no_users));
+                }
+                self.warnings.extend((!server.has_users()).then_some(no_users));
+                Checker::Plain(Arc::new(server))
+            }
+            Mechanism::Scram(mechanism) => Checker::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::of(settings)))),
+            Mechanism::OAuthBearer => {
+                let validator = Validator::new(settings, &context.module(jaas::OAUTH_MODULE)).await?;
+                if validator.is_unsecured() {
+                    self.warnings.push(format!(
+                        "listener {listener} accepts OAUTHBEARER tokens without a signature: anybody can log in as any user"
+                    ));
+                }
+                Checker::OAuthBearer(Arc::new(validator))
+            }
+        })
+    }
+
+    /// Returns the names of the enabled mechanisms.
+    pub fn mechanisms(&self) -> Vec<&'static str> {
+        self.mechanisms.iter().map(|(name, _)| *name).collect()
+    }
+
+    /// Returns what the operator should know about the properties.
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.clone()
+    }
+
+    /// Begins a login. Returns `None` if `mechanism` is not enabled.
+    pub fn begin(&self, mechanism: &str) -> Option<ServerExchange> {
+        let (mechanism, checker) = self.mechanisms.iter().find(|(name, _)| *name == mechanism)?;
+        Some(ServerExchange { mechanism, state: State::Begun(checker.clone()) })
+    }
+}
+
+impl fmt::Debug for SaslServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SaslServer").field(&self.mechanisms()).finish()
+    }
+}
+
+/// The broker's half of one login.
+pub struct ServerExchange {
+    mechanism: &'static str,
+    state: State,
+}
+
+enum State {
+    Begun(Checker),
+    AwaitsProof(Arc<ScramServer>, Challenged),
+    AwaitsAcknowledgement(Refusal),
+    Ended,
+}
+
+impl ServerExchange {
+    /// Takes the client's next message.
+    pub fn step(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Step {
+        self.advance(message, users, now_ms).unwrap_or_else(Step::Refused)
+    }
+
+    fn advance(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Refusal> {
+        match std::mem::replace(&mut self.state, State::Ended) {
+            State::Begun(Checker::Plain(server)) => server.check(message),
+            State::Begun(Checker::Scram(server)) => {
+                let nonce = os_random::nonce().map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
+                let challenged = server.challenge(message, users, &nonce)?;
+                Ok(self.challenge(challenged.challenge.clone(), State::AwaitsProof(server, challenged)))
+            }
+            State::Begun(Checker::OAuthBearer(validator)) => Ok(match oauthbearer::check(&validator, message, now_ms)? {
+                Verdict::Accepted(login) => Step::Done { reply: Vec::new(), login },
+                Verdict::BadToken(refusal) => self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal)),
+            }),
+            State::AwaitsProof(server, challenged) => server.verify(&challenged, message, users, now_ms),
+            State::AwaitsAcknowledgement(refusal) => Err(refusal),
+            State::Ended => Err(Refusal::invalid_credentials(self.mechanism, "the client sent a message after the end of the login")),
+        }
+    }
+
+    fn challenge(&mut self, challenge: String, next: State) -> Step {
+        self.state = next;
+        Step::Challenge(challenge.into_bytes())
+    }
+
+    /// Returns the refusal that the next step will give. Some clients hang up before that.
+    pub fn pending_refusal(&self) -> Option<&Refusal> {
+        match &self.state {
+            State::AwaitsAcknowledgement(refusal) => Some(refusal),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Debug for ServerExchange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ServerExchange").field(&self.mechanism).finish()
+    }
+}
