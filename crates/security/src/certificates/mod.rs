@@ -15,6 +15,6 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod authority;
+pub(crate) mod authority;
 
 pub use self::authority::{Authority, CertificatesError, Issued, Validity};

@@ -13,3 +13,6 @@ mod verifier;
 pub use self::client::{ClientTls, server_name};
 pub use self::in_memory::handshake_in_memory;
 pub use self::server::{CertificateInfo, ServerTls};
+
+#[cfg(test)]
+mod tests;

@@ -5,3 +5,6 @@ pub(crate) mod host_name;
 pub mod mapping_rules;
 pub mod name;
 pub(crate) mod trust;
+
+#[cfg(test)]
+mod tests;

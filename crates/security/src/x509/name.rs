@@ -1,5 +1,8 @@
 //! Distinguished names as text. ACLs contain this text, so it must equal Java's to the byte.
 //! Sources: RFC 2253, `X500Principal.getName`.
+//!
+//! This follows Java 25. Java 17.0.15 reads every type of string as UTF-8, which garbles a BMPString
+//! and the letters of a TeletexString that are not ASCII.
 
 use std::fmt;
 

@@ -127,6 +127,7 @@ impl Search<'_> {
             self.path.push(issuer);
             match link.and_then(|()| if is_trusted { self.check_name_constraints() } else { self.extend(issuer) }) {
                 Ok(()) => return Ok(()),
+                Err(_) if self.signatures_left == 0 => return Err("has too many possible issuers".to_owned()),
                 Err(problem) => first_problem.get_or_insert(problem),
             };
             self.path.pop();

@@ -1,0 +1,10 @@
+//! `ssl.principal.mapping.rules`, and a subject to apply them to.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla::security::x509::mapping_rules::MappingRules;
+
+fuzz_target!(|input: (&str, &str)| {
+    let (rules, subject) = input;
+    let _ = MappingRules::parse(&format!("RULE:{rules}")).and_then(|rules| rules.apply(subject));
+});

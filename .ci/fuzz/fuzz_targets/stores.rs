@@ -1,0 +1,12 @@
+//! Keystores, truststores and single certificates. The files in tests/golden/tls are good seeds.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla::security::stores::Store;
+
+fuzz_target!(|data: &[u8]| {
+    // Without a password, no checksum keeps changed bytes from the parsers.
+    for password in [None, Some("store-secret")] {
+        let _ = Store::read(data, password).and_then(|store| store.identities("key-secret"));
+    }
+});

@@ -1,0 +1,46 @@
+//! What a client may send to a listener that requires certificates. No bytes may finish a handshake.
+#![no_main]
+
+use std::sync::LazyLock;
+
+use libfuzzer_sys::fuzz_target;
+use ottla::security::security_protocol::SecurityProtocol;
+use ottla::security::settings::Settings;
+use ottla::security::tls::ServerTls;
+
+static LISTENER: LazyLock<ServerTls> = LazyLock::new(|| {
+    let settings = Settings::from_iter([
+        ("ssl.keystore.key", include_str!("../../../tests/golden/tls/ed25519.pem")),
+        ("ssl.truststore.certificates", include_str!("../../../tests/golden/tls/ca.pem")),
+        ("ssl.client.auth", "required"),
+    ]);
+    ServerTls::new(&settings, SecurityProtocol::Ssl).expect("usable stores")
+});
+
+/// A ClientHello of TLS 1.2, in which the client's certificates follow without encryption.
+const HELLO: &[u8] = b"\x16\x03\x03\0\x3f\x01\0\0\x3b\x03\x0301234567890123456789012345678901\0\0\x02\xc0\x2b\x01\0\
+    \0\x10\0\x0a\0\x04\0\x02\0\x1d\0\x0d\0\x04\0\x02\x08\x07";
+
+/// Returns whether the listener waits for more.
+fn feed(mut bytes: &[u8]) -> bool {
+    let mut connection = rustls::ServerConnection::new(LISTENER.config()).expect("a valid config");
+    while connection.read_tls(&mut bytes).is_ok_and(|length| length > 0) {
+        if let Err(error) = connection.process_new_packets() {
+            assert!(!LISTENER.explain(&error).contains('\n'));
+            return false;
+        }
+    }
+    assert!(connection.is_handshaking());
+    true
+}
+
+fn with_length(width: usize, bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u32).to_be_bytes()[4 - width..], bytes].concat()
+}
+
+fuzz_target!(init: assert!(feed(HELLO)), |data: &[u8]| {
+    feed(data);
+    feed(&[HELLO, data].concat());
+    let as_certificate = [&[0x0b][..], &with_length(3, &with_length(3, &with_length(3, data)))].concat();
+    feed(&[HELLO, b"\x16\x03\x03", &with_length(2, &as_certificate)].concat());
+});
