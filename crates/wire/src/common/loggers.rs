@@ -14,10 +14,11 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 /// The crates of the workspace, and the names that programs use for them.
-const CRATES: [(&str, &str); 5] = [
+const CRATES: [(&str, &str); 6] = [
     ("ottla_client", "ottla::client"),
     ("ottla_log", "ottla"),
     ("ottla_node", "ottla"),
+    ("ottla_security", "ottla::security"),
     ("ottla_tools", "ottla::tools"),
     ("ottla_wire", "ottla"),
 ];

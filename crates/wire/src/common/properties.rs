@@ -50,7 +50,7 @@ pub fn is_quoted(value: &str) -> bool {
 
 fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
     let mut file = PropertiesFile::default();
-    let mut lines = (1..).zip(lines(bytes));
+    let mut lines = (1..).zip(lines(bytes)).peekable();
     while let Some((line, first)) = lines.next() {
         let (first, mut is_latin1) = decode(first);
         if first.is_empty() || first.starts_with(['#', '!']) {
@@ -67,7 +67,14 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
         let (key, value) = split(&logical);
         let error = ParsePropertiesError { line };
         let key = unescape(key).ok_or_else(|| error.clone())?;
-        let value = unescape(value).ok_or(error)?;
+        let mut value = unescape(value).ok_or(error)?;
+        if is_open_pem(&value) {
+            // Otherwise each line of a private key would be logged as the name of an unknown config.
+            while let Some((_, next)) = lines.next_if(|(_, next)| is_pem_line(next)) {
+                value.extend(["\n", &decode(next).0]);
+            }
+            file.warnings.push(format!("line {line}: Java reads only the first line of {key}; end all but its last with a backslash"));
+        }
         if is_latin1 {
             file.warnings.push(format!("line {line}: {key} is not UTF-8 and was read as Latin-1; save the file as UTF-8"));
         }
@@ -77,6 +84,18 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
         file.properties.insert(key, value);
     }
     Ok(file)
+}
+
+/// Returns whether `value` begins a PEM block and does not end it.
+fn is_open_pem(value: &str) -> bool {
+    value.starts_with("-----BEGIN ") && !value.contains("-----END ")
+}
+
+/// Returns whether a line is base64 or the edge of a PEM block.
+fn is_pem_line(line: &[u8]) -> bool {
+    let (line, _) = decode(line);
+    let digits = line.trim_end().trim_end_matches('=');
+    line.starts_with("-----") || (!digits.is_empty() && digits.chars().all(|c| c.is_ascii_alphanumeric() || c == '+' || c == '/'))
 }
 
 /// Returns the lines without their ends.
@@ -170,6 +189,14 @@ mod tests {
 
     fn one(key: &str, value: &str) -> Vec<(String, String)> {
         vec![(key.to_owned(), value.to_owned())]
+    }
+
+    #[test]
+    fn a_pasted_key_is_one_value() {
+        let pem = "-----BEGIN PRIVATE KEY-----\nMIGH+/\nAg==\n-----END PRIVATE KEY-----";
+        let file = read(format!("ssl.keystore.key={pem}\nacks=1\n").as_bytes()).expect("well-formed");
+        assert_eq!(Vec::from_iter(file.properties), [one("acks", "1"), one("ssl.keystore.key", pem)].concat());
+        assert_eq!(file.warnings.len(), 1);
     }
 
     #[test]
