@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::config::ConfigError;
-use super::conn::{ConnectFailures, RequestError};
+use super::conn::{AuthenticationError, ConnectFailures, Disconnect, RequestError};
 use crate::protocol::error_code::ErrorCode;
 
 /// Why a call failed. It is cheap to clone, because one failed request fails every item that was in
@@ -57,6 +57,15 @@ impl ClientError {
     /// Returns whether a broker refused the request with this error.
     pub fn is(&self, code: ErrorCode) -> bool {
         self.code() == Some(code)
+    }
+
+    /// Returns the reason if a TLS handshake or a login has failed.
+    pub fn authentication(&self) -> Option<&AuthenticationError> {
+        match self {
+            ClientError::Connect(failures) => failures.authentication(),
+            ClientError::Request(RequestError::Disconnected { reason: Disconnect::Authentication(error), .. }) => Some(error),
+            _ => None,
+        }
     }
 
     /// Returns whether the error concerns a whole transaction.

@@ -17,6 +17,7 @@ mod committed;
 pub mod config;
 pub mod conn;
 pub mod consumer;
+mod credentials;
 mod dns;
 pub mod error;
 mod guard;
@@ -35,4 +36,5 @@ pub use error::{ApiError, ClientError, TransactionError};
 pub use guard::ChangeGuard;
 pub use producer::{Producer, ProducerRecord};
 
+use ottla_security as security;
 use ottla_wire::{common, protocol};

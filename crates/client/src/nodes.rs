@@ -8,10 +8,20 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::conn::{ConnectFailures, Connection, ConnectionOptions, RequestError};
-use super::pool::connect_any;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, RequestError};
+use super::pool::{self, connect_any};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
+use crate::security::settings::SettingError;
+
+/// How often the log says at most that other nodes do not let this one in.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The credentials of a node, which change with its configs, or the reason why it has none.
+pub type NodeCredentials = watch::Receiver<Result<Credentials, SettingError>>;
 
 /// What a connection is used for. A node responds to the requests of one connection in their order,
 /// so a fetch that waits for records would delay every request behind it.
@@ -48,12 +58,19 @@ type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 #[derive(Debug)]
 pub struct NodeConnections {
     options: ConnectionOptions,
+    credentials: NodeCredentials,
+    warned_at: Mutex<Option<Instant>>,
     slots: Mutex<HashMap<(Purpose, String, u16), Slot>>,
 }
 
 impl NodeConnections {
+    /// Returns connections to PLAINTEXT listeners.
     pub fn new(options: ConnectionOptions) -> NodeConnections {
-        NodeConnections { options, slots: Mutex::default() }
+        NodeConnections::with_credentials(options, watch::channel(Ok(Credentials::default())).1)
+    }
+
+    pub fn with_credentials(options: ConnectionOptions, credentials: NodeCredentials) -> NodeConnections {
+        NodeConnections { options, credentials, warned_at: Mutex::default(), slots: Mutex::default() }
     }
 
     /// Returns the open connection to `host:port` for this purpose, or makes one.
@@ -66,9 +83,31 @@ impl NodeConnections {
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(connection.clone());
         }
-        let (connection, _) = connect_any(&[(host.to_owned(), port)], &self.options).await?;
+        let connection = self.connect((host.to_owned(), port)).await?;
         *slot = Some(connection.clone());
         Ok(connection)
+    }
+
+    async fn connect(&self, server: (String, u16)) -> Result<Connection, ConnectFailures> {
+        let credentials = self.credentials.borrow().clone().map_err(|error| {
+            let failure = ConnectFailure { server: pool::text(&server), address: None, error: ConnectError::Io(error.0) };
+            self.warned(ConnectFailures { failures: vec![failure] })
+        })?;
+        match connect_any(&[server], &self.options, &credentials).await {
+            Ok((connection, _)) => Ok(connection),
+            Err(failures) if failures.authentication().is_some() => Err(self.warned(failures)),
+            Err(failures) => Err(failures),
+        }
+    }
+
+    /// Logs a failure that only an operator can mend. The callers just try again.
+    fn warned(&self, failures: ConnectFailures) -> ConnectFailures {
+        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!("this node {failures}");
+        }
+        failures
     }
 
     /// Sends a request in the highest common version, and waits at most `limit` for the response.

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::config::ClientConfig;
-use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions};
+use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 use super::dns::resolve;
 use super::lost_brokers::Losses;
 use super::retry::Backoff;
@@ -50,6 +50,7 @@ type SharedSlot = Arc<tokio::sync::Mutex<Slot>>;
 
 pub(super) struct Pool {
     options: ConnectionOptions,
+    credentials: Credentials,
     reconnects: Backoff,
     /// The time limits for setting up a connection, which grow after each timeout.
     setup_timeouts: Backoff,
@@ -69,11 +70,16 @@ impl Pool {
             slots: Mutex::default(),
             losses: Arc::default(),
             options,
+            credentials: config.credentials().clone(),
         }
     }
 
     pub(super) fn options(&self) -> &ConnectionOptions {
         &self.options
+    }
+
+    pub(super) fn credentials(&self) -> &Credentials {
+        &self.credentials
     }
 
     pub(super) fn losses(&self) -> Arc<Losses> {
@@ -101,7 +107,7 @@ impl Pool {
         }
         let server = (host.to_owned(), port);
         let options = ConnectionOptions { setup_timeout: self.setup_timeouts.base(slot.timeouts), ..self.options.clone() };
-        match connect_any(std::slice::from_ref(&server), &options).await {
+        match connect_any(std::slice::from_ref(&server), &options, &self.credentials).await {
             Ok((connection, _)) => {
                 self.keep(&mut slot, &server, connection.clone());
                 Ok(connection)
@@ -204,7 +210,11 @@ where
 /// Connects to the first of several servers that responds. Tries all their addresses in order, each
 /// a little later than the one before, within one setup timeout for all of them. Returns the
 /// connection and the index of its server.
-pub(super) async fn connect_any(servers: &[(String, u16)], options: &ConnectionOptions) -> Result<(Connection, usize), ConnectFailures> {
+pub(super) async fn connect_any(
+    servers: &[(String, u16)],
+    options: &ConnectionOptions,
+    credentials: &Credentials,
+) -> Result<(Connection, usize), ConnectFailures> {
     let start = Instant::now();
     let limit = options.setup_timeout;
     let mut failures = Vec::new();
@@ -223,6 +233,12 @@ pub(super) async fn connect_any(servers: &[(String, u16)], options: &ConnectionO
                 match outcome {
                     Some(Ok((index, _, _, Ok(connection)))) => return Ok((connection, index)),
                     Some(Ok((index, rank, address, Err(error)))) => {
+                        if ConnectError::authentication(&error).is_some() {
+                            // The server has answered, so its other addresses do not matter. Each
+                            // of them would count another failed login.
+                            waiting.retain(|(other, _, _)| *other != index);
+                            failures.retain(|(other, _, _)| *other != index);
+                        }
                         failures.push((index, rank, ConnectFailure { server: text(&servers[index]), address: Some(address), error }));
                         launch = Instant::now();
                     }
@@ -244,8 +260,9 @@ pub(super) async fn connect_any(servers: &[(String, u16)], options: &ConnectionO
                 if let Some((index, rank, address)) = waiting.pop_first() {
                     let mut options = options.clone();
                     options.setup_timeout = options.setup_timeout.saturating_sub(start.elapsed()).max(Duration::from_millis(1));
+                    let (credentials, host) = (credentials.clone(), servers[index].0.clone());
                     attempts.spawn(async move {
-                        let outcome = match Connection::connect(address, &options).await {
+                        let outcome = match Connection::connect_as(&credentials, &host, address, &options).await {
                             // The time limit covers all attempts together, so the error states that
                             // limit.
                             Err(ConnectError::TimedOut(_)) => Err(ConnectError::TimedOut(limit)),

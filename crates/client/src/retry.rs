@@ -69,6 +69,7 @@ impl ClientError {
     pub fn recovery(&self) -> Recovery {
         match self {
             ClientError::Api(error) => recovery(error.code),
+            _ if self.authentication().is_some() => Recovery::Fatal,
             // The broker may be gone for good, and another one may lead its partitions by now. If
             // something other than a broker responds, or a response makes no sense, that can be a
             // proxy or a load balancer whose broker is restarting.

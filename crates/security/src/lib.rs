@@ -22,4 +22,5 @@ pub mod settings;
 pub mod stores;
 mod text_file;
 pub mod tls;
+pub mod transport;
 pub mod x509;

@@ -43,6 +43,7 @@ impl ConnectError {
             },
             ConnectError::Malformed { .. } => "Malformed \\uxxxx encoding.".to_owned(),
             ConnectError::Config(error) if error.key() == "bootstrap.servers" => NO_ADMIN_CLIENT.to_owned(),
+            ConnectError::Config(ConfigError::Rule { key, .. }) if key == "security.protocol" => NO_ADMIN_CLIENT.to_owned(),
             ConnectError::Config(error) => error.to_string(),
         }
     }
@@ -129,6 +130,11 @@ pub(crate) fn advice(error: &anyhow::Error) -> Option<&'static str> {
         Some(ClientError::Connect(failures)) => Some(failures),
         _ => None,
     })?;
+    match failures.authentication() {
+        Some(conn::AuthenticationError::Login(_)) => return Some("are the credentials right? The broker's log has the reason"),
+        Some(conn::AuthenticationError::Mechanism(_)) => return Some("set sasl.mechanism in the --command-config file"),
+        _ => {}
+    }
     let all = |matches: fn(&conn::ConnectError) -> bool| failures.failures.iter().all(|failure| matches(&failure.error));
     if all(|error| matches!(error, conn::ConnectError::Io(_))) {
         Some("is a broker running there?")
@@ -353,7 +359,7 @@ pub(crate) fn timeout_message(error: &anyhow::Error) -> Option<String> {
 fn in_words_of_an_exception(error: &anyhow::Error, call: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         // Kafka's clients try again until the call's time limit is over.
-        Some(ClientError::Connect(_)) if !is_unresolvable(error) => {
+        Some(ClientError::Connect(failures)) if failures.authentication().is_none() && !is_unresolvable(error) => {
             Failure::new(format!("{TIMEOUT_EXCEPTION}Timed out waiting for a node assignment. Call: {call}")).into()
         }
         _ => Failure::new(java_exception::message(error)).into(),

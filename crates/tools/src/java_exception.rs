@@ -3,6 +3,7 @@
 
 use crate::client::ClientError;
 use crate::client::admin::Results;
+use crate::client::conn::AuthenticationError;
 use crate::common::topic_partition::TopicPartition;
 use crate::connect::{self, ConnectError};
 use crate::exit::one_line;
@@ -33,6 +34,9 @@ pub(crate) fn message(error: &anyhow::Error) -> String {
 
 /// Returns the text of a Java exception, which is its class and its message.
 pub(crate) fn exception(error: &ClientError) -> String {
+    if let Some(refusal) = error.authentication() {
+        return format!("org.apache.kafka.common.errors.{}: {}", refusal.exception(), bare_message(error));
+    }
     match error {
         ClientError::Api(error) => format!("org.apache.kafka.common.errors.{}: {}", error.code.exception(), error.message()),
         other => format!("org.apache.kafka.common.errors.TimeoutException: {other}"),
@@ -52,11 +56,16 @@ pub(crate) fn awaited(error: ClientError) -> anyhow::Error {
 
 /// Returns a failure from which Kafka's tool extracts the cause.
 pub(crate) fn unwrapped(error: ClientError) -> anyhow::Error {
-    let kafka = match &error {
-        ClientError::Api(error) => error.message().to_owned(),
-        other => other.to_string(),
-    };
-    KafkaFailure { kafka, error }.into()
+    KafkaFailure { kafka: bare_message(&error), error }.into()
+}
+
+/// Returns the message of a Java exception without its class.
+pub(crate) fn bare_message(error: &ClientError) -> String {
+    match error.authentication() {
+        Some(AuthenticationError::Tls(_)) => "SSL handshake failed".to_owned(),
+        Some(refusal) => refusal.to_string(),
+        None => error.to_string(),
+    }
 }
 
 /// Returns an error if some offsets of a group were not set. As in Kafka's client, its message

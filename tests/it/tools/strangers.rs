@@ -25,7 +25,9 @@ async fn a_tls_server_is_recognised() {
     let address = stranger(b"\x15\x03\x03\x00\x02\x02\x46", false).await;
     assert_eq!(
         listing(&address.to_string()).await,
-        format!("! kafka-topics: could not connect to {address}: answers TLS, which is not supported yet\nexit code 1\n")
+        format!(
+            "! kafka-topics: could not connect to {address}: this port speaks TLS: set security.protocol=SSL or SASL_SSL\nexit code 1\n"
+        )
     );
 }
 

@@ -46,7 +46,7 @@ impl Cluster {
         if let Some(deadline) = self.deadline {
             options.setup_timeout = options.setup_timeout.min(deadline.saturating_duration_since(Instant::now()));
         }
-        match connect_any(&self.inner.bootstrap, &options).await {
+        match connect_any(&self.inner.bootstrap, &options, self.inner.pool.credentials()).await {
             Ok((connection, _)) => {
                 self.learn_features(&connection);
                 Ok(self.lent(connection))

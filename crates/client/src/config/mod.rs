@@ -25,6 +25,7 @@ pub use bootstrap::BootstrapServer;
 use value::{Value, parse, parse_type};
 
 use crate::common::suggest;
+use crate::credentials::Credentials;
 use crate::guard::ChangeGuard;
 use crate::protocol::api_key::ApiKey;
 
@@ -115,6 +116,7 @@ pub struct ClientConfig {
     of_share_group: bool,
     values: BTreeMap<String, (Value, Source)>,
     servers: Vec<BootstrapServer>,
+    credentials: Credentials,
     warnings: Vec<String>,
     /// The name of the profile that was used.
     profile: Option<String>,
@@ -152,9 +154,18 @@ pub struct Profile {
 /// Names of librdkafka, each with the property of Kafka that has the same meaning.
 const ALIASES: &[(&str, &str)] = &[("metadata.broker.list", "bootstrap.servers"), ("sasl.mechanisms", "sasl.mechanism")];
 
-/// Names of librdkafka that correspond to no single property of Kafka. They are known, so that
-/// there is no warning about them.
-const KNOWN_ELSEWHERE: &[&str] = &["sasl.password", "sasl.username", "ssl.ca.location", "ssl.certificate.location", "ssl.key.location"];
+/// Names of librdkafka that correspond to no single property of Kafka. The code for TLS and logins
+/// reads them.
+const KNOWN_ELSEWHERE: &[&str] = &[
+    "sasl.password",
+    "sasl.username",
+    "ssl.ca.location",
+    "ssl.ca.pem",
+    "ssl.certificate.location",
+    "ssl.certificate.pem",
+    "ssl.key.location",
+    "ssl.key.pem",
+];
 
 impl ClientConfigBuilder {
     /// Prepares the properties of a [`ShareConsumer`](crate::share_consumer::ShareConsumer): those
@@ -281,14 +292,22 @@ impl ClientConfig {
             };
             values.insert(definition.name.to_owned(), (value, source));
         }
-        let mut config =
-            ClientConfig { kind, of_share_group, values, servers: Vec::new(), warnings: Vec::new(), profile: None, guard: None };
+        let mut config = ClientConfig {
+            kind,
+            of_share_group,
+            values,
+            servers: Vec::new(),
+            credentials: Credentials::default(),
+            warnings: Vec::new(),
+            profile: None,
+            guard: None,
+        };
         config.warnings.extend(unknown_keys(merged.keys().map(String::as_str)));
         config.warnings.extend(config.without_effect()?);
         config.check_lists()?;
-        config.check_security()?;
         config.check_rules()?;
         config.servers = config.bootstrap()?;
+        config.load_credentials(&merged.into_iter().map(|(key, (text, _))| (key, text)).collect())?;
         Ok(config)
     }
 
@@ -299,6 +318,11 @@ impl ClientConfig {
     /// Returns the servers to connect to first. There is at least one.
     pub fn bootstrap_servers(&self) -> &[BootstrapServer] {
         &self.servers
+    }
+
+    /// Returns what connections need for TLS and for their login.
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
     }
 
     /// Returns the warnings to print on stderr, one line each. At most one of them is about unknown
@@ -595,9 +619,9 @@ mod tests {
     }
 
     #[test]
-    fn other_security_protocols_are_not_served_and_the_error_names_the_key() {
-        let error = producer(&[("security.protocol", "SASL_SSL")]).expect_err("not served");
-        assert_eq!(error.key(), "security.protocol");
+    fn wrong_security_settings_are_found_before_any_connection() {
+        let error = producer(&[("security.protocol", "ssl"), ("ssl.truststore.location", "/nonexistent")]).expect_err("no such file");
+        assert!(error.to_string().contains("ssl.truststore.location"), "{error}");
         let error = producer(&[("security.protocol", "x")]).expect_err("invalid").to_string();
         assert!(error.starts_with("Invalid value x for configuration security.protocol: String must be one of (case insensitive): "));
     }

@@ -8,6 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::definitions::{self, Effect};
 use super::value::Value;
 use super::{BootstrapServer, ClientConfig, ClientKind, ConfigError, Source};
+use crate::credentials::Credentials;
+use crate::security::security_protocol::SecurityProtocol;
+use crate::security::settings::Settings;
+use crate::security::tls::ClientTls;
 
 /// The only class that `partitioner.class` may name; without a value the client uses the default
 /// partitioner.
@@ -74,16 +78,13 @@ impl ClientConfig {
         Ok(())
     }
 
-    pub(super) fn check_security(&self) -> Result<(), ConfigError> {
-        let protocol = self.string("security.protocol").unwrap_or("PLAINTEXT");
-        if protocol.eq_ignore_ascii_case("PLAINTEXT") {
-            return Ok(());
-        }
-        Err(ConfigError::NotServed {
-            key: "security.protocol".to_owned(),
-            value: protocol.to_owned(),
-            reason: "this client only supports PLAINTEXT".to_owned(),
-        })
+    /// Reads the keys and the login that `security.protocol` asks for.
+    pub(super) fn load_credentials(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+        const KEY: &str = "security.protocol";
+        let protocol = self.string(KEY).and_then(SecurityProtocol::from_name).unwrap_or(SecurityProtocol::Plaintext);
+        self.credentials = Credentials::new(protocol, settings).map_err(|error| ConfigError::rule(KEY, error.0))?;
+        self.warnings.extend(self.credentials.tls().into_iter().flat_map(ClientTls::warnings));
+        Ok(())
     }
 
     pub(super) fn check_rules(&mut self) -> Result<(), ConfigError> {

@@ -16,11 +16,11 @@ pub(super) const REFUSED: &str = "connection refused";
 pub enum Disconnect {
     #[error("answers HTTP, not Kafka")]
     AnswersHttp,
-    #[error("answers TLS, which is not supported yet")]
+    #[error("this port speaks TLS: set security.protocol=SSL or SASL_SSL")]
     AnswersTls,
     #[error("closed the connection at once: it may require TLS (security.protocol=SSL), or it is not a Kafka broker")]
     ClosedAtOnce,
-    #[error("closed the connection at the first request: it may require a login (security.protocol=SASL_PLAINTEXT)")]
+    #[error("closed the connection at the first request: it may require a login (security.protocol=SASL_PLAINTEXT or SASL_SSL)")]
     ClosedAtFirstRequest,
     #[error("closed the connection")]
     ClosedByPeer,
@@ -34,6 +34,37 @@ pub enum Disconnect {
     RequestTimedOut,
     #[error("the connection was closed on this side")]
     ClosedHere,
+    #[error(transparent)]
+    Authentication(#[from] AuthenticationError),
+}
+
+/// Why one side has not accepted the other. Another attempt would fail in the same way.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AuthenticationError {
+    /// The TLS handshake has failed.
+    #[error("{0}")]
+    Tls(String),
+    /// One side does not have the SASL mechanism.
+    #[error("{0}")]
+    Mechanism(String),
+    /// The password or the token is wrong.
+    #[error("{0}")]
+    Login(String),
+    #[error("this port takes no login: set security.protocol=PLAINTEXT or SSL")]
+    NotExpected,
+}
+
+impl AuthenticationError {
+    /// Returns the name of the exception that Kafka's client throws.
+    pub fn exception(&self) -> &'static str {
+        match self {
+            AuthenticationError::Tls(_) => "SslAuthenticationException",
+            AuthenticationError::Mechanism(_) => ErrorCode::UnsupportedSaslMechanism.exception(),
+            AuthenticationError::Login(_) => ErrorCode::SaslAuthenticationFailed.exception(),
+            AuthenticationError::NotExpected => ErrorCode::IllegalSaslState.exception(),
+        }
+    }
 }
 
 /// Why a connection could not be made.
@@ -54,11 +85,25 @@ pub enum ConnectError {
     Malformed(DecodeError),
 }
 
+impl From<Disconnect> for ConnectError {
+    fn from(reason: Disconnect) -> ConnectError {
+        ConnectError::Disconnected(reason)
+    }
+}
+
 impl ConnectError {
+    pub(crate) fn authentication(&self) -> Option<&AuthenticationError> {
+        match self {
+            ConnectError::Disconnected(Disconnect::Authentication(error)) => Some(error),
+            _ => None,
+        }
+    }
+
     /// Returns whether another attempt would fail in the same way. That is so if something
     /// responded, but not a broker that this client can talk to.
     fn is_final(&self) -> bool {
         match self {
+            ConnectError::Disconnected(Disconnect::Authentication(_)) => true,
             ConnectError::Disconnected(reason) => {
                 matches!(reason, Disconnect::AnswersHttp | Disconnect::AnswersTls | Disconnect::NotKafka | Disconnect::ClosedAtOnce)
             }
@@ -95,6 +140,11 @@ pub struct ConnectFailures {
 }
 
 impl ConnectFailures {
+    /// Returns the first failure of a TLS handshake or of a login.
+    pub fn authentication(&self) -> Option<&AuthenticationError> {
+        self.failures.iter().find_map(|failure| failure.error.authentication())
+    }
+
     /// Returns whether all addresses failed for a reason that will not change with time.
     pub fn is_final(&self) -> bool {
         self.failures.iter().all(|failure| failure.error.is_final())

@@ -1,93 +1,52 @@
 //! The two tasks of a connection. One writes frames; the other reads them and recognises servers
 //! that do not speak Kafka's protocol.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::{mpsc, watch};
+use bytes::{Buf, BytesMut};
+use tokio::io::AsyncReadExt;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Disconnect, Outgoing, Shared, reason};
+use super::login::Session;
+use super::writer::Writer;
+use super::{Disconnect, Outgoing, Shared, reason, tls};
+use crate::security::transport::ReadHalf;
 
 /// How much the reader allocates at a time for a frame that was announced but has not arrived.
 const READ_AHEAD: usize = 1 << 20;
-pub(super) async fn write_frames(
-    mut socket: OwnedWriteHalf,
-    mut queue: mpsc::UnboundedReceiver<Outgoing>,
-    shared: Arc<Shared>,
-    mut stopped: watch::Receiver<bool>,
-) {
-    loop {
-        let next = tokio::select! {
-            biased;
-            _ = stopped.wait_for(|stopped| *stopped) => return,
-            next = queue.recv() => next,
-        };
-        let Some(Outgoing { mut chunks, written }) = next else { return };
-        while let Some(until) = shared.throttled_until() {
-            tokio::select! {
-                _ = stopped.wait_for(|stopped| *stopped) => return,
-                () = sleep_until(until) => {}
-            }
-        }
-        let result = tokio::select! {
-            _ = stopped.wait_for(|stopped| *stopped) => return,
-            result = write_all(&mut socket, &mut chunks) => result,
-        };
-        match result {
-            Ok(()) => {
-                if let Some(written) = written {
-                    let _ = written.send(Ok(Bytes::new()));
-                }
-            }
-            Err(error) => {
-                // The reader may find a better reason (a TLS alert, an HTTP response) in what the
-                // server sent before it closed the connection.
-                if !matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) {
-                    shared.close(Disconnect::Io(reason(&error)));
-                }
-                return;
-            }
-        }
-    }
-}
 
-async fn write_all(socket: &mut OwnedWriteHalf, chunks: &mut [Bytes]) -> io::Result<()> {
-    let mut rest = chunks;
-    while !rest.is_empty() {
-        if rest[0].is_empty() {
-            rest = &mut rest[1..];
-            continue;
-        }
-        let slices: Vec<IoSlice<'_>> = rest.iter().take(64).map(|chunk| IoSlice::new(chunk)).collect();
-        let mut written = socket.write_vectored(&slices).await?;
-        if written == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        for chunk in rest.iter_mut() {
-            let part = written.min(chunk.len());
-            chunk.advance(part);
-            written -= part;
-            if written == 0 {
-                break;
+pub(super) async fn write_frames(mut writer: Writer, mut queue: mpsc::UnboundedReceiver<Outgoing>, mut session: Option<Session>) {
+    let shared = Arc::clone(&writer.shared);
+    let writing = async {
+        while let Some(outgoing) = queue.recv().await {
+            while let Some(until) = shared.throttled_until() {
+                sleep_until(until).await;
             }
+            if let Some(session) = &mut session {
+                session.maybe_renew(&mut writer).await?;
+            }
+            writer.write(outgoing).await?;
         }
-    }
-    Ok(())
-}
-
-pub(super) async fn read_frames(mut socket: OwnedReadHalf, shared: Arc<Shared>, mut stopped: watch::Receiver<bool>, max: usize) {
-    let reason = tokio::select! {
-        _ = stopped.wait_for(|stopped| *stopped) => return,
-        reason = read_until_closed(&mut socket, &shared, max) => reason,
+        Ok(())
     };
-    shared.close(reason);
+    tokio::select! {
+        biased;
+        _ = shared.ended() => {}
+        Err(reason) = writing => shared.close(reason),
+    }
 }
 
-async fn read_until_closed(socket: &mut OwnedReadHalf, shared: &Shared, max: usize) -> Disconnect {
+pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
+    tokio::select! {
+        _ = shared.ended() => {}
+        reason = read_until_closed(&mut socket, &shared) => shared.close(reason),
+    }
+}
+
+async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect {
+    let max = shared.options.max_response_bytes;
     let mut buffer = BytesMut::new();
     loop {
         if let Err(end) = fill(socket, &mut buffer, 4).await {
@@ -127,7 +86,7 @@ async fn read_until_closed(socket: &mut OwnedReadHalf, shared: &Shared, max: usi
 }
 
 /// Reads until `buffer` holds `wanted` bytes.
-async fn fill(socket: &mut OwnedReadHalf, buffer: &mut BytesMut, wanted: usize) -> Result<(), io::Result<()>> {
+async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut, wanted: usize) -> Result<(), io::Result<()>> {
     while buffer.len() < wanted {
         let missing = wanted - buffer.len();
         buffer.reserve(missing.clamp(16 << 10, READ_AHEAD));
@@ -143,8 +102,10 @@ async fn fill(socket: &mut OwnedReadHalf, buffer: &mut BytesMut, wanted: usize) 
 fn closed_by_peer(shared: &Shared, received: &[u8], end: io::Result<()>) -> Disconnect {
     match (shared.state().responses, end) {
         (0, _) if !received.is_empty() => recognise(received).unwrap_or(Disconnect::NotKafka),
-        (0, _) => Disconnect::ClosedAtOnce,
-        (1, _) => Disconnect::ClosedAtFirstRequest,
+        (0, _) if shared.credentials.tls().is_none() => Disconnect::ClosedAtOnce,
+        // With TLS 1.3, a client learns only at its first read that its certificate was refused.
+        (0, Err(error)) => tls::failure(&shared.credentials, &error).unwrap_or(Disconnect::ClosedByPeer),
+        (1, _) if shared.credentials.mechanism.is_none() => Disconnect::ClosedAtFirstRequest,
         (_, Ok(())) => Disconnect::ClosedByPeer,
         (_, Err(error)) => Disconnect::Io(reason(&error)),
     }

@@ -2,9 +2,10 @@
 //! and each of them gets the response to its own request.
 //!
 //! A writer task sends frames in the order of the calls of [`Connection::start`]; a reader task
-//! passes each response to the request with its correlation id. A new connection first sends
-//! ApiVersions, and then sends every request in the highest version that both sides support. If a
-//! request times out, the connection closes, because all later responses are late too.
+//! passes each response to the request with its correlation id. A new connection does the TLS
+//! handshake, sends ApiVersions and logs in, as far as its [`Credentials`] ask for that. Then it sends
+//! every request in the highest version that both sides support. If a request times out, the
+//! connection closes, because all later responses are late too.
 //!
 //! Invariants:
 //!
@@ -18,6 +19,9 @@
 
 mod errors;
 mod frames;
+mod login;
+mod tls;
+mod writer;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -32,10 +36,13 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-pub use errors::{ConnectError, ConnectFailure, ConnectFailures, Disconnect, RequestError};
+pub use errors::{AuthenticationError, ConnectError, ConnectFailure, ConnectFailures, Disconnect, RequestError};
 use frames::{read_frames, write_frames};
+use login::Session;
+use writer::Writer;
 
 use super::config::{ClientConfig, SETUP_TIMEOUT};
+pub use super::credentials::Credentials;
 use super::guard::ChangeGuard;
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::{Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange};
@@ -55,7 +62,7 @@ pub(super) const SOFTWARE_NAME: &str = "ottla";
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
     pub client_id: String,
-    /// The time limit from the first packet to the response to ApiVersions.
+    /// The time limit from the first packet until the connection takes requests.
     pub setup_timeout: Duration,
     /// The time limit from sending a request to its response.
     pub request_timeout: Duration,
@@ -148,11 +155,53 @@ struct State {
 
 /// The state that the handle and both tasks share.
 struct Shared {
+    peer: SocketAddr,
+    options: ConnectionOptions,
+    credentials: Credentials,
     state: Mutex<State>,
     shutdown: watch::Sender<bool>,
 }
 
 impl Shared {
+    /// Encodes a request and gives it its correlation id.
+    fn prepare<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        has_answer: bool,
+    ) -> Result<(Outgoing, oneshot::Receiver<ResponseBytes>), RequestError> {
+        let encode = |error| RequestError::Encode { api: R::KEY, version, error };
+        // The header is encoded with a placeholder: the id is only known under the lock, and encoding
+        // takes too long to do it there.
+        let frame = encode_request(0, Some(&self.options.client_id), request, version).map_err(encode)?;
+        let mut chunks = in_memory(frame).map_err(encode)?;
+        let (sender, receiver) = oneshot::channel();
+        let mut state = self.state();
+        if let Some(reason) = &state.closed {
+            return Err(RequestError::Disconnected { peer: self.peer, reason: reason.clone() });
+        }
+        let correlation_id = state.next_correlation_id;
+        state.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
+        state.last_used = Instant::now();
+        if let Some(first) = chunks.first_mut() {
+            set_correlation_id(first, correlation_id);
+        }
+        let written = if has_answer {
+            state.pending.insert(correlation_id, sender);
+            None
+        } else {
+            Some(sender)
+        };
+        Ok((Outgoing { chunks, written }, receiver))
+    }
+
+    /// Waits until the connection has ended, and returns the reason.
+    async fn ended(&self) -> Disconnect {
+        // The sender exists as long as `self`.
+        let _ = self.shutdown.subscribe().wait_for(|stopped| *stopped).await;
+        self.state().closed.clone().unwrap_or(Disconnect::ClosedHere)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         // Nothing panics while the lock is held, so a poisoned lock cannot guard an inconsistent
         // state.
@@ -205,9 +254,7 @@ impl Shared {
 struct Handle {
     shared: Arc<Shared>,
     outgoing: mpsc::UnboundedSender<Outgoing>,
-    peer: SocketAddr,
     served: ServedApis,
-    options: ConnectionOptions,
 }
 
 impl Drop for Handle {
@@ -228,7 +275,7 @@ pub struct Connection {
 
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection").field("peer", &self.handle.peer).field("closed", &self.closed()).finish()
+        f.debug_struct("Connection").field("peer", &self.handle.shared.peer).field("closed", &self.closed()).finish()
     }
 }
 
@@ -253,7 +300,7 @@ impl<R: Request> Pending<R> {
     /// Returns the response. For a request without one, returns a default value as soon as the
     /// operating system has taken the request.
     pub async fn answer(self) -> Result<R::Response, RequestError> {
-        let peer = self.connection.handle.peer;
+        let peer = self.connection.handle.shared.peer;
         let answer = match timeout_at(self.deadline, self.receiver).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.connection.closed().unwrap_or(Disconnect::ClosedHere)),
@@ -343,19 +390,30 @@ fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response
 }
 
 impl Connection {
-    /// Connects to one address and negotiates versions.
+    /// Connects to a PLAINTEXT listener and negotiates versions.
     pub async fn connect(address: SocketAddr, options: &ConnectionOptions) -> Result<Connection, ConnectError> {
-        let limit = options.setup_timeout;
-        match timeout(limit, Connection::set_up(address, options)).await {
-            Ok(result) => result,
-            Err(_) => Err(ConnectError::TimedOut(limit)),
-        }
+        Connection::connect_as(&Credentials::default(), "", address, options).await
     }
 
-    async fn set_up(address: SocketAddr, options: &ConnectionOptions) -> Result<Connection, ConnectError> {
-        let stream = open(address, options).await.map_err(|error| ConnectError::Io(reason(&error)))?;
-        let (read_half, write_half) = stream.into_split();
-        let (shutdown, stopped) = watch::channel(false);
+    /// Connects to any listener. `host` is the name that its certificate must have.
+    pub async fn connect_as(
+        credentials: &Credentials,
+        host: &str,
+        address: SocketAddr,
+        options: &ConnectionOptions,
+    ) -> Result<Connection, ConnectError> {
+        let limit = options.setup_timeout;
+        timeout(limit, Connection::set_up(credentials, host, address, options)).await.unwrap_or(Err(ConnectError::TimedOut(limit)))
+    }
+
+    async fn set_up(
+        credentials: &Credentials,
+        host: &str,
+        peer: SocketAddr,
+        options: &ConnectionOptions,
+    ) -> Result<Connection, ConnectError> {
+        let stream = open(peer, options).await.map_err(|error| ConnectError::Io(reason(&error)))?;
+        let (read_half, write_half) = tls::handshake(credentials, stream, host).await?.into_split();
         let state = State {
             next_correlation_id: FIRST_CORRELATION_ID,
             pending: HashMap::new(),
@@ -364,12 +422,19 @@ impl Connection {
             throttled_until: None,
             closed: None,
         };
-        let shared = Arc::new(Shared { state: Mutex::new(state), shutdown });
+        let (options, shutdown) = (options.clone(), watch::Sender::new(false));
+        let shared = Arc::new(Shared { peer, options, credentials: credentials.clone(), state: Mutex::new(state), shutdown });
         let (outgoing, queue) = mpsc::unbounded_channel();
-        tokio::spawn(write_frames(write_half, queue, Arc::clone(&shared), stopped.clone()));
-        tokio::spawn(read_frames(read_half, Arc::clone(&shared), stopped, options.max_response_bytes));
-        let mut handle = Handle { shared, outgoing, peer: address, served: ServedApis::default(), options: options.clone() };
-        handle.served = negotiate(&handle).await?;
+        tokio::spawn(read_frames(read_half, Arc::clone(&shared)));
+        let mut writer = Writer { socket: write_half, shared: Arc::clone(&shared) };
+        // If the set-up fails from here on, dropping the handle ends the reader.
+        let mut handle = Handle { shared, outgoing, served: ServedApis::default() };
+        handle.served = negotiate(&mut writer).await?;
+        let session = match &credentials.mechanism {
+            Some(mechanism) => Some(Session::begin(&mut writer, mechanism, &handle.served).await?),
+            None => None,
+        };
+        tokio::spawn(write_frames(writer, queue, session));
         Ok(Connection { handle: Arc::new(handle), deadline: None, guard: None })
     }
 
@@ -421,7 +486,7 @@ impl Connection {
 
     /// Returns the broker's address.
     pub fn peer(&self) -> SocketAddr {
-        self.handle.peer
+        self.handle.shared.peer
     }
 
     /// Returns the APIs and features that the broker announced.
@@ -465,7 +530,7 @@ impl Connection {
         ours.max = ours.max.min(max);
         let served = &self.handle.served;
         served.highest_common(R::KEY, ours).ok_or_else(|| RequestError::UnsupportedVersion {
-            peer: self.handle.peer,
+            peer: self.handle.shared.peer,
             api: R::KEY,
             ours,
             theirs: served.range(R::KEY),
@@ -480,7 +545,7 @@ impl Connection {
 
     /// As [`Connection::send`], in a version that the caller chose.
     pub async fn send_at<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, RequestError> {
-        self.start_at(request, version, self.handle.options.request_timeout, true)?.answer().await
+        self.start_at(request, version, self.handle.shared.options.request_timeout, true)?.answer().await
     }
 
     /// As [`Connection::send`], with another time limit, for requests that the broker holds back on
@@ -491,7 +556,7 @@ impl Connection {
 
     /// Queues a request. Requests are sent in the order of these calls.
     pub fn start<R: Request>(&self, request: &R) -> Result<Pending<R>, RequestError> {
-        self.start_at(request, self.version_of::<R>()?, self.handle.options.request_timeout, true)
+        self.start_at(request, self.version_of::<R>()?, self.handle.shared.options.request_timeout, true)
     }
 
     /// Queues a request in a version that the caller chose: the result of
@@ -501,7 +566,9 @@ impl Connection {
         if let Some(guard) = &self.guard {
             guard.check(request, version).map_err(|reason| RequestError::Guarded { api: R::KEY, reason })?;
         }
-        let receiver = queue(&self.handle, request, version, has_answer)?;
+        let (outgoing, receiver) = self.handle.shared.prepare(request, version, has_answer)?;
+        // The writer only ends after the connection has closed, and then the request gets the reason.
+        let _ = self.handle.outgoing.send(outgoing);
         // If the broker throttles the connection, the time limit of the request starts when it may
         // be sent. The deadline of the call still applies.
         let by_itself = self.throttled_until().unwrap_or_else(Instant::now) + limit;
@@ -516,41 +583,6 @@ impl Connection {
             request: PhantomData,
         })
     }
-}
-
-/// Gives the request its correlation id and its place in the queue.
-fn queue<R: Request>(
-    handle: &Handle,
-    request: &R,
-    version: i16,
-    has_answer: bool,
-) -> Result<oneshot::Receiver<ResponseBytes>, RequestError> {
-    let encode = |error| RequestError::Encode { api: R::KEY, version, error };
-    // The header is encoded with a placeholder: the id is only known under the lock, and encoding
-    // takes too long to do it there.
-    let frame = encode_request(0, Some(&handle.options.client_id), request, version).map_err(encode)?;
-    let mut chunks = in_memory(frame).map_err(encode)?;
-    let (sender, receiver) = oneshot::channel();
-    let mut state = handle.shared.state();
-    if let Some(reason) = &state.closed {
-        return Err(RequestError::Disconnected { peer: handle.peer, reason: reason.clone() });
-    }
-    let correlation_id = state.next_correlation_id;
-    state.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-    state.last_used = Instant::now();
-    if let Some(first) = chunks.first_mut() {
-        set_correlation_id(first, correlation_id);
-    }
-    let written = if has_answer {
-        state.pending.insert(correlation_id, sender);
-        None
-    } else {
-        Some(sender)
-    };
-    // The receiver only ends after `closed` is set, and this function checked that under the same
-    // lock.
-    let _ = handle.outgoing.send(Outgoing { chunks, written });
-    Ok(receiver)
 }
 
 /// Returns the pieces of a frame. They are all in memory, because a client does not send records
@@ -614,18 +646,11 @@ pub fn api_versions_request() -> ApiVersionsRequest {
 /// Asks the broker which APIs it serves. A broker that does not know the version of the ApiVersions
 /// request responds with an error in version 0, which since Kafka 2.4 contains the versions that it
 /// supports.
-async fn negotiate(handle: &Handle) -> Result<ServedApis, ConnectError> {
+async fn negotiate(writer: &mut Writer) -> Result<ServedApis, ConnectError> {
     let request = api_versions_request();
     let mut version = ApiVersionsRequest::VERSIONS.max;
     loop {
-        let receiver = queue(handle, &request, version, true).map_err(|error| match error {
-            RequestError::Disconnected { reason, .. } => ConnectError::Disconnected(reason),
-            other => ConnectError::Io(other.to_string()),
-        })?;
-        let bytes = match receiver.await {
-            Ok(answer) => answer.map_err(ConnectError::Disconnected)?,
-            Err(_) => return Err(ConnectError::Disconnected(Disconnect::ClosedHere)),
-        };
+        let bytes = writer.call(&request, version).await?;
         let code = Reader::new(bytes.clone()).i16().map_err(ConnectError::Malformed)?;
         let unsupported = ErrorCode::from_code(code) == ErrorCode::UnsupportedVersion;
         let read_as = if unsupported { 0 } else { version };

@@ -1,0 +1,118 @@
+//! Logs a connection in, and again before its session ends. Sources: `SaslClientAuthenticator`;
+//! KIP-152, KIP-368.
+//!
+//! Invariant: no other request is written during a login, because the login borrows the writer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::errors::{AuthenticationError, Disconnect};
+use super::writer::Writer;
+use super::{ServedApis, decode_response};
+use crate::common::clock::{Clock, SystemClock};
+use crate::common::random::Random;
+use crate::credentials::{GSSAPI, Mechanism};
+use crate::protocol::api_key::ApiKey;
+use crate::protocol::codec::Request;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use crate::security::sasl::SaslClient;
+
+/// Brokers refuse a connection that logs in again more often than this.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The login of one connection.
+pub(super) struct Session {
+    client: Arc<SaslClient>,
+    /// The version of SaslAuthenticate.
+    version: i16,
+    /// `None` if the session never ends.
+    renew_at: Option<Instant>,
+    renewed_at: Option<Instant>,
+}
+
+impl Session {
+    /// Logs in for the first time.
+    pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, served: &ServedApis) -> Result<Session, Disconnect> {
+        let client = match mechanism {
+            Mechanism::Supported(client) => Arc::clone(client),
+            Mechanism::Gssapi { is_default } => {
+                let offered = handshake(writer, GSSAPI).await?.offered;
+                let what = if *is_default { "sasl.mechanism is not set, and its default GSSAPI" } else { "sasl.mechanism=GSSAPI" };
+                return Err(AuthenticationError::Mechanism(format!("{what} is not supported; the broker offers {offered}")).into());
+            }
+        };
+        let version = served.highest_common(ApiKey::SaslAuthenticate, ApiKey::SaslAuthenticate.versions());
+        let version = version.ok_or_else(|| AuthenticationError::Mechanism("the broker does not serve SaslAuthenticate".to_owned()))?;
+        let mut session = Session { client, version, renew_at: None, renewed_at: None };
+        session.log_in(writer).await?;
+        Ok(session)
+    }
+
+    /// Logs in again if the session is about to end, or has ended while the connection was idle.
+    pub(super) async fn maybe_renew(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
+        if self.renew_at.is_none_or(|at| Instant::now() < at) {
+            return Ok(());
+        }
+        if let Some(last) = self.renewed_at {
+            sleep_until(last + RENEWAL_INTERVAL).await;
+        }
+        Box::pin(self.log_in(writer)).await?;
+        self.renewed_at = Some(Instant::now());
+        Ok(())
+    }
+
+    async fn log_in(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
+        // A server that issues tokens may come back, so this failure is not final.
+        let (mut exchange, mut message) = self.client.begin(SystemClock::new().now_ms()).await.map_err(Disconnect::Io)?;
+        let name = self.client.mechanism();
+        let Handshake { is_enabled, offered } = handshake(writer, name).await?;
+        if !is_enabled {
+            let text = format!("Client SASL mechanism '{name}' not enabled in the server, enabled mechanisms are [{offered}]");
+            return Err(AuthenticationError::Mechanism(text).into());
+        }
+        loop {
+            let sent_at = Instant::now();
+            let response =
+                call(writer, &SaslAuthenticateRequest { auth_bytes: message.into(), ..Default::default() }, self.version).await?;
+            let code = ErrorCode::from_code(response.error_code);
+            if code.is_error() {
+                return Err(AuthenticationError::Login(response.error_message.unwrap_or_else(|| code.message().to_owned())).into());
+            }
+            match exchange.step(&response.auth_bytes).map_err(AuthenticationError::Login)? {
+                Some(next) => message = next,
+                None => {
+                    self.renew_at = renewal(sent_at, response.session_lifetime_ms);
+                    return Ok(());
+                }
+            }
+        }
+    }
+}
+
+/// Returns a moment between 85 and 95 % of a session, so that connections that began together do
+/// not all log in together.
+fn renewal(start: Instant, lifetime_ms: i64) -> Option<Instant> {
+    let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0)?;
+    start.checked_add(Duration::from_millis(lifetime_ms.saturating_mul(85 + Random::from_entropy().below(11)) / 100))
+}
+
+struct Handshake {
+    is_enabled: bool,
+    /// The listener's mechanisms, with commas between them.
+    offered: String,
+}
+
+async fn handshake(writer: &mut Writer, mechanism: &str) -> Result<Handshake, Disconnect> {
+    let response = call(writer, &SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() }, 1).await?;
+    match ErrorCode::from_code(response.error_code) {
+        ErrorCode::IllegalSaslState => Err(AuthenticationError::NotExpected.into()),
+        code => Ok(Handshake { is_enabled: !code.is_error(), offered: response.mechanisms.join(", ") }),
+    }
+}
+
+async fn call<R: Request>(writer: &mut Writer, request: &R, version: i16) -> Result<R::Response, Disconnect> {
+    decode_response::<R>(writer.call(request, version).await?, version).map_err(|_| Disconnect::NotKafka)
+}

@@ -1,0 +1,31 @@
+//! The TLS handshake of a connection, and the reasons why it fails.
+
+use std::io::{self, ErrorKind};
+
+use tokio::net::TcpStream;
+
+use super::errors::{AuthenticationError, Disconnect};
+use super::reason;
+use crate::credentials::Credentials;
+use crate::security::security_protocol::SecurityProtocol;
+use crate::security::transport::{self, TlsStream, Transport};
+
+/// Does the TLS handshake with `host`, if the protocol has one.
+pub(super) async fn handshake(credentials: &Credentials, stream: TcpStream, host: &str) -> Result<Transport, Disconnect> {
+    let Some(tls) = credentials.tls() else { return Ok(Transport::Plain(stream)) };
+    let without_tls = if credentials.mechanism.is_some() { SecurityProtocol::SaslPlaintext } else { SecurityProtocol::Plaintext };
+    Box::pin(TlsStream::connect(stream, host, tls)).await.map(Transport::Tls).map_err(|error| match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Disconnect::Io(format!(
+            "closed the connection during the TLS handshake: the port may not speak TLS (security.protocol={without_tls})"
+        )),
+        _ => failure(credentials, &error).unwrap_or_else(|| Disconnect::Io(reason(&error))),
+    })
+}
+
+/// Returns why the TLS handshake has failed, or `None` if `error` is about something else.
+pub(super) fn failure(credentials: &Credentials, error: &io::Error) -> Option<Disconnect> {
+    Some(match transport::tls_error(error)? {
+        error if transport::is_not_tls(error) => Disconnect::Io("does not speak TLS".to_owned()),
+        error => AuthenticationError::Tls(credentials.tls()?.explain(error)).into(),
+    })
+}

@@ -1,0 +1,66 @@
+//! What a client needs for a secured listener: the authorities that it trusts, its certificate, and
+//! its login. Source: `ChannelBuilders.clientChannelBuilder`.
+
+use std::sync::Arc;
+
+use crate::security::sasl::SaslClient;
+use crate::security::security_protocol::SecurityProtocol;
+use crate::security::settings::{SettingError, Settings};
+use crate::security::tls::ClientTls;
+
+/// Kafka's default mechanism.
+pub(super) const GSSAPI: &str = "GSSAPI";
+
+/// The TLS and SASL settings of a client, ready for use and cheap to clone. The default is
+/// PLAINTEXT.
+#[derive(Clone, Debug, Default)]
+pub struct Credentials {
+    tls: Option<Arc<ClientTls>>,
+    pub(super) mechanism: Option<Mechanism>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Mechanism {
+    Supported(Arc<SaslClient>),
+    /// The login fails, but only after the broker has said what it offers instead.
+    Gssapi {
+        is_default: bool,
+    },
+}
+
+impl Credentials {
+    /// Reads a client's properties, and the files that they name.
+    pub fn new(protocol: SecurityProtocol, settings: &Settings) -> Result<Credentials, SettingError> {
+        Credentials::with(protocol, settings, || match settings.text("sasl.mechanism") {
+            name @ (None | Some(GSSAPI)) => Ok(Mechanism::Gssapi { is_default: name.is_none() }),
+            Some(_) => Ok(Mechanism::Supported(Arc::new(SaslClient::new(settings)?))),
+        })
+    }
+
+    /// Returns the credentials with which a node connects to `listener` of other nodes. The property
+    /// `mechanism_key` names the mechanism.
+    pub fn of_node(protocol: SecurityProtocol, node: &Settings, listener: &str, mechanism_key: &str) -> Result<Credentials, SettingError> {
+        let settings = node.of_listener(listener);
+        Credentials::with(protocol, &settings, || match node.text(mechanism_key) {
+            None | Some(GSSAPI) => {
+                Err(node.error(mechanism_key, format!("GSSAPI, the default, is not supported; name a mechanism of listener {listener}")))
+            }
+            Some(name) => Ok(Mechanism::Supported(Arc::new(SaslClient::of_node(&settings, listener, name)?))),
+        })
+    }
+
+    fn with(
+        protocol: SecurityProtocol,
+        settings: &Settings,
+        mechanism: impl FnOnce() -> Result<Mechanism, SettingError>,
+    ) -> Result<Credentials, SettingError> {
+        Ok(Credentials {
+            tls: protocol.uses_tls().then(|| ClientTls::new(settings)).transpose()?.map(Arc::new),
+            mechanism: protocol.uses_sasl().then(mechanism).transpose()?,
+        })
+    }
+
+    pub fn tls(&self) -> Option<&ClientTls> {
+        self.tls.as_deref()
+    }
+}

@@ -1,0 +1,185 @@
+//! The bytes of a connection, with or without TLS. Sources: `PlaintextTransportLayer`,
+//! `SslTransportLayer`.
+//!
+//! Invariant: a connection that waits for bytes holds no buffer except the 4 KiB of rustls.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::{Buf, BytesMut};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::principal::Principal;
+use crate::tls::{self, ClientTls, ServerTls};
+
+/// The number of encrypted bytes that one system call reads or writes at most.
+pub const BULK_BYTES: usize = 128 * 1024;
+
+pub type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
+pub type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
+
+#[derive(Debug)]
+pub enum Transport {
+    Plain(TcpStream),
+    Tls(TlsStream),
+}
+
+impl Transport {
+    /// Returns two halves that two tasks can use. The writer must flush after each message.
+    pub fn into_split(self) -> (ReadHalf, WriteHalf) {
+        match self {
+            Transport::Plain(stream) => {
+                let (read, write) = stream.into_split();
+                (Box::new(read), Box::new(write))
+            }
+            Transport::Tls(stream) => {
+                let (read, write) = tokio::io::split(stream);
+                (Box::new(read), Box::new(write))
+            }
+        }
+    }
+}
+
+impl AsyncRead for Transport {
+    #[inline]
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
+            Transport::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
+        }
+    }
+}
+
+/// A connection whose TLS handshake is done. It is boxed, so that a [`Transport`] without TLS stays
+/// small.
+#[derive(Debug)]
+pub struct TlsStream(Box<tokio_rustls::TlsStream<ReadAhead>>);
+
+impl TlsStream {
+    /// Does the client's half of the handshake. The certificate must be for `host`.
+    pub async fn connect(stream: TcpStream, host: &str, tls: &ClientTls) -> io::Result<TlsStream> {
+        let name = tls::server_name(host).map_err(io::Error::other)?;
+        Ok(TlsStream::new(TlsConnector::from(tls.config()).connect(name, ReadAhead::new(stream)).await?.into()))
+    }
+
+    /// Does the server's half of the handshake. An error returns the socket, so that the caller
+    /// decides when it closes.
+    pub async fn accept(stream: TcpStream, tls: &ServerTls) -> Result<TlsStream, (io::Error, TcpStream)> {
+        let accepted = TlsAcceptor::from(tls.config()).accept(ReadAhead::new(stream)).into_fallible().await;
+        accepted.map(|stream| TlsStream::new(stream.into())).map_err(|(error, socket)| (error, socket.stream))
+    }
+
+    fn new(mut stream: tokio_rustls::TlsStream<ReadAhead>) -> TlsStream {
+        match &mut stream {
+            tokio_rustls::TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(BULK_BYTES)),
+            tokio_rustls::TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(BULK_BYTES)),
+        }
+        TlsStream(Box::new(stream))
+    }
+
+    /// Returns the principal of the client's certificate.
+    pub fn principal(&self, tls: &ServerTls) -> Result<Principal, String> {
+        tls.principal(self.0.get_ref().1.peer_certificates())
+    }
+}
+
+/// Returns the error of TLS inside an error of a [`TlsStream`], or `None` if the socket has failed.
+pub fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// Returns whether the other side has sent something that is not TLS.
+pub fn is_not_tls(error: &rustls::Error) -> bool {
+    use rustls::InvalidMessage::{InvalidContentType, UnknownProtocolVersion};
+    matches!(error, rustls::Error::InvalidMessage(InvalidContentType | UnknownProtocolVersion))
+}
+
+impl AsyncRead for TlsStream {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(match ready!(Pin::new(&mut self.0).poll_read(context, buffer)) {
+            // Many clients close without `close_notify`. Nothing can be cut off unnoticed, because
+            // each message begins with its length.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
+            result => result,
+        })
+    }
+}
+
+/// Sends `close_notify` if the socket has room for it. Without it, OpenSSL reports an error.
+impl Drop for TlsStream {
+    fn drop(&mut self) {
+        let _ = Pin::new(&mut self.0).poll_shutdown(&mut Context::from_waker(Waker::noop()));
+    }
+}
+
+/// A socket that is read in large pieces while much arrives. By itself, rustls would make a system
+/// call for every 4 KiB.
+#[derive(Debug)]
+struct ReadAhead {
+    stream: TcpStream,
+    ahead: BytesMut,
+    /// Whether the last read has filled the caller's buffer.
+    expects_more: bool,
+}
+
+impl ReadAhead {
+    fn new(stream: TcpStream) -> ReadAhead {
+        ReadAhead { stream, ahead: BytesMut::new(), expects_more: false }
+    }
+}
+
+impl AsyncRead for ReadAhead {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let ReadAhead { stream, ahead, expects_more } = self.get_mut();
+        if ahead.is_empty() && !*expects_more {
+            ready!(Pin::new(stream).poll_read(context, buffer))?;
+        } else {
+            let mut bytes = std::mem::take(ahead);
+            if bytes.is_empty() {
+                bytes.reserve(BULK_BYTES);
+                ready!(pin!(stream.read_buf(&mut bytes)).poll(context))?;
+            }
+            let taken = bytes.len().min(buffer.remaining());
+            buffer.put_slice(&bytes[..taken]);
+            bytes.advance(taken);
+            if !bytes.is_empty() {
+                *ahead = bytes;
+            }
+        }
+        *expects_more = buffer.remaining() == 0;
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Passes all writes on to a field.
+macro_rules! write_through {
+    ($type:ident.$field:tt) => {
+        impl AsyncWrite for $type {
+            fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+                Pin::new(&mut self.$field).poll_write(context, bytes)
+            }
+
+            fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+                Pin::new(&mut self.$field).poll_write_vectored(context, slices)
+            }
+
+            fn is_write_vectored(&self) -> bool {
+                true
+            }
+
+            fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.$field).poll_flush(context)
+            }
+
+            fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.$field).poll_shutdown(context)
+            }
+        }
+    };
+}
+
+write_through!(TlsStream.0);
+write_through!(ReadAhead.stream);
