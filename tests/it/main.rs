@@ -9,6 +9,7 @@ mod fuzz;
 mod groups;
 mod protocol;
 mod released;
+mod security;
 mod share_groups;
 mod streams;
 mod tidy;

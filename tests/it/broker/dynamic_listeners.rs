@@ -65,7 +65,7 @@ fn a_new_listener_serves_clients_at_once_and_after_a_restart() {
 fn what_would_have_no_effect_is_refused() {
     let broker = Broker::start();
     for (listeners, reason) in [
-        ("PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:1", "listener SSL wants SSL, which is not supported yet"),
+        ("PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:1", "ssl.keystore.location"),
         ("PLAINTEXT://127.0.0.1:1", "listener PLAINTEXT has its address in the node's properties"),
     ] {
         let (code, text) = alter(&mut broker.connect(), &[("listeners", SET, Some(listeners))]);

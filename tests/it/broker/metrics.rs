@@ -53,6 +53,11 @@ fn metrics(address: &str) -> Page {
     Page::parse(&body, false)
 }
 
+/// The value of one series at the endpoint with this address.
+pub(crate) fn value(address: &str, series: &str) -> f64 {
+    metrics(address).value(series)
+}
+
 #[test]
 fn the_numbers_follow_what_clients_do() {
     let (broker, address) = start();

@@ -11,7 +11,7 @@ mod hostile;
 mod log_dirs;
 mod log_format;
 mod many_partitions;
-mod metrics;
+pub(crate) mod metrics;
 mod quotas;
 mod refusals;
 mod restart;

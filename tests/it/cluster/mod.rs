@@ -3,6 +3,7 @@
 
 mod coordinators;
 mod failover;
+mod secured;
 mod start;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,8 @@ struct Cluster {
     /// Ends before `dir`, which the nodes need.
     nodes: Vec<Node>,
     dir: TempDir,
+    /// The properties that every client needs.
+    credentials: BTreeMap<String, String>,
 }
 
 impl Cluster {
@@ -72,7 +75,7 @@ impl Cluster {
             Node { id, port, properties, process: None }
         };
         let nodes = (1..=3).map(node).collect();
-        Cluster { dir, nodes }
+        Cluster { dir, nodes, credentials: BTreeMap::new() }
     }
 
     /// Starts these nodes at the same time; returns when each serves clients.
@@ -97,7 +100,7 @@ impl Cluster {
     }
 
     fn config(&self, kind: ClientKind, properties: &[(&str, &str)]) -> ClientConfig {
-        let builder = ClientConfig::builder(kind).flag("bootstrap.servers", self.bootstrap());
+        let builder = ClientConfig::builder(kind).file(&self.credentials).flag("bootstrap.servers", self.bootstrap());
         properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build().expect("valid")
     }
 

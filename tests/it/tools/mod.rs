@@ -56,13 +56,13 @@ fn executable(program: &str) -> PathBuf {
 }
 
 /// A call of a program, in an environment that says nothing about Kafka.
-struct Call {
+pub(crate) struct Call {
     command: Command,
     line: String,
 }
 
 /// A call as it would be typed: the program's name and its arguments, blanks between them.
-fn call(line: &str) -> Call {
+pub(crate) fn call(line: &str) -> Call {
     let mut words = line.split(' ');
     let program = words.next().expect("a program");
     let mut command = Command::new(executable(program));
@@ -91,7 +91,7 @@ impl Call {
     }
 
     /// What the program reads on standard input, instead of nothing.
-    fn input(mut self, input: &[u8]) -> Call {
+    pub(crate) fn input(mut self, input: &[u8]) -> Call {
         let mut file = tempfile::tempfile().expect("a temporary file");
         file.write_all(input).and_then(|()| file.rewind()).expect("room for the input");
         self.command.stdin(Stdio::from(file));
@@ -105,7 +105,7 @@ impl Call {
     }
 
     /// Runs to the end.
-    async fn output(&mut self) -> std::process::Output {
+    pub(crate) async fn output(&mut self) -> std::process::Output {
         self.command.output().await.expect("starts")
     }
 

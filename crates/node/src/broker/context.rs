@@ -15,6 +15,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
 use super::access::{Access, AccessControl};
+use super::authentication::Authentication;
 use super::config::{BrokerConfig, DynamicConfig};
 use super::controller_link::heartbeat_connections::HeartbeatConnections;
 use super::coordinators::add_partitions_to_txn::AddPartitionsToTxn;
@@ -44,6 +45,7 @@ use crate::replication::replicas::Replicas;
 pub(crate) struct Node {
     /// The current configs; see [`Node::config`].
     pub(crate) dynamic_config: Arc<DynamicConfig>,
+    pub(crate) authentication: Arc<Authentication>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) cluster_id: String,
     pub(crate) controller: ControllerHandle,

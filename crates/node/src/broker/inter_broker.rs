@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::config::BrokerConfig;
 use crate::client::conn::{ConnectionOptions, RequestError};
-use crate::client::nodes::{NodeConnections, NodeError, Purpose};
+use crate::client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::MetadataImage;
 use crate::protocol::codec::Request;
@@ -41,7 +41,7 @@ pub(crate) enum Leader {
 }
 
 impl InterBroker {
-    pub(crate) fn new(config: &BrokerConfig, metadata: Arc<MetadataCache>) -> Arc<InterBroker> {
+    pub(crate) fn new(config: &BrokerConfig, metadata: Arc<MetadataCache>, credentials: NodeCredentials) -> Arc<InterBroker> {
         let request_timeout = Duration::from_millis(u64::try_from(config.request_timeout_ms).unwrap_or(0));
         let options = ConnectionOptions {
             client_id: format!("broker-{}", config.node_id),
@@ -56,7 +56,7 @@ impl InterBroker {
             listener_name: config.inter_broker_listener_name.clone(),
             request_timeout,
             metadata,
-            connections: NodeConnections::new(options),
+            connections: NodeConnections::with_credentials(options, credentials),
         })
     }
 

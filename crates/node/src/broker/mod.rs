@@ -7,6 +7,7 @@
 //! | Folder | Contents |
 //! |---|---|
 //! | [`net`] | ports, connections and sockets |
+//! | [`authentication`] | the certificates and logins of listeners, and those of the node itself |
 //! | [`handlers`] | a file for each API |
 //! | [`access`] | what a client may do |
 //! | [`coordinators`] | groups, transactions and the state of share groups |
@@ -41,6 +42,7 @@
 //!   there.
 
 mod access;
+mod authentication;
 pub mod config;
 mod context;
 pub(crate) mod controller_link;

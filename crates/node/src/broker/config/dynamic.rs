@@ -6,7 +6,7 @@
 //! refused. Source: `DynamicBrokerConfig`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio::sync::watch;
 
@@ -26,6 +26,11 @@ const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connec
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
 
+/// A part of the node that can refuse a change of the configs.
+pub(crate) trait Reconfigurable: std::fmt::Debug + Send + Sync {
+    fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String>;
+}
+
 /// The configs from each source, and the result.
 #[derive(Debug)]
 pub(super) struct Snapshot {
@@ -44,6 +49,7 @@ pub struct DynamicConfig {
     /// The configs without effect that were already mentioned in the log, so that each is mentioned
     /// only once.
     mentioned: Mutex<BTreeSet<String>>,
+    reconfigurable: OnceLock<Arc<dyn Reconfigurable>>,
 }
 
 impl DynamicConfig {
@@ -51,7 +57,17 @@ impl DynamicConfig {
     pub fn new(static_config: Arc<BrokerConfig>) -> DynamicConfig {
         let current = Arc::clone(&static_config);
         let snapshot = Snapshot { defaults: Properties::new(), broker: Properties::new(), current };
-        DynamicConfig { static_config, snapshot: watch::Sender::new(Arc::new(snapshot)), mentioned: Mutex::default() }
+        DynamicConfig {
+            static_config,
+            snapshot: watch::Sender::new(Arc::new(snapshot)),
+            mentioned: Mutex::default(),
+            reconfigurable: OnceLock::new(),
+        }
+    }
+
+    /// Has [`DynamicConfig::validate`] ask `part` too.
+    pub(crate) fn validate_with(&self, part: Arc<dyn Reconfigurable>) {
+        self.reconfigurable.get_or_init(|| part);
     }
 
     /// Returns the node's own properties.
@@ -188,10 +204,7 @@ impl DynamicConfig {
             let text = format!("listener {listener} has its address in the node's properties, and only a restart changes it");
             return Err(refused(&text));
         }
-        if let Some(endpoint) = new.broker_listeners().find(|endpoint| endpoint.security_protocol != SecurityProtocol::Plaintext) {
-            let (name, protocol) = (&endpoint.listener, endpoint.security_protocol);
-            return Err(refused(&format!("listener {name} wants {protocol}, which is not supported yet: only PLAINTEXT is")));
-        }
+        keeps_security_of_listeners(&current, new).map_err(|reason| refused(&reason))?;
         let names = |endpoints: &[Endpoint]| endpoints.iter().map(|endpoint| endpoint.listener.clone()).collect::<Vec<_>>();
         // Differs: if `advertised.listeners` is not set, it has the value of `listeners`, and Kafka
         // then refuses to remove any listener. This broker allows it.
@@ -201,8 +214,29 @@ impl DynamicConfig {
             let sets = (advertised.join(", "), listeners.join(", "));
             return Err(refused(&format!("Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'", sets.0, sets.1)));
         }
-        Ok(())
+        self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| refused(&reason)))
     }
+}
+
+/// Checks that an open listener keeps its protocol, and a secured one all its settings except keys
+/// and limits. Source: `DynamicListenerConfig.validateReconfiguration`.
+fn keeps_security_of_listeners(old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+    let stays = |old: &&Endpoint| new.listeners.iter().any(|new| new.listener == old.listener);
+    for Endpoint { listener, security_protocol, .. } in old.listeners.iter().filter(stays) {
+        if new.security_protocol(listener) != *security_protocol {
+            return Err(format!("Security protocol cannot be updated for existing listener ListenerName({listener})"));
+        }
+        let prefix = format!("listener.name.{}.", listener.to_lowercase());
+        let mut changed = new.differences(old).filter_map(|name| name.strip_prefix(&prefix));
+        let is_fixed = |name: &str| !is_security(name) && !CLUSTER_WIDE_LISTENER_CONFIGS.contains(&name);
+        if *security_protocol != SecurityProtocol::Plaintext && changed.any(is_fixed) {
+            return Err(format!(
+                "Configs cannot be updated dynamically for existing listener ListenerName({listener}), restart broker or create a new \
+                 listener for update"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns Kafka's text for a change that a part of the node cannot follow. The text is odd because

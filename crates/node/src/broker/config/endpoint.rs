@@ -2,8 +2,6 @@
 //!
 //! Sources: `SocketServerConfigs.listenerListToEndPoints`, `SecurityProtocol`.
 
-use std::fmt;
-
 pub use crate::security::security_protocol::SecurityProtocol;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,9 +17,11 @@ mod schema;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use describe::describe;
 pub use dynamic::DynamicConfig;
+pub(crate) use dynamic::Reconfigurable;
 pub use endpoint::{Endpoint, SecurityProtocol};
 pub use schema::NodeConfigSchema;
 
@@ -27,6 +29,7 @@ use crate::broker::access::settings as access_settings;
 use crate::common::config_providers;
 use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, synonyms};
 use crate::security::acl::Authorizer;
+use crate::security::settings::Settings;
 use crate::storage::config::LogConfig;
 
 /// The config that enables the endpoint for metrics, as `HOST:PORT`. Kafka does not have this
@@ -148,6 +151,7 @@ pub struct BrokerConfig {
     originals: BTreeMap<String, String>,
     /// Whether the properties set the roles. Otherwise this program has chosen them.
     roles_are_given: bool,
+    protocols: listeners::Protocols,
     values: ConfigValues,
     /// The node's defaults for topics: the values, and the same in the form that logs use.
     topic_values: ConfigValues,
@@ -320,6 +324,7 @@ impl BrokerConfig {
             authorizer: access_settings::authorizer(&originals).map_err(|error| ConfigError::Config(error.0))?,
             warnings: warnings(&originals),
             roles_are_given,
+            protocols,
             topic_values: ConfigValues::new(),
             log_defaults: Arc::default(),
             originals,
@@ -335,6 +340,26 @@ impl BrokerConfig {
     /// Returns the configs that were set, by name.
     pub fn originals(&self) -> &BTreeMap<String, String> {
         &self.originals
+    }
+
+    /// Returns the configs that were set, in the form that TLS, SASL and the authorizer read.
+    pub(crate) fn settings(&self) -> Settings {
+        self.originals.iter().collect()
+    }
+
+    /// Returns the names of the configs that `other` does not set in the same way.
+    pub(crate) fn differences<'a>(&'a self, other: &'a BrokerConfig) -> impl Iterator<Item = &'a String> {
+        self.originals.keys().chain(other.originals.keys()).filter(|name| self.originals.get(*name) != other.originals.get(*name))
+    }
+
+    /// Returns the protocol of a listener of this node or of another one.
+    pub(crate) fn security_protocol(&self, listener: &str) -> SecurityProtocol {
+        self.protocols.get(&listener.to_uppercase()).copied().unwrap_or(SecurityProtocol::Plaintext)
+    }
+
+    /// Returns `connections.max.idle.ms`. A negative value means centuries.
+    pub(crate) fn connections_max_idle(&self) -> Duration {
+        Duration::from_millis(u64::try_from(self.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000))
     }
 
     /// Returns whether the properties set the node's roles.
@@ -499,6 +524,11 @@ fn definition(name: &str) -> Option<&'static Definition> {
         synonyms::without_listener_prefix(name)?;
         known(synonyms::of_broker_config(name).last()?)
     })
+}
+
+/// Returns whether the value of a config is a password or a key.
+pub(crate) fn is_secret(name: &str) -> bool {
+    definition(name).is_some_and(Definition::is_sensitive)
 }
 
 /// Returns whether this program knows a config, or whether it belongs to a plug-in that is refused

@@ -1,5 +1,5 @@
-//! SaslAuthenticate, versions 0-2: refuses the request, because this listener does not authenticate
-//! its clients. Source: `KafkaApis.handleSaslAuthenticateRequest`.
+//! SaslAuthenticate, versions 0-2: refuses the request, because no login is due. `net::login` answers
+//! it during one. Source: `KafkaApis.handleSaslAuthenticateRequest`.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;

@@ -1,5 +1,5 @@
-//! SaslHandshake, versions 0-1: refuses the request, because this listener does not authenticate
-//! its clients. Source: `KafkaApis.handleSaslHandshakeRequest`.
+//! SaslHandshake, versions 0-1: refuses the request, because no login is due. `net::login` answers
+//! it during one. Source: `KafkaApis.handleSaslHandshakeRequest`.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;

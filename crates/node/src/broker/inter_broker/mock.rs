@@ -46,7 +46,8 @@ impl Mock {
         });
         let metadata = Arc::new(MetadataCache::new());
         let config = BrokerConfig::from_properties(&Default::default()).expect("valid");
-        let mock = Mock { brokers: InterBroker::new(&config, Arc::clone(&metadata)), metadata, port };
+        let (_, plaintext) = tokio::sync::watch::channel(Ok(Default::default()));
+        let mock = Mock { brokers: InterBroker::new(&config, Arc::clone(&metadata), plaintext), metadata, port };
         mock.register(false);
         mock
     }

@@ -1,6 +1,7 @@
 //! Answers one scrape: reads the counters and looks up everything else.
 
 mod access;
+mod authentication;
 mod cluster;
 mod groups;
 mod node;
@@ -46,6 +47,8 @@ pub(super) async fn scrape(broker: &Arc<Broker>, format: Format) -> String {
     groups::share_coordinator(&mut out, broker);
     node::telemetry(&mut out, broker);
     node::connections(&mut out, broker);
+    authentication::logins(&mut out, broker);
+    authentication::certificates(&mut out, broker);
     node::idleness(&mut out, &now, &earlier);
     node::process(&mut out);
     out.into_text()

@@ -18,6 +18,7 @@ use super::endpoints::{self, Bound, Ports};
 use super::listener::{self, Admissions};
 use crate::broker::config::{BrokerConfig, Endpoint};
 use crate::broker::context::{Broker, Role};
+use crate::broker::node::start_error::StartError;
 use crate::broker::quorum::BrokerOptions;
 use crate::protocol::error_code::ErrorCode;
 
@@ -60,8 +61,19 @@ impl Acceptors {
         self.ports.insert(Arc::clone(&bound.name), bound.port);
         let accepting = self.open.entry(Arc::clone(&bound.name)).or_default();
         for socket in bound.sockets {
-            accepting.spawn(listener::accept(self.role.clone(), socket, Arc::clone(&bound.name), Arc::clone(&self.admissions)));
+            accepting.spawn(listener::accept(
+                self.role.clone(),
+                socket,
+                Arc::clone(&bound.name),
+                bound.gate.clone(),
+                Arc::clone(&self.admissions),
+            ));
         }
+    }
+
+    async fn open(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Bound>, StartError> {
+        let gate = self.role.node().authentication.gate(endpoint, config).await.map_err(|error| StartError::Config(error.0))?;
+        endpoints::open_one(endpoint, gate, config, &self.ports).await
     }
 
     /// Closes the listeners that only `old` has, and opens those that only `new` has.
@@ -83,7 +95,7 @@ impl Acceptors {
         }
         for endpoint in new.listeners.iter().filter(is_own) {
             match named(old, &endpoint.listener) {
-                None => match endpoints::open_one(endpoint, new, &self.ports).await {
+                None => match self.open(endpoint, new).await {
                     Ok(Some(bound)) => {
                         info!("listener {} is open on port {}", bound.name, bound.port);
                         self.accept(bound);

@@ -5,18 +5,21 @@
 //! connection and affects no other.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use tokio::net::TcpStream;
 use tracing::{debug, info, warn};
 
-use super::socket::{ReadError, Socket};
+use super::handshake;
+use super::login::{Failure, Session};
+use super::socket::{ReadError, Socket, api_key};
+use crate::broker::authentication::Gate;
 use crate::broker::context::{Node, Role};
 use crate::broker::dispatch::{self, Handled};
 use crate::broker::reply::Reply;
 use crate::broker::request_context::Peer;
-use crate::protocol::api_key::ApiKey;
+use crate::security::transport::Transport;
 
 /// Removes what the rest of the broker remembers of a connection when it ends, even if its task is
 /// aborted or panics.
@@ -45,38 +48,59 @@ impl Drop for Ended {
 /// The function is not `async`, because the future of an `async` function would store the arguments
 /// twice, and there may be ten thousand of these futures.
 pub(crate) fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'static) -> impl Future<Output = ()> + Send {
-    // Without this, the kernel may hold a response back until the client acknowledges the previous
-    // one.
-    let _ = stream.set_nodelay(true);
-    let node = role.node();
-    let mut socket = {
-        let config = node.config();
-        let idle = Duration::from_millis(u64::try_from(config.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000));
-        Socket::new(stream, config.socket_request_max_bytes, idle, node.request_memory.clone())
-    };
+    let mut socket = Socket::new(Transport::Plain(stream), role.node());
     let mut shutdown = role.shutdown_signal();
     let ended = Ended { role, peer };
     async move {
         tokio::select! {
             biased;
             _ = shutdown.wait_for(|&stopping| stopping) => {}
-            () = serve_requests(&ended.role, &mut socket, &ended.peer) => {}
+            () = serve_requests(&ended.role, &mut socket, &ended.peer, None) => {}
         }
         drop(ended);
         drop(held);
     }
 }
 
-async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer) {
+/// As [`serve`], for a client that must pass `gate` first.
+pub(crate) async fn serve_secured(role: Role, gate: Arc<Gate>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
+    let mut shutdown = role.shutdown_signal();
+    let serving = async move {
+        // The future is boxed, so that its memory is free again after the login.
+        match Box::pin(handshake::authenticate(&role, &gate, stream, &mut peer)).await {
+            Ok((mut socket, mut session)) => {
+                debug!(address = %peer.address, principal = ?peer.principal.name, "authenticated");
+                let ended = Ended { role, peer };
+                serve_requests(&ended.role, &mut socket, &ended.peer, session.as_deref_mut()).await;
+            }
+            Err(failure) => turn_away(role.node(), &peer, failure),
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = shutdown.wait_for(|&stopping| stopping) => {}
+        () = Box::pin(serving) => {}
+    }
+    drop(held);
+}
+
+async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut session: Option<&mut Session>) {
     let (node, address) = (role.node(), &peer.address);
     loop {
-        let frame = match socket.read_frame().await {
+        let mut frame = match socket.read_frame().await {
             Ok(Some(frame)) => frame,
             Ok(None) => return,
             Err(ReadError::Idle(_)) => return debug!(%address, "closing an idle connection"),
             Err(ReadError::Io(error)) => return debug!(%address, "reading a request failed: {error}"),
             Err(error) => return complain(node, address, &error),
         };
+        if let Some(session) = &mut session {
+            frame = match session.admit(role, socket, peer, frame).await {
+                Ok(Some(frame)) => frame,
+                Ok(None) => continue,
+                Err(failure) => return turn_away(node, peer, failure),
+            };
+        }
         let arrived = Instant::now();
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
@@ -107,6 +131,13 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer) {
     }
 }
 
+fn turn_away(node: &Node, peer: &Peer, failure: Failure) {
+    match failure {
+        Failure::Left => debug!(address = %peer.address, "the client has left without a login"),
+        Failure::Refused { reason, .. } => complain(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
+    }
+}
+
 /// Warns that a client sends invalid data. If this happens often, only some of the warnings reach
 /// the log.
 fn complain(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
@@ -115,10 +146,4 @@ fn complain(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
         Some(silenced) => warn!("closing the connection from {address}: {error} ({silenced} more were closed since the last warnings)"),
         None => debug!("closing the connection from {address}: {error}"),
     }
-}
-
-/// Returns the API that a frame names in its header.
-fn api_key(frame: &Bytes) -> Option<ApiKey> {
-    let code = frame.first_chunk::<2>()?;
-    ApiKey::from_code(i16::from_be_bytes(*code))
 }

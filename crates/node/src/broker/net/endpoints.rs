@@ -9,7 +9,8 @@ use tracing::{info, warn};
 
 use super::host_name;
 use super::ports::{self, SocketOptions, host_and_port, is_wildcard};
-use crate::broker::config::{BrokerConfig, Endpoint, METRICS_LISTENER, SecurityProtocol};
+use crate::broker::authentication::{Authentication, Gate};
+use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER};
 use crate::broker::node::start_error::StartError;
 use crate::broker::request_context::ListenerKind;
 use crate::metadata::image;
@@ -19,6 +20,8 @@ use crate::raft::voters::VoterEndpoint;
 pub(crate) struct Bound {
     pub(crate) name: Arc<str>,
     pub(crate) kind: ListenerKind,
+    /// `None` if the listener is PLAINTEXT.
+    pub(crate) gate: Option<Arc<Gate>>,
     pub(crate) sockets: Vec<TcpListener>,
     pub(crate) port: u16,
 }
@@ -27,10 +30,25 @@ pub(crate) struct Bound {
 pub(crate) type Ports = BTreeMap<Arc<str>, u16>;
 
 /// Opens every listener of the node, so that the ports are known before they are advertised.
-pub(crate) async fn open(config: &BrokerConfig) -> Result<(Vec<Bound>, Ports), StartError> {
+/// `is_alone` says that the node is a broker and the only controller.
+pub(crate) async fn open(
+    configs: &DynamicConfig,
+    authentication: &Authentication,
+    is_alone: bool,
+) -> Result<(Vec<Bound>, Ports), StartError> {
+    let config = configs.static_config();
     let (mut bound, mut ports) = (Vec::new(), Ports::new());
     for endpoint in &config.listeners {
-        if let Some(opened) = open_one(endpoint, config, &ports).await? {
+        let gate = match authentication.gate(endpoint, &configs.current()).await {
+            Ok(gate) => gate,
+            // The node's broker and its controller need no listener to talk to each other.
+            Err(error) if is_alone && kind(endpoint, config) == ListenerKind::Controller => {
+                warn!("listener {} stays closed: {error}", endpoint.listener);
+                continue;
+            }
+            Err(error) => return Err(StartError::Config(format!("listener {}: {error}", endpoint.listener))),
+        };
+        if let Some(opened) = open_one(endpoint, gate, config, &ports).await? {
             ports.insert(Arc::clone(&opened.name), opened.port);
             bound.push(opened);
         }
@@ -39,19 +57,13 @@ pub(crate) async fn open(config: &BrokerConfig) -> Result<(Vec<Bound>, Ports), S
 }
 
 /// Opens one listener. `others` are the ports that are open already.
-pub(crate) async fn open_one(endpoint: &Endpoint, config: &BrokerConfig, others: &Ports) -> Result<Option<Bound>, StartError> {
+pub(crate) async fn open_one(
+    endpoint: &Endpoint,
+    gate: Option<Arc<Gate>>,
+    config: &BrokerConfig,
+    others: &Ports,
+) -> Result<Option<Bound>, StartError> {
     let kind = kind(endpoint, config);
-    if endpoint.security_protocol != SecurityProtocol::Plaintext {
-        let (name, protocol) = (&endpoint.listener, endpoint.security_protocol);
-        let text = format!("listener {name} wants {protocol}, which is not supported yet: only PLAINTEXT is");
-        if kind == ListenerKind::Broker {
-            return Err(StartError::Config(text));
-        }
-        // The node's broker and its controller run in one process and need no listener to talk to
-        // each other.
-        warn!("{text}; it stays closed");
-        return Ok(None);
-    }
     let (sockets, port) = match listen(endpoint.host.as_deref().unwrap_or_default(), endpoint.port, config, others).await {
         Err(error) if kind == ListenerKind::Controller => {
             // Several nodes on one machine may share a properties file and differ only in --listen
@@ -62,7 +74,10 @@ pub(crate) async fn open_one(endpoint: &Endpoint, config: &BrokerConfig, others:
         }
         listening => listening?,
     };
-    Ok(Some(Bound { name: endpoint.listener.as_str().into(), kind, sockets, port }))
+    if gate.is_some() {
+        info!("listener {} speaks {} on port {port}", endpoint.listener, endpoint.security_protocol);
+    }
+    Ok(Some(Bound { name: endpoint.listener.as_str().into(), kind, gate, sockets, port }))
 }
 
 pub(super) fn kind(endpoint: &Endpoint, config: &BrokerConfig) -> ListenerKind {

@@ -16,7 +16,8 @@ use tracing::{debug, error, info, warn};
 
 use super::connection;
 use super::open_connections::OpenConnections;
-use crate::broker::config::{BrokerConfig, DynamicConfig};
+use crate::broker::authentication::Gate;
+use crate::broker::config::{BrokerConfig, DynamicConfig, SecurityProtocol};
 use crate::broker::context::{Node, Role};
 use crate::broker::dispatch;
 use crate::broker::quota::Quotas;
@@ -97,62 +98,66 @@ impl Drop for Place {
 
 /// Accepts the connections of one listener and serves them with `role`, until the node shuts down.
 /// Returns when the last of them has ended.
-pub(crate) async fn accept(role: Role, listener: TcpListener, name: Arc<str>, admissions: Arc<Admissions>) {
+pub(crate) async fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<Admissions>) {
     let (kind, node) = (role.listener_kind(), role.node());
     let principal = Arc::new(Principal::anonymous());
+    let security_protocol = gate.as_ref().map_or(SecurityProtocol::Plaintext, |gate| gate.protocol);
     let listener_metrics = node.metrics.listener(&name);
     let mut shutdown = role.shutdown_signal();
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-                    biased;
-                    () = stopped(&mut shutdown) => break,
-                    Some(ended) = connections.join_next() => {
-                        if let Err(failure) = ended
-                            && !failure.is_cancelled()
-                        {
-                            error!("a connection's task failed: {failure}");
-                        }
-                    }
-                    accepted = next(&listener, &name, &admissions) => {
-                        let Some((stream, address)) = accepted else { continue };
-                        let mut stop = role.shutdown_signal();
-                        let admission = tokio::select! {
-                            biased;
-                            () = stopped(&mut stop) => break,
-                            admission = admit(&admissions, &name, address.ip()) => admission,
-                        };
-                        match admission {
-                            Ok(place) => {
-                                let facts = Arc::<ConnectionFacts>::default();
-                                let peer = Peer {
-                                    address,
-                                    listener_name: Arc::clone(&name),
-                                    listener_kind: kind,
-                                    served_apis: dispatch::versions_on(kind),
-                                    principal: Arc::clone(&principal),
-        security_protocol: crate::broker::config::SecurityProtocol::Plaintext,
-        token_authenticated: false,
-                                    connection: Arc::clone(&facts),
-                                };
-                                let held = (place, listener_metrics.opened());
-                                let task = connections.spawn(connection::serve(role.clone(), stream, peer, held));
-                                admissions.open.add(&name, &facts, task);
-                            }
-                            Err(Admission::Throttled { ms }) => {
-                                debug!("closing the connection from {address} in {ms} ms: too many new ones from this address");
-                                connections.spawn(async move {
-                                    let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), stopped(&mut stop)).await;
-                                    drop(stream);
-                                });
-                            }
-                            Err(Admission::TooMany { limit }) => {
-                                info!("closing the connection from {address}: its address has {limit} connections already (max.connections.per.ip)");
-                            }
-                            Err(Admission::Admitted | Admission::Full) => {}
-                        }
-                    }
+            biased;
+            () = stopped(&mut shutdown) => break,
+            Some(ended) = connections.join_next() => {
+                if let Err(failure) = ended
+                    && !failure.is_cancelled()
+                {
+                    error!("a connection's task failed: {failure}");
                 }
+            }
+            accepted = next(&listener, &name, &admissions) => {
+                let Some((stream, address)) = accepted else { continue };
+                let mut stop = role.shutdown_signal();
+                let admission = tokio::select! {
+                    biased;
+                    () = stopped(&mut stop) => break,
+                    admission = admit(&admissions, &name, address.ip()) => admission,
+                };
+                match admission {
+                    Ok(place) => {
+                        let facts = Arc::<ConnectionFacts>::default();
+                        let peer = Peer {
+                            address,
+                            listener_name: Arc::clone(&name),
+                            listener_kind: kind,
+                            served_apis: dispatch::versions_on(kind),
+                            principal: Arc::clone(&principal),
+                            security_protocol,
+                    token_authenticated: false,
+                    connection: Arc::clone(&facts),
+                        };
+                        let held = (place, listener_metrics.opened());
+                        let task = match gate.clone() {
+                    None => connections.spawn(connection::serve(role.clone(), stream, peer, held)),
+                    Some(gate) => connections.spawn(connection::serve_secured(role.clone(), gate, stream, peer, held)),
+                };
+                        admissions.open.add(&name, &facts, task);
+                    }
+                    Err(Admission::Throttled { ms }) => {
+                        debug!("closing the connection from {address} in {ms} ms: too many new ones from this address");
+                        connections.spawn(async move {
+                            let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), stopped(&mut stop)).await;
+                            drop(stream);
+                        });
+                    }
+                    Err(Admission::TooMany { limit }) => {
+                        info!("closing the connection from {address}: its address has {limit} connections already (max.connections.per.ip)");
+                    }
+                    Err(Admission::Admitted | Admission::Full) => {}
+                }
+            }
+        }
     }
     drop(listener);
     while connections.join_next().await.is_some() {}
@@ -168,7 +173,12 @@ pub(crate) async fn stopped(shutdown: &mut watch::Receiver<bool>) {
 async fn next(listener: &TcpListener, name: &str, admissions: &Admissions) -> Option<(TcpStream, SocketAddr)> {
     admissions.room(name).await;
     match listener.accept().await {
-        Ok(accepted) => Some(accepted),
+        Ok((stream, address)) => {
+            // Without this, the kernel may hold a response back until the client acknowledges the
+            // previous one.
+            let _ = stream.set_nodelay(true);
+            Some((stream, address))
+        }
         Err(error) => {
             warn!("accepting a connection failed: {error}");
             tokio::time::sleep(ACCEPT_BACKOFF).await;

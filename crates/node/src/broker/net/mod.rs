@@ -2,15 +2,19 @@
 //!
 //! [`endpoints`] opens the ports, [`acceptors`] opens and closes them when the configs change,
 //! [`listener`] accepts connections within their limits, [`connection`] serves one connection, and
-//! [`socket`] reads its requests and writes its responses.
+//! [`socket`] reads its requests and has [`sending`] write its responses. On a secured listener,
+//! [`handshake`] and [`login`] come before the first request.
 
 pub(crate) mod acceptors;
 pub(crate) mod complaints;
 pub(crate) mod connection;
 pub(crate) mod endpoints;
+mod handshake;
 pub(crate) mod host_name;
 pub(crate) mod listener;
+mod login;
 pub(crate) mod open_connections;
 pub(crate) mod ports;
 pub(crate) mod request_memory;
+mod sending;
 pub(crate) mod socket;

@@ -76,11 +76,12 @@ impl BrokerParts {
             let dynamic_config = Arc::clone(dynamic_config);
             Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.log_config(image, topic))
         };
-        let replicas = replication::replicas(&config, clock, log_dirs, log_configs);
+        let credentials = node.authentication().outgoing.to_brokers();
+        let replicas = replication::replicas(&config, clock, log_dirs, log_configs, credentials.clone());
         replicas.host().await_registration(registration.incarnation_id);
         let groups = Arc::new(GroupCoordinator::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas)));
         let producer_ids = Arc::new(ProducerIds::new(config.node_id));
-        let inter_broker = InterBroker::new(&config, Arc::clone(node.metadata()));
+        let inter_broker = InterBroker::new(&config, Arc::clone(node.metadata()), credentials);
         let transactions = Arc::new(TransactionCoordinator::new(
             &config,
             Arc::clone(clock),

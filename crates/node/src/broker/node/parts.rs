@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::broker::access::AccessControl;
+use crate::broker::authentication::Authentication;
 use crate::broker::config::{BrokerConfig, DynamicConfig, NodeConfigSchema};
 use crate::broker::context::Node;
 use crate::broker::controller_link::heartbeat_connections::HeartbeatConnections;
@@ -29,6 +30,7 @@ use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, Vote
 /// The parts of a node that follow the metadata. They exist before the quorum runs.
 pub(super) struct NodeParts {
     dynamic_config: Arc<DynamicConfig>,
+    authentication: Arc<Authentication>,
     clock: Arc<dyn Clock>,
     quotas: Arc<Quotas>,
     elections: Arc<Elections>,
@@ -37,7 +39,10 @@ pub(super) struct NodeParts {
 
 impl NodeParts {
     pub(super) fn new(dynamic_config: Arc<DynamicConfig>, clock: Arc<dyn Clock>) -> NodeParts {
+        let authentication = Authentication::new(dynamic_config.static_config());
+        dynamic_config.validate_with(Arc::clone(&authentication) as _);
         NodeParts {
+            authentication,
             quotas: Arc::new(Quotas::new(dynamic_config.static_config(), Arc::clone(&clock))),
             elections: Arc::default(),
             metadata: Arc::new(MetadataCache::new()),
@@ -50,6 +55,10 @@ impl NodeParts {
         &self.dynamic_config
     }
 
+    pub(super) fn authentication(&self) -> &Arc<Authentication> {
+        &self.authentication
+    }
+
     pub(super) fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
     }
@@ -57,6 +66,34 @@ impl NodeParts {
     /// Returns the newest metadata, which is empty until the quorum runs.
     pub(super) fn metadata(&self) -> &Arc<MetadataCache> {
         &self.metadata
+    }
+
+    pub(super) fn quorum_options(&self, random: Random) -> QuorumOptions {
+        let NodeParts { dynamic_config, authentication, clock, .. } = self;
+        let config = dynamic_config.static_config();
+        let connections =
+            NodeConnections::with_credentials(link::connection_options(config.node_id), authentication.outgoing.to_controllers());
+        QuorumOptions {
+            node_id: config.node_id,
+            metadata_log_dir: config.metadata_log_dir.clone(),
+            is_controller: config.is_controller(),
+            static_voters: static_voters(config),
+            bootstrap_servers: servers(config, "controller.quorum.bootstrap.servers"),
+            auto_join: config.value("controller.quorum.auto.join.enable").as_bool().unwrap_or(false),
+            joins_others: config.roles_are_given(),
+            timeouts: quorum_timeouts(config),
+            connections: Arc::new(connections),
+            controller_endpoint: controller_endpoint(config),
+            schema: Arc::new(NodeConfigSchema::new(Arc::clone(dynamic_config))),
+            clock: Arc::clone(clock),
+            random,
+            session_timeout_ms: u64::try_from(config.broker_session_timeout_ms).unwrap_or(0),
+            leader_rebalance_interval_ms: leader_rebalance_interval_ms(config),
+            unclean_election_interval_ms: u64::try_from(config.long("unclean.leader.election.interval.ms")).unwrap_or(u64::MAX),
+            max_idle_interval_ms: u64::try_from(config.metadata_max_idle_interval_ms).unwrap_or(0),
+            snapshot_policy: snapshot_policy(config),
+            log_config: MetadataLogConfig { segment_bytes: config.metadata_log_segment_bytes, segment_ms: config.metadata_log_segment_ms },
+        }
     }
 
     /// Starts the quorum and returns the node. Only a node with the broker's role has a `broker`,
@@ -67,7 +104,7 @@ impl NodeParts {
         broker: Option<BrokerOptions>,
         publishers: Vec<Arc<dyn Publisher>>,
     ) -> Result<Arc<Node>, QuorumError> {
-        let NodeParts { dynamic_config, clock, quotas, elections, metadata } = self;
+        let NodeParts { dynamic_config, authentication, clock, quotas, elections, metadata } = self;
         // The configs come first, because all other parts use them. The cache comes last, so that a
         // client that sees a topic in the metadata can produce to it.
         let mut all: Vec<Arc<dyn Publisher>> = vec![Arc::clone(&dynamic_config) as _, Arc::clone(&quotas) as _];
@@ -86,6 +123,7 @@ impl NodeParts {
             complaints: Complaints::default(),
             request_memory: RequestMemory::of(dynamic_config.static_config()),
             dynamic_config,
+            authentication,
             clock,
             cluster_id,
             controller,
@@ -115,35 +153,6 @@ pub(super) fn format_options(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> F
         cluster_id: None,
         controller_endpoint: controller_endpoint(config),
         clock: Arc::clone(clock),
-    }
-}
-
-pub(super) fn quorum_options(
-    config: &BrokerConfig,
-    dynamic_config: &Arc<DynamicConfig>,
-    clock: &Arc<dyn Clock>,
-    random: Random,
-) -> QuorumOptions {
-    QuorumOptions {
-        node_id: config.node_id,
-        metadata_log_dir: config.metadata_log_dir.clone(),
-        is_controller: config.is_controller(),
-        static_voters: static_voters(config),
-        bootstrap_servers: servers(config, "controller.quorum.bootstrap.servers"),
-        auto_join: config.value("controller.quorum.auto.join.enable").as_bool().unwrap_or(false),
-        joins_others: config.roles_are_given(),
-        timeouts: quorum_timeouts(config),
-        connections: Arc::new(NodeConnections::new(link::connection_options(config.node_id))),
-        controller_endpoint: controller_endpoint(config),
-        schema: Arc::new(NodeConfigSchema::new(Arc::clone(dynamic_config))),
-        clock: Arc::clone(clock),
-        random,
-        session_timeout_ms: u64::try_from(config.broker_session_timeout_ms).unwrap_or(0),
-        leader_rebalance_interval_ms: leader_rebalance_interval_ms(config),
-        unclean_election_interval_ms: u64::try_from(config.long("unclean.leader.election.interval.ms")).unwrap_or(u64::MAX),
-        max_idle_interval_ms: u64::try_from(config.metadata_max_idle_interval_ms).unwrap_or(0),
-        snapshot_policy: snapshot_policy(config),
-        log_config: MetadataLogConfig { segment_bytes: config.metadata_log_segment_bytes, segment_ms: config.metadata_log_segment_ms },
     }
 }
 
@@ -262,8 +271,9 @@ mod tests {
         let (clock, mut random) = (SystemClock::shared(), Random::new(1));
         format_if_new(&format_options(&config, &clock), &mut random).expect("formatted");
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
-        let quorum = Quorum::open(quorum_options(&config, &dynamic_config, &clock, random)).expect("opened");
-        NodeParts::new(dynamic_config, clock).start(quorum, None, Vec::new()).expect("started")
+        let parts = NodeParts::new(dynamic_config, clock);
+        let quorum = Quorum::open(parts.quorum_options(random)).expect("opened");
+        parts.start(quorum, None, Vec::new()).expect("started")
     }
 
     /// Registers broker 2 and unfences it. Each incarnation is another process.

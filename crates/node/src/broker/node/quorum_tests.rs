@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use super::parts::{NodeParts, quorum_options};
+use super::parts::NodeParts;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::controller_link::link::connection_options;
@@ -144,10 +144,11 @@ impl Cluster {
         let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
         let clock = SystemClock::shared();
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
-        let options = quorum_options(&config, &dynamic_config, &clock, Random::from_entropy());
+        let parts = NodeParts::new(dynamic_config, clock);
+        let options = parts.quorum_options(Random::from_entropy());
         let log_config = MetadataLogConfig { segment_bytes: 2000, ..options.log_config };
         let quorum = Quorum::open(QuorumOptions { joins_others: true, log_config, ..options }).expect("opened");
-        let node = NodeParts::new(dynamic_config, clock).start(quorum, None, Vec::new()).expect("started");
+        let node = parts.start(quorum, None, Vec::new()).expect("started");
         self.ports[index].lead_to(Some(Arc::clone(&node)));
         self.nodes[index] = Some(node);
     }

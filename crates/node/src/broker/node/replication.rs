@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
 use crate::client::conn::ConnectionOptions;
-use crate::client::nodes::NodeConnections;
+use crate::client::nodes::{NodeConnections, NodeCredentials};
 use crate::common::clock::Clock;
 use crate::replication::fetcher::{FetcherConfig, Fetchers};
 use crate::replication::host::Host;
@@ -18,7 +18,13 @@ use crate::storage::log_dirs::LogDirs;
 /// The space for the fields of a fetch response besides the records.
 const RESPONSE_FIELD_BYTES: usize = 64 << 20;
 
-pub(super) fn replicas(config: &BrokerConfig, clock: &Arc<dyn Clock>, log_dirs: &Arc<LogDirs>, log_configs: LogConfigs) -> Arc<Replicas> {
+pub(super) fn replicas(
+    config: &BrokerConfig,
+    clock: &Arc<dyn Clock>,
+    log_dirs: &Arc<LogDirs>,
+    log_configs: LogConfigs,
+    credentials: NodeCredentials,
+) -> Arc<Replicas> {
     let max_lag_ms = u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0);
     let host = Arc::new(Host::new(config.node_id, Arc::clone(clock), max_lag_ms));
     let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs);
@@ -27,14 +33,15 @@ pub(super) fn replicas(config: &BrokerConfig, clock: &Arc<dyn Clock>, log_dirs: 
     // One batch can be larger than the limit of a response.
     let largest_batch = usize::try_from(config.socket_request_max_bytes).unwrap_or(0);
     let response_bytes = usize::try_from(fetcher_config.replica_fetch_response_max_bytes).unwrap_or(0);
-    let connections = NodeConnections::new(ConnectionOptions {
+    let options = ConnectionOptions {
         client_id: format!("broker-{}-fetcher", config.node_id),
         setup_timeout: socket_timeout,
         request_timeout: socket_timeout,
         send_buffer: None,
         receive_buffer: None,
         max_response_bytes: response_bytes.max(largest_batch).saturating_add(RESPONSE_FIELD_BYTES),
-    });
+    };
+    let connections = NodeConnections::with_credentials(options, credentials);
     replicas.fetch_with(Fetchers::new(host, Arc::new(connections), fetcher_config));
     Arc::new(replicas)
 }

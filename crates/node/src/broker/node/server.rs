@@ -13,16 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::{JoinHandle, JoinSet};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::broker_role::{BrokerParts, BrokerRole};
 use super::founding;
-use super::parts::{NodeParts, format_options, metadata_only_dir, quorum_options};
+use super::parts::{NodeParts, format_options, metadata_only_dir};
 pub use super::start_error::StartError;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::net::acceptors;
-use crate::broker::net::endpoints::{self, Advertised};
+use crate::broker::net::endpoints::{self, Advertised, Bound, Ports};
 use crate::broker::net::listener::{self, Admissions};
 use crate::broker::net::ports::host_and_port;
 use crate::broker::quorum::{BrokerOptions, METADATA_DIR, Quorum};
@@ -48,8 +48,8 @@ pub struct Server {
     address: String,
     /// Serves the controllers' listeners.
     controllers: JoinHandle<()>,
-    /// Closes connections above the limit until the node has ended.
-    _closing: JoinSet<()>,
+    /// Closes connections above the limit and reloads certificates, until the node has ended.
+    _chores: JoinSet<()>,
 }
 
 impl Server {
@@ -73,7 +73,8 @@ impl Server {
             progress,
         };
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
-        let quorum = quorum_options(&config, &dynamic_config, &clock, Random::new(random.next_u64()));
+        let parts = NodeParts::new(Arc::clone(&dynamic_config), Arc::clone(&clock));
+        let quorum = parts.quorum_options(Random::new(random.next_u64()));
         if !is_new && LogDirs::is_first_opening(&log_dirs)? {
             // If this node refuses to serve a directory, the directory must not change. Even the
             // lock file must not be created.
@@ -89,16 +90,17 @@ impl Server {
             return Err(StartError::LogDirsFailed(reason));
         }
 
-        let (bound, ports) = endpoints::open(&config).await?;
+        let (bound, ports) = open_listeners(&parts, &quorum).await?;
         let metrics_listeners = endpoints::open_metrics(&config, &ports).await?;
         let Advertised { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
         let address = advertised.first().map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
         let address = address.or_else(|| controller.as_ref().map(|endpoint| host_and_port(&endpoint.host, endpoint.port)));
         if let Some(controller) = controller {
+            let protocol = config.security_protocol(&controller.name);
             quorum.advertise_controller(controller);
+            quorum.advertise_security_protocol(protocol);
         }
 
-        let parts = NodeParts::new(dynamic_config, clock);
         let registration = config.is_broker().then(|| BrokerOptions {
             cluster_id: quorum.cluster_id().to_owned(),
             listeners: advertised,
@@ -115,8 +117,9 @@ impl Server {
         // The other controllers can elect a leader only with this one's vote, so it listens to them
         // before it knows any leader.
         let admissions = Admissions::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
-        let mut closing = JoinSet::new();
-        closing.spawn(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions)));
+        let mut chores = JoinSet::new();
+        chores.spawn(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock));
+        chores.spawn(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions)));
         let (for_controllers, for_brokers) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let role = Role::Controller(Arc::clone(&node));
         let controllers = tokio::spawn(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions)));
@@ -124,7 +127,8 @@ impl Server {
             Some(broker) => Some(broker.start(Arc::clone(&node), for_brokers, metrics_listeners, admissions).await?),
             None => None,
         };
-        Ok(Server { node, broker, log_dirs, address: address.unwrap_or_default(), controllers, _closing: closing })
+        node.authentication.advise(&config, &node.image());
+        Ok(Server { node, broker, log_dirs, address: address.unwrap_or_default(), controllers, _chores: chores })
     }
 
     #[cfg(test)]
@@ -184,6 +188,18 @@ impl Server {
             error!("the logs could not be closed: {failure}");
         }
     }
+}
+
+/// Opens the listeners, and checks that the node has the credentials for those of other nodes.
+async fn open_listeners(parts: &NodeParts, quorum: &Quorum) -> Result<(Vec<Bound>, Ports), StartError> {
+    let config = parts.dynamic_config().current();
+    let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), quorum.is_alone() && config.is_broker()).await?;
+    match parts.authentication().load(&config, quorum.stored_users()) {
+        Err(error) if !quorum.is_alone() => return Err(StartError::Config(format!("this node cannot connect to others: {error}"))),
+        Err(error) if config.roles_are_given() => warn!("this node could not connect to others if they joined it: {error}"),
+        Err(_) | Ok(()) => {}
+    }
+    Ok(opened)
 }
 
 /// Refuses properties that need what this build does not have, if the node must not run without it.

@@ -64,8 +64,9 @@ use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 pub use crate::metadata::cache::MetadataCache;
+use crate::metadata::delta::MetadataDelta;
 use crate::metadata::features;
-use crate::metadata::image::{Endpoint, MetadataImage};
+use crate::metadata::image::{Endpoint, MetadataImage, ScramImage};
 use crate::metadata::publisher::Publisher;
 use crate::metadata::record::RecordError;
 use crate::metadata::replay::ReplayError;
@@ -82,6 +83,7 @@ use crate::raft::log::{RaftLog, RaftLogError};
 use crate::raft::quorum_state::QuorumStateError;
 use crate::raft::snapshot::SnapshotPolicy;
 use crate::raft::voters::{VoterEndpoint, VoterSet};
+use crate::security::security_protocol::SecurityProtocol;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 
@@ -366,6 +368,24 @@ impl Quorum {
         self.parts.controller.registration.listeners = vec![controller_listener(&endpoint)];
         self.parts.engine.set_local_endpoints(vec![endpoint.clone()]);
         self.parts.endpoint = endpoint;
+    }
+
+    /// Sets the protocol that the controller's registration names for its listener.
+    pub(crate) fn advertise_security_protocol(&mut self, protocol: SecurityProtocol) {
+        self.parts.controller.registration.listeners.iter_mut().for_each(|listener| listener.security_protocol = protocol.code());
+    }
+
+    /// Returns the SCRAM users in the log or, in a new cluster, those of `kafka-storage format`.
+    pub(crate) fn stored_users(&self) -> ScramImage {
+        if self.image.features.metadata_version.is_some() {
+            return self.image.scram.clone();
+        }
+        let mut formatted = MetadataDelta::new(Arc::default());
+        for bootstrap in &self.parts.controller.bootstrap {
+            // The record of a user cannot fail, and the controller reports any other that does.
+            let _ = formatted.replay(&bootstrap.record);
+        }
+        formatted.next().scram.clone()
     }
 
     /// Returns what this node reports of itself as a controller.

@@ -9,6 +9,9 @@ use crate::broker::metrics::exposition::{Exposition, Labels};
 use crate::broker::metrics::recent::Readings;
 use crate::broker::metrics::telemetry::TelemetryCounters;
 
+/// Confluent uses the first name, Strimzi the second.
+pub(super) const SOCKET_SERVER_GROUPS: [&str; 2] = ["socketservermetrics", "socket_server_metrics"];
+
 pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
     let telemetry = &broker.telemetry;
     out.value("kafka_server_client_metrics_instance_count", "Clients that asked which metrics to send.", telemetry.instance_count() as f64);
@@ -27,8 +30,7 @@ pub(super) fn connections(out: &mut Exposition, broker: &Broker) {
     let open = || labels.iter().zip(connections.iter().map(|(_, open, _)| *open as f64));
     let created = || labels.iter().zip(connections.iter().map(|(_, _, created)| *created as f64));
     let closed = || labels.iter().zip(connections.iter().map(|(_, open, created)| *created as f64 - *open as f64));
-    // Confluent uses the first name, Strimzi the second.
-    for group in ["socketservermetrics", "socket_server_metrics"] {
+    for group in SOCKET_SERVER_GROUPS {
         let name = |metric: &str| format!("kafka_server_{group}_{metric}");
         out.gauge(&name("connection_count"), "Open connections, by listener.", open());
         out.counter(&name("connection_creation"), "Connections accepted, by listener.", created());

@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 
+use crate::broker::config::is_secret;
 use crate::broker::net::ports::is_wildcard;
 use crate::common::properties::{self, PropertiesFile};
 
@@ -211,6 +212,12 @@ impl Options {
             }
         }
         all.extend(self.overrides.iter().cloned());
+        let secrets = self.overrides.iter().filter(|(key, value)| is_secret(key) && !value.contains("${"));
+        file.warnings.extend(secrets.map(|(key, _)| {
+            format!(
+                "ps shows the value of --override {key} to all users of this machine; put it into a file, or use ${{file:…}} or ${{env:…}}"
+            )
+        }));
         Ok(file)
     }
 }

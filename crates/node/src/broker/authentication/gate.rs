@@ -1,0 +1,112 @@
+//! What one secured listener asks of its clients. Sources: `SslChannelBuilder`,
+//! `SaslChannelBuilder`.
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+
+use crate::broker::config::{BrokerConfig, Endpoint, SecurityProtocol};
+use crate::security::sasl::SaslServer;
+use crate::security::settings::{SettingError, Settings};
+use crate::security::tls::ServerTls;
+
+/// How long a client has for its TLS handshake and its first login together.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+
+/// What a gate counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Outcome {
+    Authenticated,
+    Refused,
+    Reauthenticated,
+    RefusedAgain,
+    /// A request came after the end of the session.
+    Expired,
+}
+
+#[derive(Debug)]
+pub(crate) struct Gate {
+    pub(crate) listener: String,
+    pub(crate) protocol: SecurityProtocol,
+    pub(crate) tls: Option<ServerTls>,
+    pub(crate) sasl: Option<SaslServer>,
+    pub(crate) time_limit: Duration,
+    /// `connection.failed.authentication.delay.ms`.
+    pub(crate) failure_delay: Duration,
+    /// `sasl.server.max.receive.size`.
+    pub(crate) max_login_bytes: i32,
+    /// `connections.max.reauth.ms` of each mechanism.
+    max_session_ms: BTreeMap<&'static str, i64>,
+    turns: Semaphore,
+    /// The mechanism is empty if the client has not chosen one.
+    outcomes: Mutex<BTreeMap<(Outcome, &'static str), u64>>,
+}
+
+impl Gate {
+    /// Reads the listener's keys, users and key sets.
+    pub(super) async fn new(endpoint: &Endpoint, config: &BrokerConfig) -> Result<Gate, SettingError> {
+        let (listener, protocol) = (endpoint.listener.clone(), endpoint.security_protocol);
+        let settings = config.settings().of_listener(&listener);
+        check_principal_builder(&settings)?;
+        let tls = protocol.uses_tls().then(|| ServerTls::new(&settings, protocol)).transpose()?;
+        let sasl = if protocol.uses_sasl() { Some(SaslServer::new(&settings, &listener).await?) } else { None };
+        let max_session_ms = |mechanism| Ok((mechanism, settings.of_mechanism(mechanism).number("connections.max.reauth.ms", 0)?));
+        let number = |key: &str| settings.number(key, config.long(key));
+        Ok(Gate {
+            time_limit: TIME_LIMIT.min(config.connections_max_idle()),
+            failure_delay: Duration::from_millis(u64::try_from(number("connection.failed.authentication.delay.ms")?).unwrap_or(0)),
+            max_login_bytes: i32::try_from(number("sasl.server.max.receive.size")?).unwrap_or(i32::MAX),
+            max_session_ms: sasl.iter().flat_map(SaslServer::mechanisms).map(max_session_ms).collect::<Result<_, SettingError>>()?,
+            turns: Semaphore::new(std::thread::available_parallelism().map_or(1, NonZero::get)),
+            outcomes: Mutex::default(),
+            listener,
+            protocol,
+            tls,
+            sasl,
+        })
+    }
+
+    /// Lets all other connections have their turn before a TLS handshake begins, so that thousands
+    /// of new clients do not hold up those that are connected. A slow client delays nobody, because
+    /// the turn is over when this function returns.
+    pub(crate) async fn wait_for_turn(&self) {
+        let _turn = self.turns.acquire().await;
+        tokio::task::yield_now().await;
+    }
+
+    /// Returns how long a session lasts whose token is valid for `token_ms`, or `None` if it never
+    /// ends. It is not 0, which clients would take for "never".
+    pub(crate) fn session_lifetime_ms(&self, mechanism: &str, token_ms: Option<i64>) -> Option<i64> {
+        let configured = self.max_session_ms.get(mechanism).copied().filter(|ms| *ms > 0);
+        configured.into_iter().chain(token_ms).min().map(|ms| ms.max(1))
+    }
+
+    pub(crate) fn count(&self, outcome: Outcome, mechanism: &'static str) {
+        *self.outcomes.lock().unwrap_or_else(PoisonError::into_inner).entry((outcome, mechanism)).or_default() += 1;
+    }
+
+    /// Returns how often `outcome` has happened with each mechanism, and without one.
+    pub(crate) fn counted(&self, outcome: Outcome) -> Vec<(&'static str, u64)> {
+        let outcomes = self.outcomes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mechanisms = std::iter::once("").chain(self.mechanisms());
+        mechanisms.map(|mechanism| (mechanism, outcomes.get(&(outcome, mechanism)).copied().unwrap_or(0))).collect()
+    }
+
+    pub(crate) fn mechanisms(&self) -> Vec<&'static str> {
+        self.sasl.as_ref().map(SaslServer::mechanisms).unwrap_or_default()
+    }
+}
+
+/// Refuses a Java class that names clients, because ACLs would apply to the wrong ones without it.
+fn check_principal_builder(settings: &Settings) -> Result<(), SettingError> {
+    const KEY: &str = "principal.builder.class";
+    match settings.text(KEY) {
+        None | Some(DEFAULT_PRINCIPAL_BUILDER) => Ok(()),
+        Some(class) => Err(settings.error(KEY, format!("ottla cannot load the Java class {class}; use ssl.principal.mapping.rules"))),
+    }
+}

@@ -1,0 +1,84 @@
+//! What a node needs to know who its clients are, and to prove to other nodes who it is.
+//!
+//! Each secured listener has a [`Gate`], through which `net::handshake` and `net::login` lead its
+//! connections. A PLAINTEXT listener has none, and pays for nothing here.
+//!
+//! Invariant: a secured listener opens only with its gate.
+//!
+//! Differs: controllers can log in to each other with SCRAM, because the users on a node's disk
+//! count until the quorum has a leader.
+
+mod advice;
+mod changes;
+mod gate;
+mod outgoing;
+mod users;
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+
+use tokio::sync::Notify;
+use tracing::warn;
+
+pub(crate) use self::gate::{Gate, Outcome};
+use self::outgoing::Outgoing;
+use self::users::MetadataUsers;
+use super::config::{BrokerConfig, Endpoint, SecurityProtocol};
+use crate::metadata::image::{MetadataImage, ScramImage};
+use crate::security::sasl::{SaslServer, Users};
+use crate::security::settings::SettingError;
+use crate::security::tls::ServerTls;
+
+#[derive(Debug)]
+pub(crate) struct Authentication {
+    pub(crate) outgoing: Outgoing,
+    /// The listeners own their gates.
+    gates: Mutex<Vec<Weak<Gate>>>,
+    stored_users: OnceLock<ScramImage>,
+    reload_wanted: Notify,
+}
+
+impl Authentication {
+    pub(crate) fn new(config: &Arc<BrokerConfig>) -> Arc<Authentication> {
+        let outgoing = Outgoing::new(config);
+        Arc::new(Authentication { outgoing, gates: Mutex::default(), stored_users: OnceLock::new(), reload_wanted: Notify::new() })
+    }
+
+    /// Takes the configs and the users that the node has found on its disk. Returns an error if it
+    /// could not connect to other nodes with them.
+    pub(crate) fn load(&self, config: &Arc<BrokerConfig>, users: ScramImage) -> Result<(), SettingError> {
+        self.stored_users.get_or_init(|| users);
+        self.outgoing.follow(config);
+        self.outgoing.check()
+    }
+
+    /// Returns a gate for a listener that is about to open, or `None` if it is PLAINTEXT.
+    pub(crate) async fn gate(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Arc<Gate>>, SettingError> {
+        if endpoint.security_protocol == SecurityProtocol::Plaintext {
+            return Ok(None);
+        }
+        let gate = Arc::new(Gate::new(endpoint, config).await?);
+        for warning in gate.tls.iter().flat_map(ServerTls::warnings).chain(gate.sasl.iter().flat_map(SaslServer::warnings)) {
+            warn!("listener {}: {warning}", gate.listener);
+        }
+        let mut gates = self.gates.lock().unwrap_or_else(PoisonError::into_inner);
+        gates.retain(|gate| gate.strong_count() > 0);
+        gates.push(Arc::downgrade(&gate));
+        Ok(Some(gate))
+    }
+
+    /// Returns the gates of the open listeners.
+    pub(crate) fn gates(&self) -> Vec<Arc<Gate>> {
+        self.gates.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(crate) fn users(&self, image: Arc<MetadataImage>) -> impl Users {
+        MetadataUsers { image, stored: self.stored_users.get() }
+    }
+
+    /// Logs what is probably a mistake in the settings of a node that has started.
+    pub(crate) fn advise(&self, config: &BrokerConfig, image: &MetadataImage) {
+        let gates = if image.features.metadata_version.is_some() { self.gates() } else { Vec::new() };
+        let without_users = gates.iter().filter_map(|gate| advice::no_users(gate, &image.scram));
+        without_users.chain(advice::unencrypted_listeners(config)).for_each(|warning| warn!("{warning}"));
+    }
+}

@@ -1,0 +1,66 @@
+//! Leads a new connection through the gate of its listener: first the TLS handshake, then the
+//! login. Sources: `KafkaChannel.prepare`, `Selector.maybeDelayCloseOnAuthenticationFailure`.
+//!
+//! Invariant: all of this runs in the connection's own task and ends within the gate's time limit,
+//! so a slow or silent client delays nobody else.
+
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::login::{Failure, Login, Session};
+use super::socket::Socket;
+use crate::broker::authentication::{Gate, Outcome};
+use crate::broker::context::Role;
+use crate::broker::request_context::Peer;
+use crate::security::transport::{self, TlsStream, Transport};
+
+/// The first byte of a TLS handshake.
+const HANDSHAKE_RECORD: u8 = 0x16;
+
+/// Sets the principal of `peer`. Returns the socket, and the session if it has an end.
+pub(super) async fn authenticate(
+    role: &Role,
+    gate: &Arc<Gate>,
+    stream: TcpStream,
+    peer: &mut Peer,
+) -> Result<(Socket, Option<Box<Session>>), Failure> {
+    let deadline = Instant::now() + gate.time_limit;
+    let transport = encrypt(gate, stream, peer, deadline).await.inspect_err(|failure| failure.count(gate, Outcome::Refused, ""))?;
+    let mut socket = Socket::new(transport, role.node());
+    if gate.sasl.is_none() {
+        gate.count(Outcome::Authenticated, "");
+        return Ok((socket, None));
+    }
+    let (login, session) = Login::new(role, gate, &mut socket, peer).first(deadline).await?;
+    (peer.principal, peer.token_authenticated) = (Arc::new(login.principal), login.token_authenticated);
+    Ok((socket, session.map(Box::new)))
+}
+
+async fn encrypt(gate: &Gate, stream: TcpStream, peer: &mut Peer, deadline: Instant) -> Result<Transport, Failure> {
+    let Some(tls) = &gate.tls else { return Ok(Transport::Plain(stream)) };
+    let mut first = [0];
+    // A health check connects and says nothing, which is not worth a warning.
+    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(Failure::Left) };
+    gate.wait_for_turn().await;
+    let accepted = timeout_at(deadline, Box::pin(TlsStream::accept(stream, tls))).await;
+    let stream = match accepted.map_err(|_| Failure::late("TLS handshake", gate))? {
+        Ok(stream) => stream,
+        Err((error, _still_open)) => {
+            let reason = match transport::tls_error(&error) {
+                _ if first != [HANDSHAKE_RECORD] => {
+                    format!("this port speaks TLS, but the client does not (is security.protocol={} set in the client?)", gate.protocol)
+                }
+                Some(error) => format!("the TLS handshake failed: {}", tls.explain(error)),
+                None => "the client left during the TLS handshake (does it trust the certificate?)".to_owned(),
+            };
+            sleep(gate.failure_delay).await;
+            return Err(Failure::refused(reason));
+        }
+    };
+    if gate.sasl.is_none() {
+        peer.principal = Arc::new(stream.principal(tls).map_err(Failure::refused)?);
+    }
+    Ok(Transport::Tls(stream))
+}

@@ -1,0 +1,68 @@
+//! Nodes that want TLS and a login from each other.
+
+use ottla::security::certificates::{Authority, Validity};
+
+use super::*;
+
+/// Starts a cluster whose brokers log in by SCRAM over TLS. Only that user and the nodes' certificate have rights.
+fn start(controllers: &str) -> Cluster {
+    let mut cluster = Cluster::planned();
+    let authority = Authority::new("CN=ca", Validity::days(1)).expect("an authority");
+    let keystore = authority.issue("CN=node", &["127.0.0.1"], Validity::days(1)).expect("issued").keystore();
+    let write = |name: &str, text: &str| {
+        std::fs::write(cluster.dir.path().join(name), text).expect("written");
+        cluster.dir.path().join(name).display().to_string()
+    };
+    let trust = format!("ssl.truststore.type=PEM\nssl.truststore.location={}", write("ca.pem", authority.certificate()));
+    let jaas = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"node\" password=\"p\";";
+    let more = format!(
+        "listener.security.protocol.map=BROKER:SASL_SSL,CONTROLLER:{controllers}\n{trust}\nssl.keystore.type=PEM\n\
+         ssl.keystore.location={}\nssl.client.auth=required\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
+         sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256\nsasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
+         listener.name.broker.scram-sha-256.{jaas}\nlistener.name.controller.scram-sha-256.{jaas}\n\
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:node;User:CN=node\n",
+        write("node.pem", &keystore)
+    );
+    for node in &cluster.nodes {
+        let plain = std::fs::read_to_string(&node.properties).expect("read");
+        std::fs::write(&node.properties, plain.replace("PLAINTEXT", "BROKER") + &more).expect("written");
+        let file = node.properties.display().to_string();
+        tool(
+            "kafka-storage",
+            &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file, "--add-scram", "SCRAM-SHA-256=[name=node,password=p]"],
+        );
+    }
+    let client = format!("security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\n{trust}\n{jaas}");
+    cluster.credentials = ottla::common::properties::parse(&client).expect("properties");
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster
+}
+
+async fn replicates(cluster: &Cluster) {
+    cluster.whole("t").await;
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    for partition in 0..3 {
+        send(&producer, "t", partition, "x").await;
+    }
+}
+
+#[tokio::test]
+async fn controllers_know_each_other_by_their_certificates() {
+    let mut cluster = start("SSL");
+    cluster.create("t", 3).await;
+    replicates(&cluster).await;
+    cluster.take(1).kill();
+    cluster.start_nodes(&[1]);
+    replicates(&cluster).await;
+    cluster.stop_and_compare(&[]);
+}
+
+#[tokio::test]
+async fn controllers_log_in_by_scram_before_they_have_a_leader() {
+    let mut cluster = start("SASL_SSL");
+    cluster.create("t", 3).await;
+    replicates(&cluster).await;
+    (1..=3).for_each(|id| cluster.take(id).kill());
+    cluster.start_nodes(&[1, 2, 3]);
+    replicates(&cluster).await;
+}

@@ -1,0 +1,180 @@
+//! SASL on a connection: who gets in, what the others are told, and sessions that end.
+
+use bytes::Bytes;
+use ottla::broker::dispatch::SERVED;
+use ottla::client::{Producer, ProducerRecord};
+use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+
+use super::*;
+use crate::broker::{Connection, batch, produce_request};
+
+fn login(mechanism: &str, user: &str, password: &str) -> String {
+    format!("sasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}")
+}
+
+fn handshake(connection: &mut Connection, mechanism: &str, version: i16) -> ErrorCode {
+    ErrorCode::from_code(
+        connection.call(&SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() }, version).error_code,
+    )
+}
+
+/// Logs alice or bob in.
+fn log_in(connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
+    assert_eq!(handshake(connection, "PLAIN", 1), ErrorCode::None);
+    let auth_bytes = format!("\0{user}\0s3cret-{}", &user[..1]).into();
+    connection.call(&SaslAuthenticateRequest { auth_bytes, ..Default::default() }, 2)
+}
+
+fn logged_in(node: &Secured, user: &str) -> Connection {
+    let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
+    assert_eq!(log_in(&mut connection, user).error_code, 0);
+    connection
+}
+
+fn is_served(connection: &mut Connection) -> bool {
+    connection.send(&MetadataRequest::default(), 12);
+    !connection.is_closed()
+}
+
+fn with_length(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
+}
+
+#[tokio::test]
+async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
+    let node = Secured::start("");
+    node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]").await.expect("a user");
+    for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
+        node.connect("SASL_SSL", &login(mechanism, "alice", "s3cret-a")).await.expect("accepted");
+        let refusal = async |user| node.connect("SASL_SSL", &login(mechanism, user, "s3cret-x")).await.map(drop).expect_err("refused");
+        assert_eq!(refusal("alice").await, refusal("eve").await);
+        assert!(node.logged(&format!("the login by {mechanism} failed: wrong password")).contains("alice"));
+        assert!(node.logged(&format!("the login by {mechanism} failed: unknown user")).contains("eve"));
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_mechanism_is_answered_with_the_right_ones() {
+    let node = Secured::start("listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN");
+    let scram = login("SCRAM-SHA-256", "alice", "s3cret-a");
+    node.refuses("SASL_SSL", &scram, "enabled mechanisms are [PLAIN]", "\"SCRAM-SHA-256\", but the listener offers PLAIN").await;
+    node.refuses("SASL_SSL", "", "its default GSSAPI is not supported; the broker offers PLAIN", "\"GSSAPI\"").await;
+}
+
+#[tokio::test]
+async fn a_scram_password_changes_at_once_and_survives_a_restart() {
+    let node = Secured::start("");
+    let [old, new] = ["s3cret-1", "s3cret-2"].map(|password| login("SCRAM-SHA-256", "carol", password));
+    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-1]").await.expect("a user");
+    node.connect("SASL_PLAINTEXT", &old).await.expect("accepted");
+    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-2]").await.expect("changed");
+    node.refuses("SASL_PLAINTEXT", &old, "invalid credentials", "wrong password").await;
+    let node = node.restart();
+    node.connect("SASL_PLAINTEXT", &new).await.expect("accepted");
+    node.configs("--alter --user carol --delete-config SCRAM-SHA-256").await.expect("deleted");
+    node.refuses("SASL_PLAINTEXT", &new, "invalid credentials", "unknown user").await;
+}
+
+#[test]
+fn no_api_is_served_before_the_login_is_complete() {
+    let node = Secured::start("connection.failed.authentication.delay.ms=0");
+    let address = node.address("SASL_PLAINTEXT");
+    for api in SERVED.iter().filter(|api| ![ApiKey::ApiVersions, ApiKey::SaslHandshake].contains(&api.key)) {
+        let mut connection = Connection::to(address);
+        connection.write(&with_length(&[&api.key.code().to_be_bytes()[..], &api.min.to_be_bytes(), &[0; 100]].concat()));
+        assert!(connection.is_closed());
+        node.logged(&format!(": {} came before the login", api.key.name()));
+    }
+    let mut halfway = Connection::to(address);
+    assert_eq!(handshake(&mut halfway, "PLAIN", 1), ErrorCode::None);
+    assert!(!is_served(&mut halfway));
+    let mut refused = Connection::to(address);
+    assert_eq!(log_in(&mut refused, "eve").error_code, ErrorCode::SaslAuthenticationFailed.code());
+    assert!(!is_served(&mut refused));
+    let mut greedy = Connection::to(address);
+    greedy.write(&600_000u32.to_be_bytes());
+    node.logged("larger than sasl.server.max.receive.size=524288");
+}
+
+#[test]
+fn old_clients_send_their_messages_bare() {
+    let node = Secured::start("");
+    for (message, reply) in [("\0alice\0s3cret-a", Some(Bytes::new())), ("\0alice\0s3cret-b", None)] {
+        let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
+        assert_eq!(handshake(&mut connection, "PLAIN", 0), ErrorCode::None);
+        connection.write(&with_length(message.as_bytes()));
+        assert_eq!(connection.read_frame(), reply);
+        assert_eq!(is_served(&mut connection), reply.is_some());
+    }
+}
+
+#[test]
+fn a_session_is_renewed_only_by_the_same_user_in_the_same_way() {
+    let node = Secured::start("listener.name.sasl_plaintext.plain.connections.max.reauth.ms=600000");
+    let mut same = logged_in(&node, "alice");
+    assert_eq!(log_in(&mut same, "alice").session_lifetime_ms, 600_000);
+    assert!(is_served(&mut same));
+    let mut other_user = logged_in(&node, "alice");
+    let told = log_in(&mut other_user, "bob").error_message;
+    assert_eq!(told.as_deref(), Some("Cannot change principals during re-authentication from User.alice: User.bob"));
+    assert!(other_user.is_closed());
+    let mut other_mechanism = logged_in(&node, "alice");
+    handshake(&mut other_mechanism, "SCRAM-SHA-256", 1);
+    assert!(other_mechanism.is_closed());
+}
+
+#[test]
+fn a_session_ends_only_if_it_has_a_limit() {
+    let unlimited = Secured::start("");
+    assert_eq!(handshake(&mut logged_in(&unlimited, "alice"), "PLAIN", 1), ErrorCode::IllegalSaslState);
+    let node = Secured::start("connections.max.reauth.ms=1");
+    let mut connection = logged_in(&node, "alice");
+    std::thread::sleep(Duration::from_millis(5));
+    assert!(!is_served(&mut connection));
+    node.logged("the session of \"alice\" has ended");
+}
+
+#[tokio::test]
+async fn a_producer_renews_its_sessions_until_its_user_is_deleted() {
+    let node = Secured::start("connections.max.reauth.ms=1500");
+    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret]").await.expect("a user");
+    let config = node.config(ClientKind::Producer, "SASL_SSL", &login("SCRAM-SHA-256", "carol", "s3cret"));
+    let producer = Producer::connect(&config).await.expect("connects");
+    let end = Instant::now() + PATIENCE;
+    let send = async || {
+        assert!(Instant::now() < end, "the sessions do not end");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        producer.send(ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() }).await?.wait().await
+    };
+    let renewals = "kafka_server_socketservermetrics_successful_reauthentication_total{listener=\"SASL_SSL\",mechanism=\"SCRAM-SHA-256\"}";
+    while node.metric(renewals) < 2.0 {
+        send().await.expect("delivered");
+    }
+    node.configs("--alter --user carol --delete-config SCRAM-SHA-256").await.expect("deleted");
+    let error = loop {
+        if let Err(error) = send().await {
+            break error;
+        }
+    };
+    assert!(error.authentication().is_some(), "{error}");
+}
+
+#[tokio::test]
+async fn a_quota_follows_the_user() {
+    let node = Secured::start("");
+    node.broker.connect().create_topic("t", 1);
+    node.configs("--alter --user alice --add-config producer_byte_rate=10").await.expect("a quota");
+    let request = produce_request("t", 0, batch(&[&"x".repeat(10_000)]), 1);
+    assert_eq!(["alice", "bob"].map(|user| logged_in(&node, user).call(&request, 9).throttle_time_ms > 0), [true, false]);
+}
+
+#[tokio::test]
+async fn no_secret_is_described() {
+    let node = Secured::start("delegation.token.secret.key=s3cret\nssl.keystore.pasword=s3cret");
+    node.configs("--alter --broker 1 --add-config listener.name.later.ssl.key.password=s3cret").await.expect("set");
+    let described = node.configs("--describe --broker 1 --all").await.expect("described");
+    assert!(described.contains("listener.name.later.ssl.key.password=null") && !described.contains(SECRET), "{described}");
+    node.logged("ssl.keystore.pasword");
+}

@@ -1,0 +1,141 @@
+//! TLS and logins over the wire: a real broker with secured listeners, and our client core and tools.
+
+mod logins;
+mod tls;
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use ottla::client::{Admin, ClientConfig, ClientError, ClientKind};
+use ottla::security::certificates::{Authority, Issued, Validity};
+use tempfile::TempDir;
+
+use crate::broker::{Broker, command};
+use crate::tools::{Call, call};
+
+/// Long enough that only a hang reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Every password of these tests contains it, and no log may.
+const SECRET: &str = "s3cret";
+
+/// The login of alice by PLAIN.
+const ALICE: &str = "sasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password=s3cret-a";
+
+/// A broker with a listener for each protocol, named as the protocol. PLAIN knows alice and bob.
+struct Secured {
+    /// Its address is that of the listener PLAINTEXT.
+    broker: Broker,
+    authority: Authority,
+    dir: TempDir,
+}
+
+impl Secured {
+    /// `more` are further lines of its properties.
+    fn start(more: &str) -> Secured {
+        Secured::with_certificate(more, |authority| server_certificate(authority, Validity::days(90)))
+    }
+
+    fn with_certificate(more: &str, issue: impl FnOnce(&Authority) -> Issued) -> Secured {
+        let dir = tempfile::tempdir().expect("a directory");
+        let authority = new_authority("CN=test ca");
+        let users = "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"s3cret-a\" user_bob=\"s3cret-b\";";
+        let properties = format!(
+            "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0\n\
+             ssl.keystore.type=PEM\nssl.keystore.location=server.pem\nssl.truststore.type=PEM\nssl.truststore.location=ca.pem\n\
+             sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\nlistener.name.sasl_ssl.plain.sasl.jaas.config={users}\n\
+             listener.name.sasl_plaintext.plain.sasl.jaas.config={users}\nmetrics.listener=127.0.0.1:0\n\
+             group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n{more}"
+        );
+        let keystore = issue(&authority).keystore();
+        for (name, text) in [("ca.pem", authority.certificate()), ("server.pem", &keystore), ("server.properties", &properties)] {
+            std::fs::write(dir.path().join(name), text).expect("written");
+        }
+        Secured { broker: serve(&dir), authority, dir }
+    }
+
+    fn restart(self) -> Secured {
+        self.broker.kill();
+        Secured { broker: serve(&self.dir), ..self }
+    }
+
+    /// Writes a file beside the broker's, and returns its path.
+    fn write(&self, name: &str, text: &str) -> String {
+        let path = self.dir.path().join(name);
+        std::fs::write(&path, text).expect("written");
+        path.display().to_string()
+    }
+
+    /// Waits for a line of the log with this text, and returns the rest of the line.
+    fn logged(&self, text: &str) -> String {
+        let end = Instant::now() + PATIENCE;
+        loop {
+            let log = std::fs::read_to_string(self.dir.path().join("log")).expect("the log");
+            assert!(!log.contains(SECRET), "{log}");
+            if let Some((rest, _)) = log.split_once(text).and_then(|(_, rest)| rest.split_once('\n')) {
+                return rest.to_owned();
+            }
+            assert!(Instant::now() < end, "no {text:?} in\n{log}");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    fn address(&self, protocol: &str) -> SocketAddr {
+        match protocol {
+            "PLAINTEXT" => self.broker.address,
+            _ => ([127, 0, 0, 1], self.logged(&format!("listener {protocol} speaks {protocol} on port ")).parse().expect("a port")).into(),
+        }
+    }
+
+    /// The properties of a client of a listener that trusts the authority. The lines of `more` take precedence.
+    fn properties(&self, protocol: &str, more: &str) -> String {
+        let (address, dir) = (self.address(protocol), self.dir.path().display());
+        format!(
+            "bootstrap.servers={address}\nsecurity.protocol={protocol}\nssl.truststore.type=PEM\nssl.truststore.location={dir}/ca.pem\n{more}"
+        )
+    }
+
+    fn config(&self, kind: ClientKind, protocol: &str, more: &str) -> ClientConfig {
+        let properties = ottla::common::properties::parse(&self.properties(protocol, more)).expect("properties");
+        ClientConfig::builder(kind).file(properties).build().expect("valid")
+    }
+
+    async fn connect(&self, protocol: &str, more: &str) -> Result<Admin, ClientError> {
+        Admin::connect(&self.config(ClientKind::Admin, protocol, more)).await
+    }
+
+    /// Asserts that a client is refused, and what it and the broker's log say.
+    async fn refuses(&self, protocol: &str, more: &str, told: &str, logged: &str) {
+        let error = self.connect(protocol, more).await.map(drop).expect_err("refused").to_string();
+        assert!(error.contains(told) && !error.contains(SECRET), "{error}");
+        self.logged(logged);
+    }
+
+    fn tool(&self, protocol: &str, more: &str, line: &str) -> Call {
+        call(&format!("{line} --command-config {}", self.write("client.properties", &self.properties(protocol, more))))
+    }
+
+    /// Runs `kafka-configs` on the listener PLAINTEXT, and returns what it prints or its error.
+    async fn configs(&self, words: &str) -> Result<String, String> {
+        let output = self.tool("PLAINTEXT", "", &format!("kafka-configs {words}")).output().await;
+        let text = |bytes| String::from_utf8(bytes).expect("text");
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    fn metric(&self, series: &str) -> f64 {
+        crate::broker::metrics::value(self.logged("metrics on http://").trim_end_matches("/metrics"), series)
+    }
+}
+
+fn serve(dir: &TempDir) -> Broker {
+    let log = std::fs::File::create(dir.path().join("log")).expect("a file");
+    Broker::start_command(command(&["server.properties", "--data", "data"]).current_dir(dir).env("KAFKA_LOG", "debug").stderr(log))
+}
+
+fn new_authority(subject: &str) -> Authority {
+    Authority::new(subject, Validity::days(365)).expect("an authority")
+}
+
+fn server_certificate(authority: &Authority, validity: Validity) -> Issued {
+    authority.issue("CN=broker", &["127.0.0.1"], validity).expect("a certificate")
+}
