@@ -1,5 +1,5 @@
 """What the benchmarks share: the interop suite, which starts brokers and clients, what a process costs, and a few requests as bytes."""
-import importlib.machinery, importlib.util, os, platform, shutil, socket, struct, subprocess, sys, time
+import importlib.machinery, importlib.util, os, platform, re, shutil, socket, struct, subprocess, sys, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
@@ -19,6 +19,26 @@ def memory_mb(pid):
     for line in open(f"/proc/{pid}/status"):
         if line.startswith("VmRSS"):
             return int(line.split()[1]) / 1024
+
+
+def held_mb(kind, pid):
+    """Memory that is in use: a Java process keeps what it once had, so there it is what lives on its heap after a collection."""
+    if kind != "apache":
+        return memory_mb(pid)
+    jcmd = lambda *words: subprocess.run(["jcmd", str(pid), *words], capture_output=True, text=True, check=True).stdout
+    jcmd("GC.run")
+    return int(re.search(r"used (\d+)K", jcmd("GC.heap_info"))[1]) / 1024
+
+
+def settle():
+    """Writes all files to the disk and frees the memory that holds them, so that each load finds the same machine. Otherwise a load waits for the disk on behalf of
+    the one before it; and a virtual machine that gives free memory back to its host pays up to 15 CPU seconds for each GB that it then uses again. Needs root."""
+    os.sync()
+    try:
+        with open("/proc/sys/vm/drop_caches", "w") as drop:
+            drop.write("1")
+    except PermissionError:
+        pass
 
 
 def machine():
