@@ -7,12 +7,12 @@ use crate::settings::Settings;
 
 /// The value of `delegation.token.secret.key`.
 #[derive(Clone, Debug)]
-pub struct TokenKey(hmac::Key);
+pub struct TokenKey(Box<hmac::Key>);
 
 impl TokenKey {
     /// Returns `None` for an empty secret, which turns delegation tokens off.
     pub fn new(secret: &str) -> Option<TokenKey> {
-        (!secret.is_empty()).then(|| TokenKey(hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes())))
+        (!secret.is_empty()).then(|| TokenKey(Box::new(hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes()))))
     }
 
     pub(crate) fn of(settings: &Settings) -> Option<TokenKey> {

@@ -180,7 +180,8 @@ fn acl_record(entry: &AccessControlEntry) -> VersionedRecord {
     VersionedRecord::new(record, 0)
 }
 
-fn token_record(token: &DelegationToken) -> VersionedRecord {
+/// Returns the record that creates or replaces `token`.
+pub fn token_record(token: &DelegationToken) -> VersionedRecord {
     let record = DelegationTokenRecord {
         owner: token.owner.clone(),
         requester: token.requester.clone(),

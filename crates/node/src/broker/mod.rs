@@ -47,6 +47,7 @@ pub mod config;
 mod context;
 pub(crate) mod controller_link;
 mod coordinators;
+mod delegation_tokens;
 pub mod dispatch;
 pub(crate) mod fetch_session;
 mod handlers;

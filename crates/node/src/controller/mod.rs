@@ -29,6 +29,7 @@ pub mod reassignments;
 pub mod refusal;
 pub mod scram;
 pub mod sessions;
+pub mod tokens;
 pub mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use super::tokens::{TokenOperation, TokenSweep};
 use super::{Controller, ControllerResult};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::*;
@@ -93,14 +94,18 @@ operations! {
     BrokerRegistration(BrokerRegistrationRequest) -> BrokerRegistrationResponse,
     ControllerRegistration(ControllerRegistrationRequest) -> ControllerRegistrationResponse,
     CreateAcls(CreateAclsRequest) -> CreateAclsResponse,
+    CreateDelegationToken(TokenOperation<CreateDelegationTokenRequest>) -> CreateDelegationTokenResponse,
     CreatePartitions(CreatePartitionsRequest) -> CreatePartitionsResponse,
     CreateTopics(CreateTopicsRequest) -> CreateTopicsResponse,
     DeleteAcls(DeleteAclsRequest) -> DeleteAclsResponse,
     DeleteTopics(DeleteTopicsRequest) -> DeleteTopicsResponse,
     ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse,
     EndSession(EndedBroker) -> ErrorCode,
+    ExpireDelegationToken(TokenOperation<ExpireDelegationTokenRequest>) -> ExpireDelegationTokenResponse,
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse,
     Periodic(PeriodicTask) -> bool,
+    RenewDelegationToken(TokenOperation<RenewDelegationTokenRequest>) -> RenewDelegationTokenResponse,
+    SweepTokens(TokenSweep) -> usize,
     UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse,
     UpdateFeatures(UpdateFeaturesRequest) -> UpdateFeaturesResponse,
 }
@@ -148,14 +153,18 @@ impl Controller {
             Operation::BrokerRegistration(request) => self.register_broker(request).map(Response::BrokerRegistration),
             Operation::ControllerRegistration(request) => self.register_controller(request).map(Response::ControllerRegistration),
             Operation::CreateAcls(request) => self.create_acls(request).map(Response::CreateAcls),
+            Operation::CreateDelegationToken(operation) => self.create_token(operation).map(Response::CreateDelegationToken),
             Operation::CreatePartitions(request) => self.create_partitions(request, quota).map(Response::CreatePartitions),
             Operation::CreateTopics(request) => self.create_topics(request, quota).map(Response::CreateTopics),
             Operation::DeleteAcls(request) => self.delete_acls(request).map(Response::DeleteAcls),
             Operation::DeleteTopics(request) => self.delete_topics(request, quota).map(Response::DeleteTopics),
             Operation::ElectLeaders(request) => self.elect_leaders(request).map(Response::ElectLeaders),
             Operation::EndSession(ended) => self.end_session(*ended).map(Response::EndSession),
+            Operation::ExpireDelegationToken(operation) => self.expire_token(operation).map(Response::ExpireDelegationToken),
             Operation::IncrementalAlterConfigs(request) => self.incremental_alter_configs(request).map(Response::IncrementalAlterConfigs),
             Operation::Periodic(task) => self.run_periodic(*task).map(Response::Periodic),
+            Operation::RenewDelegationToken(operation) => self.renew_token(operation).map(Response::RenewDelegationToken),
+            Operation::SweepTokens(sweep) => self.sweep_tokens(*sweep).map(Response::SweepTokens),
             Operation::UnregisterBroker(request) => self.unregister_broker(request).map(Response::UnregisterBroker),
             Operation::UpdateFeatures(request) => self.update_features(request).map(Response::UpdateFeatures),
         }

@@ -181,14 +181,17 @@ pub(crate) use refuse_at_the_top;
 refuse_at_the_top! {
     AddRaftVoterRequest AddRaftVoterResponse error_message,
     AllocateProducerIdsRequest AllocateProducerIdsResponse,
-    AssignReplicasToDirsRequest AssignReplicasToDirsResponse,
     AlterPartitionRequest AlterPartitionResponse,
+    AssignReplicasToDirsRequest AssignReplicasToDirsResponse,
     BrokerHeartbeatRequest BrokerHeartbeatResponse,
     BrokerRegistrationRequest BrokerRegistrationResponse,
     ControllerRegistrationRequest ControllerRegistrationResponse,
+    CreateDelegationTokenRequest CreateDelegationTokenResponse,
     DescribeQuorumRequest DescribeQuorumResponse error_message,
+    ExpireDelegationTokenRequest ExpireDelegationTokenResponse,
     ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse error_message,
     RemoveRaftVoterRequest RemoveRaftVoterResponse error_message,
+    RenewDelegationTokenRequest RenewDelegationTokenResponse,
     UnregisterBrokerRequest UnregisterBrokerResponse error_message,
     UpdateFeaturesRequest UpdateFeaturesResponse error_message,
 }

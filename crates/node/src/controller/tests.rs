@@ -1,5 +1,6 @@
 mod invariants;
 mod sim;
+mod tokens;
 
 use super::*;
 use crate::common::uuid::Uuid;

@@ -14,7 +14,6 @@ pub(super) const TIERED: &str = "tiered storage is not supported, and so off";
 pub(super) const LZ4_LEVEL: &str = "lz4 has one strength here, its fastest";
 pub(super) const PREALLOCATE: &str = "files grow as they are written";
 const SECURED: &str = "listeners are PLAINTEXT";
-const TOKENS: &str = "there are no delegation tokens";
 const THREADS: &str = "all work is shared by as many threads as there are processors";
 const LINGER: &str = "records that come together are written together, without waiting for more";
 const METRICS: &str = "metrics are counted from the start, in windows that their reader chooses";
@@ -378,10 +377,10 @@ pub(super) const BROKER: &[Definition] = &[
     define("sasl.oauthbearer.clock.skew.seconds", Int, "30", Any, Low).harmless(SECURED),
     define("sasl.oauthbearer.expected.audience", List, "", AnyDistinct, Low).harmless(SECURED),
     no_default("sasl.oauthbearer.expected.issuer", String, Any, Low).harmless(SECURED),
-    no_default("delegation.token.secret.key", Password, Any, Medium).harmless(TOKENS),
-    define("delegation.token.max.lifetime.ms", Long, "604800000", AtLeast(1), Medium).harmless(TOKENS),
-    define("delegation.token.expiry.time.ms", Long, "86400000", AtLeast(1), Medium).harmless(TOKENS),
-    define("delegation.token.expiry.check.interval.ms", Long, "3600000", AtLeast(1), Low).harmless(TOKENS),
+    no_default("delegation.token.secret.key", Password, Any, Medium),
+    define("delegation.token.max.lifetime.ms", Long, "604800000", AtLeast(1), Medium),
+    define("delegation.token.expiry.time.ms", Long, "86400000", AtLeast(1), Medium),
+    define("delegation.token.expiry.check.interval.ms", Long, "3600000", AtLeast(1), Low),
     define("add.partitions.to.txn.retry.backoff.max.ms", Int, "100", AtLeast(0), High),
     define("add.partitions.to.txn.retry.backoff.ms", Int, "20", AtLeast(1), High),
 ];

@@ -1,31 +1,43 @@
-//! CreateDelegationToken, versions 1-3: refuses the request, because only authenticated clients may
-//! have a token, and a PLAINTEXT connection is not authenticated. Source:
-//! `KafkaApis.handleCreateTokenRequest`.
+//! CreateDelegationToken, versions 1-3: creates a token for the client, or for a user on whom it has
+//! CREATE_TOKENS. Source: `KafkaApis.handleCreateTokenRequest`.
 
+use crate::broker::access::Resource;
 use crate::broker::context::Node;
+use crate::broker::delegation_tokens::{NO_TIME, ask_controller, check_login};
 use crate::broker::request_context::RequestContext;
+use crate::controller::refusal::Refuse;
+use crate::controller::tokens;
+use crate::protocol::acls::AclOperation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
+use crate::security::principal::Principal;
 
-/// The value of the response's times when no token was created.
-const NO_TIME: i64 = -1;
-
-pub(crate) async fn handle(_node: &Node, ctx: &RequestContext, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
-    let owner = match request.owner_principal_name.as_deref() {
-        None | Some("") => (ctx.principal.principal_type.clone(), ctx.principal.name.clone()),
-        Some(name) => (request.owner_principal_type.clone().unwrap_or_default(), name.to_owned()),
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
+    let owner = tokens::owner(&request, &ctx.principal);
+    let mut response = match check(node, ctx, &request, &owner) {
+        Ok(()) => ask_controller(node, ctx, request).await,
+        Err(code) => CreateDelegationTokenResponse {
+            issue_timestamp_ms: NO_TIME,
+            expiry_timestamp_ms: NO_TIME,
+            max_timestamp_ms: NO_TIME,
+            ..request.refuse(code)
+        },
     };
     // Only version 3 has fields for the client that sent the request.
-    let requester = (ctx.api_version >= 3).then(|| ctx.principal.clone());
-    CreateDelegationTokenResponse {
-        error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
-        principal_type: owner.0,
-        principal_name: owner.1,
-        token_requester_principal_type: requester.as_ref().map(|it| it.principal_type.clone()).unwrap_or_default(),
-        token_requester_principal_name: requester.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
-        issue_timestamp_ms: NO_TIME,
-        expiry_timestamp_ms: NO_TIME,
-        max_timestamp_ms: NO_TIME,
-        ..Default::default()
+    if ctx.api_version >= 3 {
+        response.token_requester_principal_type = ctx.principal.principal_type.clone();
+        response.token_requester_principal_name = ctx.principal.name.clone();
     }
+    CreateDelegationTokenResponse { principal_type: owner.principal_type, principal_name: owner.name, ..response }
+}
+
+fn check(node: &Node, ctx: &RequestContext, request: &CreateDelegationTokenRequest, owner: &Principal) -> Result<(), ErrorCode> {
+    check_login(ctx)?;
+    if *owner != *ctx.principal && !node.access(ctx).may(AclOperation::CreateTokens, Resource::user(&owner.to_string())) {
+        return Err(ErrorCode::DelegationTokenAuthorizationFailed);
+    }
+    if request.renewers.iter().any(|renewer| renewer.principal_type != "User") {
+        return Err(ErrorCode::InvalidPrincipalType);
+    }
+    Ok(())
 }

@@ -1,19 +1,14 @@
-//! ExpireDelegationToken, versions 1-2: refuses the request, because only authenticated clients may
-//! have a token, and a PLAINTEXT connection is not authenticated. Source:
-//! `KafkaApis.handleExpireTokenRequest`.
+//! ExpireDelegationToken, versions 1-2: ends a token, now or later. The controller checks that
+//! the client is its owner or a renewer. Source: `KafkaApis.handleExpireTokenRequest`.
 
 use crate::broker::context::Node;
+use crate::broker::delegation_tokens::{NO_TIME, ask_controller, check_login};
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-/// The value of the response's time when no token was changed.
-const NO_TIME: i64 = -1;
-
-pub(crate) async fn handle(_node: &Node, _ctx: &RequestContext, _request: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
-    ExpireDelegationTokenResponse {
-        error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
-        expiry_timestamp_ms: NO_TIME,
-        ..Default::default()
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
+    match check_login(ctx) {
+        Ok(()) => ask_controller(node, ctx, request).await,
+        Err(code) => ExpireDelegationTokenResponse { error_code: code.code(), expiry_timestamp_ms: NO_TIME, ..Default::default() },
     }
 }

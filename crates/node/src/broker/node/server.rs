@@ -21,6 +21,7 @@ use super::parts::{NodeParts, format_options, metadata_only_dir};
 pub use super::start_error::StartError;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
+use crate::broker::delegation_tokens;
 use crate::broker::net::acceptors;
 use crate::broker::net::endpoints::{self, Advertised, Bound, Ports};
 use crate::broker::net::listener::{self, Admissions};
@@ -48,7 +49,8 @@ pub struct Server {
     address: String,
     /// Serves the controllers' listeners.
     controllers: JoinHandle<()>,
-    /// Closes connections above the limit and reloads certificates, until the node has ended.
+    /// Closes connections above the limit, reloads certificates and removes expired tokens, until
+    /// the node has ended.
     _chores: JoinSet<()>,
 }
 
@@ -120,6 +122,7 @@ impl Server {
         let mut chores = JoinSet::new();
         chores.spawn(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock));
         chores.spawn(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions)));
+        chores.spawn(delegation_tokens::remove_expired(Arc::clone(&node)));
         let (for_controllers, for_brokers) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let role = Role::Controller(Arc::clone(&node));
         let controllers = tokio::spawn(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions)));

@@ -23,6 +23,7 @@ use crate::common::uuid::Uuid;
 use crate::controller::PartitionChangeQuota;
 use crate::controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, OperationResponse};
 use crate::controller::refusal::Refuse;
+use crate::controller::tokens::TokenSweep;
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::{Message as _, VersionRange};
 use crate::protocol::error_code::ErrorCode;
@@ -146,7 +147,7 @@ impl ControllerHandle {
 
     /// Sends a request that changes the metadata for a client. When the function returns, the change
     /// is published on this node, so that the client's next request sees it.
-    async fn change<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> Q::Response
+    pub(crate) async fn change<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> Q::Response
     where
         Q: Refuse,
         Q::Response: TryFrom<OperationResponse>,
@@ -278,6 +279,13 @@ impl ControllerHandle {
     pub(crate) async fn end_session(&self, ended: EndedBroker) -> ErrorCode {
         let response = self.submit(ended.into(), None).await;
         response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError)).unwrap_or_else(|code| code)
+    }
+
+    /// Removes a batch of expired delegation tokens if the controller in this process is the active
+    /// one. Returns their number.
+    pub(crate) async fn sweep_tokens(&self) -> usize {
+        let response = self.submit(TokenSweep { now_ms: self.clock.now_ms() }.into(), None).await;
+        response.map_or(0, |response| response.try_into().unwrap_or(0))
     }
 
     pub(crate) fn node_id(&self) -> i32 {
