@@ -5,6 +5,7 @@ mod coordinators;
 mod failover;
 mod secured;
 mod start;
+mod tokens;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

@@ -1,7 +1,9 @@
 //! TLS and logins over the wire: a real broker with secured listeners, and our client core and tools.
 
 mod logins;
+mod oauth;
 mod tls;
+mod tokens;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -1,0 +1,47 @@
+//! Delegation tokens in a cluster, whose brokers forward the requests to the active controller.
+
+use std::io::Write;
+
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::*;
+
+use super::Cluster;
+use crate::broker::Connection;
+
+/// The brokers' listener wants a login. That of the controllers does not.
+const LOGINS: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\ndelegation.token.secret.key=key\n\
+    sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\nlistener.name.plaintext.plain.sasl.jaas.config=\
+    org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=p user_node=p user_alice=p;\n";
+
+fn log_in(port: u16, user: &str) -> Connection {
+    let mut connection = Connection::to(([127, 0, 0, 1], port).into());
+    connection.call(&SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() }, 1);
+    connection.call(&SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0p").into(), ..Default::default() }, 2);
+    connection
+}
+
+#[test]
+fn every_broker_manages_tokens_for_its_client_at_every_version() {
+    let mut cluster = Cluster::planned();
+    for node in &cluster.nodes {
+        std::fs::File::options()
+            .append(true)
+            .open(&node.properties)
+            .and_then(|mut file| file.write_all(LOGINS.as_bytes()))
+            .expect("written");
+        cluster.format(node.id.into());
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+    for (port, version) in cluster.nodes.iter().flat_map(|node| (1..=3).map(|version| (node.port, version))) {
+        let mut alice = log_in(port, "alice");
+        let hmac = alice.call(&CreateDelegationTokenRequest::default(), version).hmac;
+        let tokens = alice.call(&DescribeDelegationTokenRequest { owners: None, ..Default::default() }, version).tokens;
+        assert_eq!(tokens.iter().map(|token| (token.principal_name.as_str(), &token.hmac)).collect::<Vec<_>>(), [("alice", &hmac)]);
+
+        let renew = RenewDelegationTokenRequest { hmac: hmac.clone(), ..Default::default() };
+        assert_eq!(log_in(port, "node").call(&renew, version.min(2)).error_code, ErrorCode::DelegationTokenOwnerMismatch.code());
+        assert_eq!(alice.call(&renew, version.min(2)).error_code, 0);
+        let expire = ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: -1, ..Default::default() };
+        assert_eq!(alice.call(&expire, version.min(2)).error_code, 0);
+    }
+}

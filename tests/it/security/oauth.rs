@@ -1,0 +1,120 @@
+//! OAUTHBEARER with an issuer on loopback, which serves its keys to the broker and tokens to clients.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Instant, UNIX_EPOCH};
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use ring::signature::{Ed25519KeyPair, KeyPair};
+use serde_json::json;
+
+use super::{PATIENCE, SECRET, Secured};
+
+struct Issuer {
+    url: String,
+    /// The number of its only key.
+    key: AtomicU8,
+}
+
+impl Issuer {
+    fn start() -> Arc<Issuer> {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let issuer = Arc::new(Issuer { url: format!("http://{}", listener.local_addr().expect("bound")), key: AtomicU8::new(1) });
+        let serving = Arc::clone(&issuer);
+        std::thread::spawn(move || listener.incoming().flatten().for_each(|socket| drop(serving.answer(&socket))));
+        issuer
+    }
+
+    fn answer(&self, mut socket: &TcpStream) -> std::io::Result<usize> {
+        let head: String = BufReader::new(socket).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        let key = self.key.load(Ordering::SeqCst);
+        let (status, body) = if head.starts_with("GET /keys ") {
+            (200, json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key.to_string(), "x": encode(key_pair(key).public_key())}]}))
+        } else if head.contains(&BASE64_STANDARD.encode(format!("orders:{SECRET}"))) {
+            (200, json!({"access_token": token(key, "kafka", 3600)}))
+        } else {
+            (401, json!({"error": "invalid_client"}))
+        };
+        let body = body.to_string();
+        write!(socket, "HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
+        // Closing a socket with unread bytes would reset the connection.
+        socket.read_to_end(&mut Vec::new())
+    }
+
+    /// Starts a broker on which only the user `orders` has rights.
+    fn broker(&self) -> Secured {
+        Secured::start(&format!(
+            "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys\n\
+             sasl.oauthbearer.expected.audience=kafka\nsuper.users=User:orders\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            self.url
+        ))
+    }
+
+    fn client(&self, id: &str) -> String {
+        format!(
+            "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={}/token\n\
+             sasl.oauthbearer.client.credentials.client.id={id}\nsasl.oauthbearer.client.credentials.client.secret={SECRET}",
+            self.url
+        )
+    }
+}
+
+fn key_pair(key: u8) -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[key; 32]).expect("a key")
+}
+
+fn encode(bytes: impl AsRef<[u8]>) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(bytes)
+}
+
+fn token(key: u8, audience: &str, seconds_left: i64) -> String {
+    let now = UNIX_EPOCH.elapsed().expect("a clock").as_secs().cast_signed();
+    let parts =
+        [json!({"alg": "EdDSA", "kid": key.to_string()}), json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left})];
+    let signed = parts.map(|part| encode(part.to_string())).join(".");
+    format!("{signed}.{}", encode(key_pair(key).sign(signed.as_bytes())))
+}
+
+/// The properties of a client that has `token` in a file.
+fn holding(secured: &Secured, token: &str) -> String {
+    format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}", secured.write("token", token))
+}
+
+#[tokio::test]
+async fn a_tool_acts_as_the_subject_of_its_token() {
+    let issuer = Issuer::start();
+    let secured = issuer.broker();
+    let create = async |id| secured.tool("SASL_SSL", &issuer.client(id), "kafka-topics --create --topic t").output().await;
+    let refused = String::from_utf8(create("stranger").await.stderr).expect("text");
+    assert!(refused.contains("401 Unauthorized: \"invalid_client\"") && refused.lines().count() == 1, "{refused}");
+    let created = create("orders").await;
+    assert!(created.status.success() && created.stderr.is_empty(), "{created:?}");
+}
+
+#[tokio::test]
+async fn the_log_says_what_is_wrong_with_a_token() {
+    let secured = Issuer::start().broker();
+    let unsigned = "sasl.mechanism=OAUTHBEARER\nsasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule \
+                    required unsecuredLoginStringClaim_sub=orders;";
+    secured.refuses("SASL_SSL", unsigned, "invalid_token", "algorithm is \"none\"").await;
+    for (token, reason) in [(token(1, "mail", 3600), "audience is \"mail\""), (token(1, "kafka", -60), "the token of \"orders\" expired")] {
+        secured.refuses("SASL_SSL", &holding(&secured, &token), "invalid_token", reason).await;
+    }
+}
+
+#[tokio::test]
+async fn the_broker_follows_the_issuer_to_a_new_key() {
+    let issuer = Issuer::start();
+    let secured = issuer.broker();
+    let old = holding(&secured, &token(1, "kafka", 3600));
+    secured.connect("SASL_SSL", &old).await.expect("logs in");
+    issuer.key.store(2, Ordering::SeqCst);
+    let end = Instant::now() + PATIENCE;
+    while let Err(error) = secured.connect("SASL_SSL", &issuer.client("orders")).await {
+        assert!(Instant::now() < end, "{error}");
+    }
+    secured.refuses("SASL_SSL", &old, "invalid_token", "the key \"1\", which the JWKS does not have").await;
+}
