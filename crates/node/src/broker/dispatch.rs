@@ -96,8 +96,8 @@ macro_rules! served_apis {
             handler: Handler::$listeners(|context, ctx, body| Box::pin(async move {
                 let request = decode::<crate::protocol::messages::$request>(body, ctx.api_version)
                     .map_err(|source| DispatchError::Malformed { key: ctx.api_key, version: ctx.api_version, source })?;
-                let mut answer =
-                    authorized!($rights $(($operation))?, context.access(ctx), request, handlers::$handler::handle(context, ctx, request).await);
+                let mut answer = authorized!($rights $(($operation))?, context.access(ctx), request,
+                    handlers::$handler::handle(context, ctx, request).await);
                 if ctx.account.is_some() {
                     let throttle_ms = context.quotas.settle(ctx, answer.has_response());
                     IntoReply::set_throttle_time_ms(&mut answer, throttle_ms);

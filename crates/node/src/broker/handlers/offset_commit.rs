@@ -14,6 +14,7 @@ use std::sync::Arc;
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::controller::refusal::Refuse;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::protocol::acls::AclOperation::Read;
 use crate::protocol::error_code::ErrorCode;
@@ -22,14 +23,16 @@ use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePart
 use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let access = broker.access(ctx);
+    if let Err(error) = access.check(Read, Resource::group(&request.group_id)) {
+        return request.refuse(error);
+    }
     let by_id = ctx.api_version >= 10;
     let image = broker.image();
     let mut response = OffsetCommitResponse::default();
-    let access = broker.access(ctx);
-    let of_group = access.check(Read, Resource::group(&request.group_id));
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = match of_group.and_then(|()| find(access, &image, &topic, by_id)) {
+        let found = match find(access, &image, &topic, by_id) {
             Ok(found) => found,
             Err(error) => {
                 topic.partitions.iter().for_each(|p| add(&mut response, &topic, p.partition_index, error));

@@ -1,5 +1,5 @@
-//! The responses to requests that are refused as a whole, because the client lacks a right on the
-//! cluster. Those to the controller's requests are in [`crate::controller::refusal`]. Source: the
+//! The responses to requests that are refused as a whole, because the client lacks a right. Those to
+//! the controller's requests are in [`crate::controller::refusal`]. Source: the
 //! `getErrorResponse` methods of Kafka's request classes.
 
 use crate::controller::refusal::{Refuse, refuse_at_the_top, text};
@@ -45,6 +45,51 @@ impl Refuse for DescribeUserScramCredentialsRequest {
         let result = DescribeUserScramCredentialsResult { error_code: code.code(), error_message: None, ..Default::default() };
         let results = vec![result; self.users.as_ref().map_or(0, Vec::len)];
         DescribeUserScramCredentialsResponse { error_code: code.code(), error_message: None, results, ..Default::default() }
+    }
+}
+
+impl Refuse for OffsetCommitRequest {
+    fn refuse(&self, code: ErrorCode) -> OffsetCommitResponse {
+        use offset_commit_response::*;
+        let partition = |partition_index| OffsetCommitResponsePartition { partition_index, error_code: code.code(), ..Default::default() };
+        let topics = self.topics.iter().map(|topic| OffsetCommitResponseTopic {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),
+            ..Default::default()
+        });
+        OffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+    }
+}
+
+impl Refuse for TxnOffsetCommitRequest {
+    fn refuse(&self, code: ErrorCode) -> TxnOffsetCommitResponse {
+        use txn_offset_commit_response::*;
+        let partition =
+            |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: code.code(), ..Default::default() };
+        let topics = self.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
+            name: topic.name.clone(),
+            partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),
+            ..Default::default()
+        });
+        TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+    }
+}
+
+impl Refuse for WriteTxnMarkersRequest {
+    fn refuse(&self, code: ErrorCode) -> WriteTxnMarkersResponse {
+        use write_txn_markers_response::*;
+        let partition =
+            |&partition_index| WritableTxnMarkerPartitionResult { partition_index, error_code: code.code(), ..Default::default() };
+        let markers = self.markers.iter().map(|marker| {
+            let topics = marker.topics.iter().map(|topic| WritableTxnMarkerTopicResult {
+                name: topic.name.clone(),
+                partitions: topic.partition_indexes.iter().map(partition).collect(),
+                ..Default::default()
+            });
+            WritableTxnMarkerResult { producer_id: marker.producer_id, topics: topics.collect(), ..Default::default() }
+        });
+        WriteTxnMarkersResponse { markers: markers.collect(), ..Default::default() }
     }
 }
 

@@ -15,6 +15,7 @@ use crate::broker::coordinators::transaction_verification::{self, TransactionSup
 use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
+use crate::controller::refusal::Refuse;
 use crate::coordinator::runtime::{TransactionalProducer, operation_error};
 use crate::coordinator::transaction::ProducerIdAndEpoch;
 use crate::protocol::acls::AclOperation::{Read, Write};
@@ -29,12 +30,14 @@ const NO_SEQUENCE: i32 = -1;
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let access = broker.access(ctx);
     let allowed = access.check(Write, Resource::transactional_id(&request.transactional_id));
-    let allowed = allowed.and_then(|()| access.check(Read, Resource::group(&request.group_id)));
+    if let Err(error) = allowed.and_then(|()| access.check(Read, Resource::group(&request.group_id))) {
+        return request.refuse(error);
+    }
     let image = broker.image();
     let mut response = TxnOffsetCommitResponse::default();
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
-        if let Err(error) = allowed.and_then(|()| access.check(Read, Resource::topic(&topic.name))) {
+        if let Err(error) = access.check(Read, Resource::topic(&topic.name)) {
             topic.partitions.iter().for_each(|it| add(&mut response, &topic.name, it.partition_index, error));
             continue;
         }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_partition::{TopicPartition, with_each};
+use crate::common::topic_partition::TopicPartition;
+use crate::controller::refusal::Refuse;
 use crate::coordinator::runtime::TransactionMarker;
 use crate::protocol::acls::AclOperation::{Alter, ClusterAction};
 use crate::protocol::error_code::ErrorCode;
@@ -22,14 +23,13 @@ use crate::protocol::messages::write_txn_markers_response::{
 use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    if let Err(error) = broker.access(ctx).or_on_cluster(Alter).check(ClusterAction, Resource::CLUSTER) {
+        return request.refuse(error);
+    }
     let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> = request.markers.into_iter().map(marker).collect();
     let producer_ids: Vec<i64> = markers.iter().map(|(marker, _)| marker.producer_id).collect();
-    let results = match broker.access(ctx).or_on_cluster(Alter).check(ClusterAction, Resource::CLUSTER) {
-        Ok(()) => broker.transactions.markers().write_here(markers).await,
-        Err(error) => markers.into_iter().map(|(_, partitions)| with_each(partitions, |_| error)).collect(),
-    };
     let mut response = WriteTxnMarkersResponse::default();
-    for (producer_id, results) in producer_ids.into_iter().zip(results) {
+    for (producer_id, results) in producer_ids.into_iter().zip(broker.transactions.markers().write_here(markers).await) {
         let at = response.markers.iter().position(|known| known.producer_id == producer_id).unwrap_or_else(|| {
             response.markers.push(WritableTxnMarkerResult { producer_id, ..Default::default() });
             response.markers.len() - 1
