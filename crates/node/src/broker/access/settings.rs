@@ -1,7 +1,8 @@
 //! The properties that give a node an authorizer.
 //!
 //! Differs: Kafka 4 does not start with the authorizers that kept their ACLs in ZooKeeper. Here
-//! their names stand for `StandardAuthorizer`, which has the same rules.
+//! their names stand for `StandardAuthorizer`, which has the same rules. Kafka accepts `super.users`
+//! as a dynamic config and ignores it. Here that is refused.
 
 use std::collections::BTreeMap;
 

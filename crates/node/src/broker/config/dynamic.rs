@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tokio::sync::watch;
 
 use super::{BrokerConfig, Endpoint, SecurityProtocol};
+use crate::broker::access::settings::OF_AUTHORIZER;
 use crate::common::config_providers;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use crate::metadata::delta::MetadataDelta;
@@ -288,7 +289,7 @@ impl Publisher for DynamicConfig {
 
 /// Returns whether only a restart changes this broker config.
 fn is_static(name: &str) -> bool {
-    config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
+    OF_AUTHORIZER.contains(&name) || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
 }
 
 /// Returns whether this is a config for keys and certificates without the prefix of a listener.

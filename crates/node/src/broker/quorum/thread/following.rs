@@ -245,6 +245,9 @@ fn log_refusal(error: ErrorCode) {
         ErrorCode::InconsistentClusterId => tracing::error!(
             "the log directory of this node belongs to another cluster than the quorum; compare cluster.id in {META_PROPERTIES} of both nodes"
         ),
+        ErrorCode::ClusterAuthorizationFailed => {
+            tracing::error!("the controllers deny this node CLUSTER_ACTION; add its principal, which their log names, to super.users");
+        }
         // It is being stopped.
         ErrorCode::BrokerNotAvailable => {}
         error => tracing::error!(error = error.name(), "another node of the quorum refuses this one"),
