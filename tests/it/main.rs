@@ -1,5 +1,6 @@
 //! Every integration test in one binary, to link once.
 
+mod authorization;
 mod batch;
 mod broker;
 mod client;

@@ -42,7 +42,7 @@ fn http(address: &str, request: &str, accept: Option<&str>) -> (String, String) 
 }
 
 /// The status line and the body.
-fn get(address: &str, request: &str) -> (String, String) {
+pub(crate) fn get(address: &str, request: &str) -> (String, String) {
     let (head, body) = http(address, request, None);
     (head.lines().next().unwrap_or_default().to_owned(), body)
 }

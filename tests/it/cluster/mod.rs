@@ -162,7 +162,7 @@ fn run(name: &str, words: &[&str]) -> std::process::Output {
 }
 
 /// Runs a tool that must succeed, and returns what it prints.
-fn tool(name: &str, words: &[&str]) -> String {
+pub(crate) fn tool(name: &str, words: &[&str]) -> String {
     let output = run(name, words);
     assert!(output.status.success(), "{name} {words:?}: {output:?}");
     String::from_utf8(output.stdout).expect("text")

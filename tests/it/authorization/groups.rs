@@ -1,0 +1,98 @@
+//! Groups, and the topics that a client could reach or see through them.
+
+use super::*;
+
+fn read_group() -> Right {
+    (Read, Resource::group("g"))
+}
+
+#[test]
+fn lists_leave_out_hidden_groups_and_offsets() {
+    let (node, mut alice) = alice_with(&[read_group(), (Read, topic("t"))]);
+    let commit =
+        |group| request!(OffsetCommitRequest { group_id: group, topics[{ name: "t", partitions[{}] }, { name: "u", partitions[{}] }] });
+    let offsets = |connection: &mut Connection| -> Vec<String> {
+        connection.call(&request!(OffsetFetchRequest { group_id: "g", topics = None }), 7).topics.into_iter().map(|it| it.name).collect()
+    };
+    let mut admin = node.connect("admin");
+    assert_eq!(alice.errors(&commit("g"), 9), [TOPIC_DENIED]);
+    assert_eq!(offsets(&mut admin), ["t"]);
+    assert_eq!([admin.errors(&commit("g"), 9), admin.errors(&commit("h"), 9)], [[], []]);
+    assert_eq!(offsets(&mut alice), ["t"]);
+
+    let groups = alice.call(&request!(DescribeGroupsRequest { groups: "g h", include_authorized_operations = true }), 6).groups;
+    let groups: Vec<_> = groups.iter().map(|it| (&*it.group_id, it.error_code, it.authorized_operations)).collect();
+    assert_eq!(groups, [("h", GROUP_DENIED.code(), i32::MIN), ("g", 0, 1 << 3 | 1 << 8)]);
+    assert_eq!(alice.call(&ListGroupsRequest::default(), 5).groups.iter().map(|it| &it.group_id).collect::<Vec<_>>(), ["g"]);
+    node.allow(&[(Describe, Resource::CLUSTER)]);
+    assert_eq!(alice.call(&ListGroupsRequest::default(), 5).groups.len(), 2);
+}
+
+#[test]
+fn a_regular_expression_matches_only_visible_topics() {
+    let (node, mut alice) = alice_with(&[read_group(), (Describe, topic("t"))]);
+    let mut beat = request!(ConsumerGroupHeartbeatRequest {
+        group_id: "g", member_id: "m", rebalance_timeout_ms = 60_000, subscribed_topic_regex: ".*", topic_partitions = Some(Vec::new())
+    });
+    let mut assigned = Vec::new();
+    eventually(|| {
+        let response = alice.call(&beat, 1);
+        beat.member_epoch = response.member_epoch;
+        assigned.extend(response.assignment.iter().flat_map(|it| &it.topic_partitions).map(|it| it.topic_id));
+        !assigned.is_empty()
+    });
+    assert_eq!(assigned, [node.topic_id("t")]);
+    assert_hidden_with_its_topics(&node, &request!(ConsumerGroupDescribeRequest { group_ids: "g" }), 1);
+}
+
+/// Takes all rights on topics from `alice`.
+fn assert_hidden_with_its_topics(node: &Node, describe: &impl Request, version: i16) {
+    assert_eq!(node.connect("alice").errors(describe, version), []);
+    node.allow(&[read_group()]);
+    assert_eq!(node.connect("alice").errors(describe, version), [TOPIC_DENIED]);
+}
+
+#[test]
+fn a_revoked_right_ends_in_a_share_session() {
+    let (node, mut alice) = alice_with(&[read_group(), (Read, topic("t"))]);
+    let id = node.topic_id("t");
+    let mut beat = request!(ShareGroupHeartbeatRequest { group_id: "g", member_id: "m", subscribed_topic_names: "t" });
+    eventually(|| {
+        let response = alice.call(&beat, 1);
+        beat.member_epoch = response.member_epoch;
+        response.assignment.is_some_and(|it| !it.topic_partitions.is_empty())
+    });
+    let open = request!(ShareFetchRequest { group_id: "g", member_id: "m", max_records = 1, topics[{ topic_id = id, partitions[{}] }] });
+    let offsets = request!(DescribeShareGroupOffsetsRequest { groups[{ group_id: "g", topics = None }] });
+    assert_eq!((alice.errors(&open, 2), alice.call(&offsets, 1).groups[0].topics.len()), (vec![], 1));
+    assert_hidden_with_its_topics(&node, &request!(ShareGroupDescribeRequest { group_ids: "g" }), 1);
+    assert_eq!(alice.call(&offsets, 1).groups[0].topics, []);
+
+    node.allow(&[read_group(), (Describe, topic("t"))]);
+    assert_eq!(alice.errors(&ShareFetchRequest { share_session_epoch: 1, topics: Vec::new(), ..open }, 2), [TOPIC_DENIED]);
+    let acknowledge = request!(ShareAcknowledgeRequest {
+        group_id: "g", member_id: "m", share_session_epoch = 2,
+        topics[{ topic_id = id, partitions[{ acknowledgement_batches[{ acknowledge_types = vec![1] }] }] }]
+    });
+    assert_eq!(alice.errors(&acknowledge, 2), [TOPIC_DENIED]);
+}
+
+#[test]
+fn internal_topics_of_streams_need_the_members_right() {
+    let rights = [read_group(), (Describe, topic("*")), (Create, topic("store"))];
+    let (node, mut alice) = alice_with(&rights[..2]);
+    let topology = request!(streams_group_heartbeat_request::Topology {
+        subtopologies[{ subtopology_id: "0", source_topics: "t", state_changelog_topics[{ name: "store" }] }]
+    });
+    let join = request!(StreamsGroupHeartbeatRequest {
+        group_id: "g", member_id: "m", process_id: "p", rebalance_timeout_ms = 60_000, topology = Some(topology),
+        active_tasks = Some(Vec::new()), standby_tasks = Some(Vec::new()), warmup_tasks = Some(Vec::new())
+    });
+    let status = alice.call(&join, 0).status.expect("a status");
+    assert!(status.iter().any(|it| it.status_detail.ends_with("; Unauthorized to CREATE on topics store.")), "{status:?}");
+    node.allow(&rights);
+    assert!(node.topic_id("store").is_zero());
+    assert_eq!(alice.errors(&join, 0), []);
+    eventually(|| !node.topic_id("store").is_zero());
+    assert_hidden_with_its_topics(&node, &request!(StreamsGroupDescribeRequest { group_ids: "g" }), 0);
+}

@@ -1,0 +1,67 @@
+//! Writes a request in one line, without the types of its parts.
+
+/// `field: "text"` sets a text, `field[{ .. }, { .. }]` adds items to a list, and `field = value`
+/// sets anything else.
+macro_rules! request {
+    ($type:ty { $($fields:tt)* }) => {{
+        let request = &mut <$type>::default();
+        request!(@set request; $($fields)*);
+        request.clone()
+    }};
+    (@set $it:ident;) => { let _ = &$it; };
+    (@set $it:ident; $field:ident: $text:expr $(, $($rest:tt)*)?) => {
+        $crate::authorization::requests::Text::set(&mut $it.$field, $text);
+        request!(@set $it; $($($rest)*)?);
+    };
+    (@set $it:ident; $field:ident = $value:expr $(, $($rest:tt)*)?) => {
+        $it.$field = $value;
+        request!(@set $it; $($($rest)*)?);
+    };
+    (@set $it:ident; $field:ident[$({ $($item:tt)* }),*] $(, $($rest:tt)*)?) => {
+        $(
+            let item = $crate::authorization::requests::List::add(&mut $it.$field);
+            request!(@set item; $($item)*);
+        )*
+        request!(@set $it; $($($rest)*)?);
+    };
+}
+
+pub(crate) trait Text {
+    fn set(&mut self, text: &str);
+}
+
+impl Text for String {
+    fn set(&mut self, text: &str) {
+        text.clone_into(self);
+    }
+}
+
+/// A list gets the words of the text.
+impl Text for Vec<String> {
+    fn set(&mut self, text: &str) {
+        *self = text.split(' ').map(str::to_owned).collect();
+    }
+}
+
+impl<T: Text + Default> Text for Option<T> {
+    fn set(&mut self, text: &str) {
+        self.get_or_insert_default().set(text);
+    }
+}
+
+pub(crate) trait List<T> {
+    fn add(&mut self) -> &mut T;
+}
+
+impl<T: Default> List<T> for Vec<T> {
+    fn add(&mut self) -> &mut T {
+        self.push(T::default());
+        self.last_mut().expect("just added")
+    }
+}
+
+impl<T: Default> List<T> for Option<Vec<T>> {
+    fn add(&mut self) -> &mut T {
+        self.get_or_insert_default().add()
+    }
+}

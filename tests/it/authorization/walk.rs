@@ -1,0 +1,103 @@
+//! Every served API without rights, with the least rights, and with all.
+
+use ottla::broker::dispatch::SERVED;
+use ottla::protocol::acls::ResourceType;
+
+use super::cases::{self, Case};
+use super::*;
+
+const ID_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
+
+/// Sends the request as `alice`, and returns the different errors.
+fn errors(node: &Node, case: &Case, version: i16) -> Vec<ErrorCode> {
+    let mut alice = if case.is_on_brokers { node.connect("alice") } else { log_in(node.controller, "alice") };
+    let mut errors = (case.call)(&mut alice, version);
+    errors.dedup();
+    errors
+}
+
+fn assert_denied(node: &Node, case: &Case, missing: Right) {
+    let denial = case.denial.unwrap_or(match missing.1.resource_type {
+        ResourceType::Topic => TOPIC_DENIED,
+        ResourceType::Group => GROUP_DENIED,
+        ResourceType::TransactionalId => ID_DENIED,
+        _ => CLUSTER_DENIED,
+    });
+    for version in case.versions.clone() {
+        assert_eq!(errors(node, case, version), [denial], "{:?} {version} without {missing:?}", case.key);
+    }
+}
+
+/// Sends each request to a node after `prepare`, and to one without an authorizer.
+fn assert_served_as_without_authorizer(node: &Node, prepare: impl Fn(&Case)) {
+    let open = Node::start("");
+    for (case, same) in cases::all(node.topic_id("t")).iter().zip(cases::all(open.topic_id("t"))) {
+        prepare(case);
+        let version = *case.versions.end();
+        let (found, expected) = (errors(node, case, version), errors(&open, &same, version));
+        let is_denied = found.iter().any(|error| [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, ID_DENIED].contains(error));
+        assert!(
+            !is_denied && (found == expected || expected == [ErrorCode::SecurityDisabled]),
+            "{:?}: {found:?}, not {expected:?}",
+            case.key
+        );
+    }
+}
+
+/// The end of the metadata log, the sizes of all other logs, and the records of `t`.
+fn state(node: &Node) -> impl PartialEq + std::fmt::Debug + use<> {
+    let mut admin = node.connect("admin");
+    let quorum = admin.call(&request!(DescribeQuorumRequest { topics[{ topic_name: "__cluster_metadata", partitions[{}] }] }), 2);
+    let logs = admin.call(&request!(DescribeLogDirsRequest { topics = None }), 4).results.remove(0).topics;
+    (quorum.topics[0].partitions[0].high_watermark, logs, admin.everything("t"))
+}
+
+#[test]
+fn every_version_of_every_api_has_a_case() {
+    let cases = cases::all(Uuid::ZERO);
+    for api in SERVED {
+        for version in api.min..=api.max {
+            let covers = |case: &Case| case.key == api.key && case.is_on_brokers == api.is_on_brokers() && case.versions.contains(&version);
+            assert!(cases.iter().any(covers), "say in cases.rs which rights {:?} {version} needs", api.key);
+        }
+    }
+}
+
+#[test]
+fn without_rights_everything_is_refused_and_nothing_changes() {
+    let node = Node::start(AUTHORIZER);
+    let before = state(&node);
+    for case in cases::all(node.topic_id("t")) {
+        match case.rights.first() {
+            Some(&first) => assert_denied(&node, &case, first),
+            None => drop(errors(&node, &case, *case.versions.end())),
+        }
+    }
+    assert_eq!(node.connect("alice").call(&request!(DescribeLogDirsRequest { topics = None }), 1).results, []);
+    assert_eq!(state(&node), before);
+}
+
+#[test]
+fn each_right_is_needed_and_together_they_are_enough() {
+    let node = Node::start(AUTHORIZER);
+    assert_served_as_without_authorizer(&node, |case| {
+        for &missing in &case.rights {
+            // The right to look, which most rights imply, must not pass for one of them.
+            let weaker = match missing.0 {
+                Describe | ClusterAction | AlterConfigs => DescribeConfigs,
+                _ => Describe,
+            };
+            let rights = case.rights.iter().map(|&right| if right == missing { (weaker, right.1) } else { right });
+            node.allow(&rights.collect::<Vec<_>>());
+            assert_denied(&node, case, missing);
+        }
+        node.allow(&case.rights);
+    });
+}
+
+#[test]
+fn all_on_everything_is_like_no_authorizer() {
+    let everything = [Resource::CLUSTER, topic("*"), Resource::group("*"), Resource::transactional_id("*")];
+    let (node, _) = alice_with(&everything.map(|resource| (All, resource)));
+    assert_served_as_without_authorizer(&node, |_| ());
+}
