@@ -115,5 +115,8 @@ fn metrics_count_acls_and_denials() {
     node.connect("alice").call(&request!(MetadataRequest { topics = None }), 12);
     let (_, page) = crate::broker::metrics::get(&address.to_string(), "GET /metrics");
     let lines: Vec<&str> = page.lines().filter(|line| line.starts_with("kafka_server_authorizer")).collect();
-    assert_eq!(lines, ["kafka_server_authorizer_acls_total_count 2", "kafka_server_authorizer_denials_total{principal=\"User:alice\"} 1"]);
+    assert_eq!(
+        lines,
+        ["kafka_server_authorizer_acls_total_count 2.0", "kafka_server_authorizer_denials_total{principal=\"User:alice\"} 1.0"]
+    );
 }

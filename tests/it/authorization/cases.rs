@@ -96,7 +96,7 @@ fn of_nodes(id: Uuid) -> Vec<Case> {
         case(&[(ClusterAction, C)], request!(FetchSnapshotRequest {})),
         case(&[(ClusterAction, C)], request!(UpdateRaftVoterRequest {})),
         case(&[(ClusterAction, C)], request!(VoteRequest {})),
-        case(&[(ClusterAction, C)], request!(FetchRequest {})).on_controller(),
+        case(&[(ClusterAction, C)], request!(FetchRequest { topics[{ partitions[{}] }] })).on_controller(),
         case(&[(ClusterAction, C)], request!(FetchRequest {
             replica_id = 2, topics[{ topic: "t", topic_id = id, partitions[{}] }]
         })).versions(4..=14).denied_with(TOPIC_DENIED),

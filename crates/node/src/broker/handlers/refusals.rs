@@ -12,7 +12,6 @@ refuse_at_the_top! {
     DescribeLogDirsRequest DescribeLogDirsResponse,
     EndQuorumEpochRequest EndQuorumEpochResponse,
     EnvelopeRequest EnvelopeResponse,
-    FetchRequest FetchResponse,
     FetchSnapshotRequest FetchSnapshotResponse,
     ListConfigResourcesRequest ListConfigResourcesResponse,
     UpdateRaftVoterRequest UpdateRaftVoterResponse,
@@ -45,6 +44,21 @@ impl Refuse for DescribeUserScramCredentialsRequest {
         let result = DescribeUserScramCredentialsResult { error_code: code.code(), error_message: None, ..Default::default() };
         let results = vec![result; self.users.as_ref().map_or(0, Vec::len)];
         DescribeUserScramCredentialsResponse { error_code: code.code(), error_message: None, results, ..Default::default() }
+    }
+}
+
+/// The oldest versions have no error of their own. So all that name topics have it in each partition.
+impl Refuse for FetchRequest {
+    fn refuse(&self, code: ErrorCode) -> FetchResponse {
+        use fetch_response::*;
+        let refused =
+            PartitionData { error_code: code.code(), high_watermark: -1, records: Some(Default::default()), ..Default::default() };
+        let responses = self.topics.iter().filter(|topic| topic.topic_id.is_zero()).map(|topic| FetchableTopicResponse {
+            topic: topic.topic.clone(),
+            partitions: topic.partitions.iter().map(|it| PartitionData { partition_index: it.partition, ..refused.clone() }).collect(),
+            ..Default::default()
+        });
+        FetchResponse { error_code: code.code(), session_id: self.session_id, responses: responses.collect(), ..Default::default() }
     }
 }
 
