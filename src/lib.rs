@@ -39,6 +39,7 @@
 //! | how groups work | `coordinator/group/`, then `broker/coordinators/group.rs` |
 //! | how transactions work | `coordinator/transaction/`, then `broker/coordinators/transaction.rs` and `storage/verification.rs` |
 //! | which member of a share group gets a record | `broker/share/share_partition.rs`, then `coordinator/share/` |
+//! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/security` |
 //! | how a client is held to its quota | `broker/quota/`, then `broker/dispatch.rs` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
 //! | what the bytes mean | `protocol/definitions/*.def`, from which the neighbouring `messages/` is generated |
@@ -54,6 +55,7 @@
 //! | `crates/node` | `broker`, `coordinator`, `controller`, `replication` |
 //! | `crates/client` | `client` |
 //! | `crates/log` | `metadata`, `raft`, `storage` |
+//! | `crates/security` | `security` |
 //! | `crates/wire` | `protocol`, `common` |
 //!
 //! - [`tools`]: the command-line tools. Invariant: they reach a broker only over the network, and a
@@ -65,6 +67,8 @@
 //! - [`client`], [`metadata`], [`raft`], [`storage`]: the client core; images and configs;
 //!   consensus; logs on disk. Invariant: `storage` is synchronous, and no other module touches the
 //!   files of a data directory.
+//! - [`security`]: TLS, SASL and the rule of ACLs, for brokers and clients. Invariant: it never
+//!   prints a secret.
 //! - [`protocol`]: the wire format. Invariant: decoding allocates no more bytes than the input has.
 //! - [`common`]: time, random numbers, identifiers. Invariant: code that makes decisions or stores
 //!   data gets the time and random numbers from here.

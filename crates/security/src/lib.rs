@@ -1,6 +1,14 @@
 //! Encryption, identity and access rules, for brokers and clients alike.
 //!
-//! Programs use this crate as `ottla::security`.
+//! | Question | Modules |
+//! |---|---|
+//! | How bytes are encrypted | [`transport`] runs what [`tls`] configures, with keys from [`stores`] |
+//! | Whose certificate it is | [`x509`]; [`certificates`] makes new ones |
+//! | Who logs in | [`sasl`], with [`jaas`], [`oauth`] and [`delegation_token`] |
+//! | What a [`principal`] may do | [`acl`] |
+//!
+//! All of them read Kafka's properties through [`settings`]. Programs use this crate as
+//! `ottla::security`.
 //!
 //! Invariant: no error, log line or `Debug` output contains a password, a key or a token.
 
