@@ -137,27 +137,24 @@ fn a_session_ends_only_if_it_has_a_limit() {
 }
 
 #[tokio::test]
-async fn a_producer_renews_its_sessions_until_its_user_is_deleted() {
+async fn clients_renew_their_sessions_until_their_user_is_deleted() {
     let node = Secured::start("connections.max.reauth.ms=1500");
     node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret]").await.expect("a user");
-    let config = node.config(ClientKind::Producer, "SASL_SSL", &login("SCRAM-SHA-256", "carol", "s3cret"));
+    let carol = login("SCRAM-SHA-256", "carol", "s3cret");
+    let admin = node.connect("SASL_SSL", &carol).await.expect("connects");
+    let config = node.config(ClientKind::Producer, "SASL_SSL", &carol);
     let producer = Producer::connect(&config).await.expect("connects");
     let end = Instant::now() + PATIENCE;
-    let send = async || {
-        assert!(Instant::now() < end, "the sessions do not end");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        producer.send(ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() }).await?.wait().await
-    };
     let renewals = "kafka_server_socketservermetrics_successful_reauthentication_total{listener=\"SASL_SSL\",mechanism=\"SCRAM-SHA-256\"}";
     while node.metric(renewals) < 2.0 {
-        send().await.expect("delivered");
+        assert!(Instant::now() < end, "the sessions do not end");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let record = ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() };
+        producer.send(record).await.expect("accepted").wait().await.expect("delivered");
     }
     node.configs("--alter --user carol --delete-config SCRAM-SHA-256").await.expect("deleted");
-    let error = loop {
-        if let Err(error) = send().await {
-            break error;
-        }
-    };
+    // The session of the idle admin client is older than those that the producer has renewed.
+    let error = admin.describe_topics(&["t".to_owned()]).await.remove("t").expect("an outcome").expect_err("refused");
     assert!(error.authentication().is_some(), "{error}");
 }
 
