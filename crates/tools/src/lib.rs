@@ -18,6 +18,7 @@
 mod acls;
 mod args;
 mod broker_api_versions;
+mod certificates;
 mod check;
 mod client_compatibility;
 mod client_metrics;
@@ -313,6 +314,7 @@ struct BuiltIn {
 }
 
 const BUILT_IN: &[BuiltIn] = &[
+    BuiltIn { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
     BuiltIn { command: check::command, run: |session, words, _| check::run(session, words) },
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
     BuiltIn { command: generate::completion_command, run: generate::completion },

@@ -179,7 +179,7 @@ fn real(path: &std::path::Path) -> String {
 #[tokio::test]
 async fn commands_that_write_files_explain_themselves_and_write_none() {
     let dir = tempfile::tempdir().expect("a directory");
-    for command in ["links", "generate", "completion", "quickstart", "check"] {
+    for command in ["links", "generate", "completion", "quickstart", "check", "certificates"] {
         for line in [format!("ottla {command} --help"), format!("ottla {command} -h"), format!("ottla help {command}")] {
             // Here -h is the beginning of --help.
             let said = call(&line).within(dir.path()).transcript().await;

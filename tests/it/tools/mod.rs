@@ -3,6 +3,7 @@
 mod acls;
 mod arguments;
 mod broker_api_versions;
+mod certificates;
 mod check;
 mod check_replicas;
 mod client_compatibility;

@@ -16,5 +16,10 @@
 //! ```
 
 pub(crate) mod authority;
+mod directory;
+mod files;
+mod state;
 
 pub use self::authority::{Authority, CertificatesError, Issued, Validity};
+pub use self::directory::{Directory, Request};
+pub use self::state::ADMIN;

@@ -1,0 +1,203 @@
+//! The directory that `ottla certificates` and `ottla serve --secure` make and renew.
+//!
+//! Invariant: only the owner can read a file, from the moment it exists. Invariant: a file is
+//! replaced in one step, because running nodes and clients read it. Invariant: the authority and
+//! the passwords are on disk before any file that depends on them.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_wire::common::text;
+use ring::digest::{SHA256, digest};
+
+use super::authority::{CertificatesError, Validity};
+use super::files::{self, Files};
+use super::state::{ADMIN, NODE, State, host_name, user_name};
+
+const STATE_FILE: &str = "authority.json";
+/// The name of a file until it is complete.
+const UNFINISHED_FILE: &str = ".unfinished";
+
+/// What to add to a directory.
+#[derive(Clone, Debug)]
+pub struct Request<'a> {
+    /// The names and addresses of the nodes. `server.properties` advertises the first one.
+    pub hosts: Vec<&'a str>,
+    /// More names for the certificate, such as this machine's. Invalid ones are left out.
+    pub aliases: Vec<&'a str>,
+    pub users: Vec<&'a str>,
+    /// Of the certificates of nodes and users.
+    pub validity: Validity,
+}
+
+impl Default for Request<'_> {
+    fn default() -> Self {
+        Request { hosts: Vec::new(), aliases: Vec::new(), users: Vec::new(), validity: Validity::days(730) }
+    }
+}
+
+/// A directory that is up to date.
+#[derive(Debug)]
+pub struct Directory {
+    path: PathBuf,
+    state: State,
+    /// Whether this run has made the authority.
+    pub is_new: bool,
+    /// Whether `server.properties` was kept because the user has edited it.
+    pub has_edited_properties: bool,
+}
+
+impl Directory {
+    /// Makes the directory, or renews all its certificates. It keeps the authority, the passwords,
+    /// and the hosts and users of earlier runs.
+    pub fn update(path: &Path, request: &Request<'_>) -> Result<Directory, CertificatesError> {
+        let hosts = request.hosts.iter().copied().map(host_name).collect::<Result<Vec<_>, _>>()?;
+        let users = [ADMIN].iter().chain(&request.users).copied().map(user_name).collect::<Result<Vec<_>, _>>()?;
+        let path = usable_path(path)?;
+        create_folder(&path).map_err(cannot("create", &path))?;
+        let _lock = File::open(&path).and_then(|folder| folder.lock().map(|()| folder)).map_err(cannot("lock", &path))?;
+
+        let found = read_state(&path)?;
+        let is_new = found.is_none();
+        let mut state = found.map_or_else(State::new, Ok)?;
+        state.advertised_host = state.advertised_host.or_else(|| hosts.iter().find(|host| !host.starts_with('*')).cloned());
+        request.aliases.iter().copied().flat_map(host_name).chain(hosts).for_each(|host| state.add_host(host));
+        users.into_iter().try_for_each(|user| state.add_user(user))?;
+
+        let mut directory = Directory { path, state, is_new, has_edited_properties: false };
+        directory.write(request.validity)?;
+        Ok(directory)
+    }
+
+    /// Returns the names and addresses in the nodes' certificate.
+    pub fn hosts(&self) -> Vec<&str> {
+        self.state.hosts.iter().map(String::as_str).collect()
+    }
+
+    pub fn users(&self) -> Vec<&str> {
+        self.state.passwords.keys().map(String::as_str).collect()
+    }
+
+    /// Returns the host of `server.properties`, as it is written before a port.
+    pub fn advertised_host(&self) -> String {
+        let host = self.state.advertised_host.as_deref().unwrap_or("localhost");
+        if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
+    }
+
+    /// Returns the file with the authority's key, which no node or client needs.
+    pub fn authority_file(&self) -> PathBuf {
+        self.path.join(STATE_FILE)
+    }
+
+    pub fn server_folder(&self) -> PathBuf {
+        self.path.join("server")
+    }
+
+    pub fn user_folder(&self, user: &str) -> PathBuf {
+        self.path.join("users").join(user)
+    }
+
+    /// Returns the lines of `server.properties` that secure a node. They contain no secret.
+    pub fn node_security(&self) -> String {
+        files::node_security(&self.server_folder())
+    }
+
+    /// Returns the shell command that starts a node.
+    pub fn serve_command(&self) -> String {
+        format!("ottla serve --config {}", shell_word(&self.server_folder().join("server.properties").to_string_lossy()))
+    }
+
+    /// Returns a shell command that connects to `address` as the administrator.
+    pub fn connect_command(&self, address: &str) -> String {
+        let file = self.user_folder(ADMIN).join("client.properties");
+        format!("ottla topics --list --bootstrap-server {} --command-config {}", shell_word(address), shell_word(&file.to_string_lossy()))
+    }
+
+    fn write(&mut self, validity: Validity) -> Result<(), CertificatesError> {
+        let mut of_nodes = files::of_nodes(&self.state, &self.state.authority.issue(&format!("CN={NODE}"), &self.hosts(), validity)?);
+        let found = fs::read(self.server_folder().join("server.properties"));
+        self.has_edited_properties = found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
+        if !self.has_edited_properties {
+            let properties = files::server_properties(&self.server_folder(), &self.advertised_host());
+            self.state.properties_hash = Some(hash(properties.as_bytes()));
+            of_nodes.push(("server.properties", properties));
+        }
+        write_folder(&self.path, vec![(STATE_FILE, self.state.to_json())])?;
+        write_folder(&self.server_folder(), of_nodes)?;
+        for (user, password) in &self.state.passwords {
+            let (folder, issued) = (self.user_folder(user), self.state.authority.issue(&format!("CN={user}"), &[], validity)?);
+            write_folder(&folder, files::of_user(&folder, user, password, &issued, self.state.authority.certificate()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the absolute path, if `${file:PATH:key}` in a properties file can name it.
+fn usable_path(path: &Path) -> Result<PathBuf, CertificatesError> {
+    let path = std::path::absolute(path).map_err(cannot("use", path))?;
+    if path.to_str().is_none_or(|text| text.contains([':', '}', '\n'])) {
+        return Err(CertificatesError(format!("Kafka's properties cannot name {path:?}: choose a path without ':' and '}}'")));
+    }
+    if path.is_file() { Err(CertificatesError(format!("{} is not a directory", path.display()))) } else { Ok(path) }
+}
+
+/// Returns `None` for an empty directory. One with other files is refused, because they could be
+/// somebody's only keys.
+fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
+    let file = path.join(STATE_FILE);
+    if file.exists() {
+        let state = State::from_json(&text::decode(&fs::read(&file).map_err(cannot("read", &file))?));
+        return state
+            .map(Some)
+            .ok_or_else(|| CertificatesError(format!("{} is malformed: restore it, or choose a new directory", file.display())));
+    }
+    let mut names = fs::read_dir(path).map_err(cannot("read", path))?.flatten().map(|entry| entry.file_name());
+    if names.all(|name| name == "lost+found" || name.to_string_lossy().starts_with('.')) {
+        return Ok(None);
+    }
+    Err(CertificatesError(format!("{} is not empty and has no {STATE_FILE}: choose a new directory", path.display())))
+}
+
+fn create_folder(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+fn write_folder(folder: &Path, files: Files) -> Result<(), CertificatesError> {
+    create_folder(folder).map_err(cannot("create", folder))?;
+    for (name, content) in files {
+        let path = folder.join(name);
+        if !fs::read(&path).is_ok_and(|found| found == content.as_bytes()) {
+            replace(&path, &content).map_err(cannot("write", &path))?;
+        }
+    }
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(cannot("write", folder))
+}
+
+fn replace(path: &Path, content: &str) -> io::Result<()> {
+    let unfinished = path.with_file_name(UNFINISHED_FILE);
+    // An interrupted run may have left one.
+    let _ = fs::remove_file(&unfinished);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+    // If root renews the files of a service, the service must still be able to read them.
+    let _ = fs::metadata(path).and_then(|old| fchown(&file, Some(old.uid()), Some(old.gid())));
+    file.write_all(content.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(unfinished, path)
+}
+
+fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CertificatesError {
+    move |error| CertificatesError(format!("cannot {verb} {}: {error}", path.display()))
+}
+
+fn hash(bytes: &[u8]) -> String {
+    STANDARD.encode(digest(&SHA256, bytes))
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|character| character.is_alphanumeric() || "/._-:,".contains(character));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}

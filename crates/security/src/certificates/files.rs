@@ -1,0 +1,131 @@
+//! The texts of the configuration files for nodes and clients. Apache Kafka reads them too.
+
+use std::path::Path;
+
+use super::authority::Issued;
+use super::state::{ADMIN, NODE, State};
+use crate::secret::Secret;
+
+const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+const REWRITTEN: &str = "# `ottla certificates` overwrites this file.";
+
+/// The names of files, each with its content.
+pub(super) type Files = Vec<(&'static str, String)>;
+
+/// Returns what [`node_security`] refers to.
+pub(super) fn of_nodes(state: &State, issued: &Issued) -> Files {
+    let own = state.node_password.expose();
+    let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
+    let logins =
+        format!("{REWRITTEN}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE}\" password=\"{own}\" \\\n  user_{NODE}=\"{own}\"{users};\n");
+    vec![("ca.pem", state.authority.certificate().to_owned()), ("server.pem", issued.keystore()), ("logins.properties", logins)]
+}
+
+/// Returns the properties that secure the listeners SASL_SSL, SSL and CONTROLLER with the files in
+/// `folder`.
+pub(super) fn node_security(folder: &Path) -> String {
+    let folder = escape(&folder.to_string_lossy());
+    format!(
+        "\
+# SASL_SSL asks for a password. SSL and CONTROLLER ask for a certificate, whose CN is the user.
+listener.security.protocol.map=SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL
+listener.name.ssl.ssl.client.auth=required
+listener.name.controller.ssl.client.auth=required
+ssl.principal.mapping.rules=RULE:^CN=([^,]+)$/$1/
+ssl.keystore.type=PEM
+ssl.truststore.type=PEM
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.inter.broker.protocol=PLAIN
+config.providers=file
+config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
+
+# Change these three paths if you move the folder.
+ssl.keystore.location={folder}/server.pem
+ssl.truststore.location={folder}/ca.pem
+listener.name.sasl_ssl.plain.sasl.jaas.config=${{file:{folder}/logins.properties:plain}}
+
+# All other users may do only what kafka-acls allows them.
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:{NODE};User:{ADMIN}
+"
+    )
+}
+
+/// Returns the properties of a single node that clients reach as `host`.
+pub(super) fn server_properties(folder: &Path, host: &str) -> String {
+    let bound = if ["localhost", "127.0.0.1", "[::1]"].contains(&host) { host } else { "" };
+    format!(
+        "\
+# A secured node, for ottla and Apache Kafka. Once you edit this file, `ottla certificates` keeps it.
+process.roles=broker,controller
+controller.listener.names=CONTROLLER
+inter.broker.listener.name=SASL_SSL
+#log.dirs=/var/lib/kafka
+
+# In a cluster, give each node its own ID and host, and list all nodes as voters.
+node.id=1
+listeners=SASL_SSL://{bound}:9092,CONTROLLER://{bound}:9093,SSL://{bound}:9094
+advertised.listeners=SASL_SSL://{host}:9092,CONTROLLER://{host}:9093,SSL://{host}:9094
+controller.quorum.voters=1@{voter}:9093
+
+# With three nodes or more, remove these lines.
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+
+{}",
+        node_security(folder),
+        voter = if bound.is_empty() { "localhost" } else { host },
+    )
+}
+
+/// Returns a user's files. The properties contain the certificates, so they work on any machine.
+pub(super) fn of_user(folder: &Path, user: &str, password: &Secret, issued: &Issued, authority: &str) -> Files {
+    let (folder, password) = (folder.display(), password.expose());
+    let [trusted, chain, key] = [authority, &issued.certificate, issued.key.expose()].map(|pem| pem.trim().replace('\n', " \\\n  "));
+    let truststore = format!("ssl.truststore.type=PEM\nssl.truststore.certificates={trusted}\n");
+    let with_password = format!(
+        "{REWRITTEN}
+security.protocol=SASL_SSL
+sasl.mechanism=PLAIN
+sasl.jaas.config={PLAIN_MODULE} username=\"{user}\" password=\"{password}\";
+{truststore}"
+    );
+    let with_certificate = format!(
+        "{REWRITTEN}
+security.protocol=SSL
+ssl.keystore.type=PEM
+ssl.keystore.key={key}
+ssl.keystore.certificate.chain={chain}
+{truststore}"
+    );
+    let librdkafka = format!(
+        "{REWRITTEN}
+security.protocol=SASL_SSL
+sasl.mechanism=PLAIN
+sasl.username={user}
+sasl.password={password}
+ssl.endpoint.identification.algorithm=https
+# Change this path if you move the folder.
+ssl.ca.location={folder}/ca.pem
+"
+    );
+    vec![
+        ("ca.pem", authority.to_owned()),
+        ("client.pem", issued.keystore()),
+        ("client.properties", with_password),
+        ("client-mtls.properties", with_certificate),
+        ("librdkafka.conf", librdkafka),
+    ]
+}
+
+/// Escapes a value for a properties file, which Java reads as Latin-1.
+fn escape(value: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(plain @ b' '..=b'~') if plain != b'\\' => char::from(plain).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    value.encode_utf16().map(escape).collect()
+}

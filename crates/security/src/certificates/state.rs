@@ -1,0 +1,125 @@
+//! What a directory of certificates remembers between runs. All its other files follow from this.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ring::rand::{self, SystemRandom};
+use serde_json::{Value, json};
+
+use super::authority::{Authority, CertificatesError, Issued, Validity};
+use crate::secret::Secret;
+use crate::tls::server_name;
+
+/// The user that every directory has. It is a super user.
+pub const ADMIN: &str = "admin";
+/// The user as which nodes connect to each other. It is a super user too.
+pub(super) const NODE: &str = "ottla-node";
+
+/// A new authority would have to reach all clients, so it should outlast the cluster.
+const AUTHORITY_DAYS: u32 = 30 * 365;
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) authority: Authority,
+    /// The names and addresses in the nodes' certificate.
+    pub(super) hosts: Vec<String>,
+    /// The first host that the user has named.
+    pub(super) advertised_host: Option<String>,
+    pub(super) node_password: Secret,
+    pub(super) passwords: BTreeMap<String, Secret>,
+    /// The hash of `server.properties` as it was written, which shows whether the user has edited it.
+    pub(super) properties_hash: Option<String>,
+}
+
+impl State {
+    pub(super) fn new() -> Result<State, CertificatesError> {
+        Ok(State {
+            // The random part lets a message tell the authorities of two directories apart.
+            authority: Authority::new(&format!("CN=ottla CA {}", &random_hex()?[..8]), Validity::days(AUTHORITY_DAYS))?,
+            hosts: ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into(),
+            advertised_host: None,
+            node_password: Secret::new(random_hex()?),
+            passwords: BTreeMap::new(),
+            properties_hash: None,
+        })
+    }
+
+    /// Returns `None` if the text is malformed. A user may have edited it.
+    pub(super) fn from_json(json: &str) -> Option<State> {
+        let json: Value = serde_json::from_str(json).ok()?;
+        let text = |value: &Value| value.as_str().map(str::to_owned);
+        let password = |value: &Value| text(value).filter(|password| is_word(password)).map(Secret::new);
+        let user = |(name, value): (&String, &Value)| Some((user_name(name).ok()?, password(value)?));
+        Some(State {
+            authority: Authority(Issued { certificate: text(&json["certificate"])?, key: Secret::new(text(&json["key"])?) }),
+            hosts: json["hosts"].as_array()?.iter().map(|host| host_name(host.as_str()?).ok()).collect::<Option<_>>()?,
+            advertised_host: text(&json["advertisedHost"]),
+            node_password: password(&json["nodePassword"])?,
+            passwords: json["passwords"].as_object()?.iter().map(user).collect::<Option<_>>()?,
+            properties_hash: text(&json["propertiesHash"]),
+        })
+    }
+
+    pub(super) fn to_json(&self) -> String {
+        let json = json!({
+            "hosts": self.hosts,
+            "advertisedHost": self.advertised_host,
+            "passwords": self.passwords.iter().map(|(user, password)| (user, password.expose())).collect::<BTreeMap<_, _>>(),
+            "nodePassword": self.node_password.expose(),
+            "certificate": self.authority.certificate(),
+            "key": self.authority.0.key.expose(),
+            "propertiesHash": self.properties_hash,
+        });
+        format!("{json:#}\n")
+    }
+
+    pub(super) fn add_host(&mut self, host: String) {
+        if !self.hosts.contains(&host) {
+            self.hosts.push(host);
+        }
+    }
+
+    pub(super) fn add_user(&mut self, user: String) -> Result<(), CertificatesError> {
+        // On some file systems, both would get the same folder.
+        if let Some(twin) = self.passwords.keys().find(|known| **known != user && known.eq_ignore_ascii_case(&user)) {
+            return Err(CertificatesError(format!("the users {user} and {twin} differ only in case: choose another name")));
+        }
+        self.passwords.entry(user).or_insert(Secret::new(random_hex()?));
+        Ok(())
+    }
+}
+
+/// Checks a name, which may begin with `*.`, or an address. Returns it as a certificate has it.
+pub(super) fn host_name(host: &str) -> Result<String, CertificatesError> {
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) if address.is_unspecified() => {
+            Err(CertificatesError(format!("clients cannot connect to {host}: name the machine's own address")))
+        }
+        Ok(address) => Ok(address.to_string()),
+        Err(_) if !host.contains(['[', ']', ':']) && server_name(host.strip_prefix("*.").unwrap_or(host)).is_ok() => {
+            Ok(host.trim_end_matches('.').to_lowercase())
+        }
+        Err(_) => Err(CertificatesError(format!("'{}' is not a host: give one name or IP address, without a port", host.escape_debug()))),
+    }
+}
+
+pub(super) fn user_name(user: &str) -> Result<String, CertificatesError> {
+    let problem = match user {
+        NODE | "ANONYMOUS" => "is reserved: choose another name",
+        _ if !is_word(user) => "cannot be a user: begin with a letter or digit, and use up to 64 letters, digits, '.', '_' and '-'",
+        _ => return Ok(user.to_owned()),
+    };
+    Err(CertificatesError(format!("'{}' {problem}", user.escape_debug())))
+}
+
+/// Returns whether `text` needs no escapes in a path, a subject, a properties file or a JAAS text.
+fn is_word(text: &str) -> bool {
+    text.len() <= 64
+        && !text.is_empty()
+        && text.bytes().enumerate().all(|(at, byte)| byte.is_ascii_alphanumeric() || (at > 0 && b"._-".contains(&byte)))
+}
+
+fn random_hex() -> Result<String, CertificatesError> {
+    let bytes = rand::generate(&SystemRandom::new()).map_err(|_| CertificatesError("the system provides no random numbers".to_owned()))?;
+    Ok(format!("{:032x}", u128::from_be_bytes(bytes.expose())))
+}

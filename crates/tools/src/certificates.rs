@@ -1,0 +1,97 @@
+//! `ottla certificates DIR` makes or renews everything that a secured cluster and its clients need,
+//! and says what to copy where. [`ottla_security::certificates`] writes the files.
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::path::Path;
+
+use clap::{Arg, Command, ValueHint};
+use ottla_security::certificates::{ADMIN, Directory, Request, Validity};
+use serde_json::{Value, json};
+
+use super::args::{self, Options, value, with_general_args};
+use super::exit::{Exit, Usage};
+use super::output::{Format, print_json};
+use super::session::Session;
+use super::time::local_minute;
+
+const MAX_DAYS: u32 = 3650;
+
+pub(super) fn command() -> Command {
+    with_general_args(
+        args::command("certificates", "Make certificates, passwords and config files for a secured cluster").args([
+            Arg::new("dir")
+                .value_name("DIR")
+                .value_hint(ValueHint::DirPath)
+                .help("A new directory, or that of an earlier run to renew its certificates and add to it"),
+            value("host", "NAME", "A name or IP address of a node, besides localhost and this machine's name; may be repeated")
+                .value_hint(ValueHint::Hostname),
+            value("user", "NAME", "A user who gets a password and a certificate, besides admin; may be repeated"),
+            value("days", "DAYS", "How long the certificates of nodes and users are valid [default: 730]"),
+        ]),
+    )
+}
+
+pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
+    let options = Options::parse(command(), &args::utf8(words.to_vec())?, false)?;
+    session.choose(&options);
+    if options.has("help") {
+        return super::help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return super::version(session);
+    }
+    let path = match options.stray() {
+        [path] if !path.is_empty() => Path::new(path),
+        [_, extra, ..] => return Err(Usage(format!("unexpected argument '{extra}'; repeat --host or --user for each name")).into()),
+        _ => return Err(Usage::new("DIR is missing: the directory for the certificates").into()),
+    };
+    let validity = match options.parsed("days")? {
+        None => Request::default().validity,
+        Some(days @ 1..=MAX_DAYS) => Validity::days(days),
+        Some(_) => return Err(Usage(format!("--days must be between 1 and {MAX_DAYS}")).into()),
+    };
+    let machine = rustix::system::uname();
+    let aliases = machine.nodename().to_str().into_iter().collect();
+    let directory = Directory::update(path, &Request { hosts: options.values("host"), aliases, users: options.values("user"), validity })?;
+    if session.format() == Format::Json {
+        print_json(session, &to_json(&directory, validity))?;
+    } else {
+        print_files(&mut session.out, &directory, validity)?;
+        print_next_steps(&mut session.out, &directory)?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn to_json(directory: &Directory, validity: Validity) -> Value {
+    let user = |name: &str| json!({"name": name, "directory": directory.user_folder(name), "superUser": name == ADMIN});
+    json!({
+        "created": directory.is_new,
+        "validUntilMs": validity.to_ms,
+        "hosts": directory.hosts(),
+        "authorityFile": directory.authority_file(),
+        "serverDirectory": directory.server_folder(),
+        "serverPropertiesEdited": directory.has_edited_properties,
+        "users": directory.users().into_iter().map(user).collect::<Vec<_>>(),
+    })
+}
+
+fn print_files(out: &mut impl Write, directory: &Directory, validity: Validity) -> io::Result<()> {
+    let done = if directory.is_new { "Made an authority and certificates" } else { "Renewed the certificates" };
+    writeln!(out, "{done}, valid until {}.", local_minute(validity.to_ms))?;
+    writeln!(out, "Hosts: {}", directory.hosts().join(", "))?;
+    writeln!(out, "Users: {} (only {ADMIN} needs no ACLs)\n", directory.users().join(", "))?;
+    writeln!(out, "Copy to each node:  {}", directory.server_folder().display())?;
+    writeln!(out, "Give to each user:  {}", directory.user_folder("NAME").display())?;
+    writeln!(out, "Keep to yourself:   {}\n", directory.authority_file().display())
+}
+
+fn print_next_steps(out: &mut impl Write, directory: &Directory) -> io::Result<()> {
+    if directory.is_new {
+        writeln!(out, "Start a node:\n  {}", directory.serve_command())?;
+        return writeln!(out, "Connect to it:\n  {}", directory.connect_command(&format!("{}:9092", directory.advertised_host())));
+    }
+    let kept = if directory.has_edited_properties { ", the passwords and your server.properties" } else { " and the passwords" };
+    writeln!(out, "The authority{kept} are unchanged.")?;
+    writeln!(out, "Running ottla nodes pick up new certificates. Restart them for a new user's password.")
+}

@@ -1,0 +1,106 @@
+//! `ottla certificates`, and the files that it makes.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use ottla::common::properties;
+use ottla::security::security_protocol::SecurityProtocol;
+use ottla::security::settings::Settings;
+use ottla::security::tls::{ClientTls, ServerTls, handshake_in_memory};
+use serde_json::Value;
+
+use super::call;
+use super::check::contents;
+
+async fn certificates(within: &Path, words: &str) -> String {
+    call(&format!("ottla certificates {words}")).within(within).transcript().await
+}
+
+fn settings(file: &Path) -> Settings {
+    Settings::from_iter(properties::read(&fs::read(file).expect("readable")).expect("properties").properties)
+}
+
+#[tokio::test]
+async fn it_says_what_to_copy_and_keeps_secrets_to_the_owner() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let said = certificates(dir.path(), "c --host kafka-1 --user alice").await;
+    let said = said.replace(&dir.path().canonicalize().expect("a path").display().to_string(), "");
+    assert_eq!(
+        said.split_once("kafka-1\n").expect("the hosts").1,
+        "Users: admin, alice (only admin needs no ACLs)\n\n\
+         Copy to each node:  /c/server\n\
+         Give to each user:  /c/users/NAME\n\
+         Keep to yourself:   /c/authority.json\n\n\
+         Start a node:\n  ottla serve --config /c/server/server.properties\n\
+         Connect to it:\n  ottla topics --list --bootstrap-server kafka-1:9092 --command-config /c/users/admin/client.properties\n"
+    );
+    let modes: Vec<u32> = contents(dir.path()).keys().map(|file| file.metadata().expect("a file").permissions().mode() & 0o777).collect();
+    assert_eq!(modes, [0o600; 15]);
+}
+
+#[tokio::test]
+async fn a_second_run_renews_and_adds_and_old_copies_still_work() {
+    let dir = tempfile::Builder::new().prefix("für \\ ").tempdir().expect("a directory");
+    let file = |name: &str| dir.path().join(name);
+    certificates(dir.path(), ". --host kafka-1 --user alice --days 1").await;
+    let (before, node) = (contents(dir.path()), settings(&file("server/server.properties")).of_listener("SSL"));
+    let listener = ServerTls::new(&node, SecurityProtocol::Ssl).expect("usable");
+    let copy = settings(&file("users/alice/client-mtls.properties"));
+
+    let output = call("ottla certificates . --host 10.0.0.2 --user bob --output json").within(dir.path()).output().await;
+    let json: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert!(json["created"] == false && json["hosts"].to_string().ends_with(r#""kafka-1","10.0.0.2"]"#), "{json}");
+    for kept in ["server/ca.pem", "server/server.properties", "users/alice/client.properties"].map(file) {
+        assert_eq!(fs::read(&kept).expect("readable"), before[&kept]);
+    }
+    assert_eq!(listener.reload(&node), Ok(true));
+    assert_eq!(json["validUntilMs"], listener.certificates()[0].not_after_ms);
+
+    let users = [("alice", copy), ("bob", settings(&file("users/bob/client-mtls.properties")))];
+    drop(dir);
+    for (user, settings) in users {
+        assert_eq!(handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener).expect("accepted").name, user);
+    }
+}
+
+#[tokio::test]
+async fn server_properties_follow_the_hosts_until_they_are_edited() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("server/server.properties");
+    for (words, listener) in [(".", "SASL_SSL://localhost:9092,"), (". --host *.example --host fd00::1", "SASL_SSL://[fd00::1]:9092,")] {
+        certificates(dir.path(), words).await;
+        assert!(settings(&file).text("advertised.listeners").expect("set").starts_with(listener));
+    }
+    fs::write(&file, "node.id=2").expect("written");
+    for _ in 0..2 {
+        assert!(certificates(dir.path(), ".").await.contains("your server.properties are unchanged"));
+        assert_eq!(fs::read(&file).expect("readable"), b"node.id=2");
+    }
+}
+
+#[tokio::test]
+async fn a_mistake_changes_no_file() {
+    let dir = tempfile::tempdir().expect("a directory");
+    certificates(dir.path(), "damaged").await;
+    fs::write(dir.path().join("damaged/authority.json"), "{").expect("written");
+    let before = contents(dir.path());
+    for (words, cause) in [
+        ("--user a", "DIR is missing"),
+        ("c --user a b", "repeat --host or --user"),
+        ("c --user ../a", "'../a' cannot be a user"),
+        ("c --user ottla-node", "is reserved"),
+        ("c --user Admin", "differ only in case"),
+        ("c --host kafka:9092", "without a port"),
+        ("c --host 0.0.0.0", "clients cannot connect to 0.0.0.0"),
+        ("c --days 0", "between 1 and 3650"),
+        ("a:b", "choose a path without ':'"),
+        (".", "is not empty"),
+        ("damaged", "authority.json is malformed"),
+        ("damaged/authority.json", "is not a directory"),
+    ] {
+        let said = certificates(dir.path(), words).await;
+        assert!(said.contains(cause) && said.contains("exit code"), "{said}");
+    }
+    assert_eq!(contents(dir.path()), before);
+}
