@@ -17,7 +17,7 @@ pub struct Endpoint {
 
 /// Splits `name://host:port` into its parts. The host has no brackets, even if it is an IPv6
 /// address.
-pub(super) fn split(text: &str) -> Option<(&str, &str, &str)> {
+pub(crate) fn split(text: &str) -> Option<(&str, &str, &str)> {
     let (name, address) = text.rsplit_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
     let host = host.strip_prefix('[').unwrap_or(host);

@@ -8,7 +8,7 @@
 pub(crate) mod alter;
 mod describe;
 mod dynamic;
-mod endpoint;
+pub(crate) mod endpoint;
 mod group_bounds;
 mod listeners;
 mod log_config;

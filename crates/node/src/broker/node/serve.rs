@@ -1,13 +1,14 @@
 //! `ottla serve` runs one node from the command line, from its first start to its clean end.
 //!
-//! Standard output gets one line, when the node is ready for its first produce. Everything else
-//! goes to standard error. If the node cannot start, it prints the reason there in one line and
-//! exits with code 1.
+//! Standard output gets one line, when the node is ready for its first produce, and with `--secure`
+//! a second one that says how to connect. Everything else goes to standard error. If the node cannot
+//! start, it prints the reason there in one line and exits with code 1.
 
 mod advice;
 mod command_line;
 mod environment;
 mod nodes;
+mod secure;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -21,6 +22,7 @@ use tracing::{info, warn};
 
 pub use self::command_line::command;
 use self::command_line::{Options, Stop};
+use self::secure::Secured;
 use super::load_bar::LoadBar;
 use super::loggers::{self, LogFormat};
 use super::server::Server;
@@ -53,14 +55,12 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn run(options: Options) -> anyhow::Result<()> {
-    let temporary = match options.ephemeral {
-        true => Some(tempfile::Builder::new().prefix("ottla-").tempdir().context("cannot make a temporary directory")?),
-        false => None,
-    };
+    let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {
         return nodes::run(&options, count, temporary.as_ref().map(tempfile::TempDir::path));
     }
-    let file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
+    let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
+    let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
     let config = BrokerConfig::from_properties(&file.properties).map_err(|error| match advice::for_config(&error, &file.properties) {
         Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
         None => error.into(),
@@ -74,7 +74,7 @@ fn run(options: Options) -> anyhow::Result<()> {
     }
     raise_open_files_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(config, !options.json_log, options.until_stdin_ends));
+    let result = runtime.block_on(serve(config, secured.as_ref(), !options.json_log, options.until_stdin_ends));
     // Work that still runs on the pool must end before its directory is deleted.
     drop(runtime);
     drop(temporary);
@@ -145,7 +145,7 @@ fn stdin_end() -> oneshot::Receiver<()> {
 
 /// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
 /// ready, and waits for the signal to stop.
-async fn serve(config: BrokerConfig, shows_bar: bool, until_stdin_ends: bool) -> anyhow::Result<()> {
+async fn serve(config: BrokerConfig, secured: Option<&Secured>, shows_bar: bool, until_stdin_ends: bool) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     let progress = Arc::new(LoadProgress::default());
@@ -170,6 +170,9 @@ async fn serve(config: BrokerConfig, shows_bar: bool, until_stdin_ends: bool) ->
             server.node_id()
         );
         let _ = out.flush();
+    }
+    if let Some(secured) = secured {
+        secured.print_how_to_connect(server.address());
     }
     // Programs that start Kafka in a container wait for one of these lines from Apache Kafka's
     // releases.

@@ -26,6 +26,9 @@ pub(super) struct Options {
     config: Option<PathBuf>,
     overrides: Vec<(String, String)>,
     pub(super) ephemeral: bool,
+    pub(super) secure: bool,
+    /// The directory of `--secure DIR`.
+    pub(super) certificates: Option<PathBuf>,
     pub(super) json_log: bool,
     pub(super) until_stdin_ends: bool,
     /// The size of a cluster to run on this machine; `None` for one node.
@@ -89,6 +92,16 @@ pub fn command() -> Command {
                 .action(ArgAction::SetTrue),
         )
         .arg(
+            Arg::new("secure")
+                .long("secure")
+                .value_name("DIR")
+                .help("Require TLS, a login and ACLs; certificates and passwords are made in DIR (default: beside the data)")
+                .num_args(0..=1)
+                .value_parser(value_parser!(PathBuf))
+                .value_hint(ValueHint::DirPath)
+                .conflicts_with_all(["config", "file"]),
+        )
+        .arg(
             Arg::new("until-stdin-ends")
                 .long("until-stdin-ends")
                 .help("Stop when standard input ends: then the node does not outlive the program that started it")
@@ -146,10 +159,22 @@ impl Options {
             config: path("config").or_else(|| path("file")),
             overrides: matches.get_many("override").into_iter().flatten().cloned().collect(),
             ephemeral: matches.get_flag("ephemeral"),
+            secure: matches.contains_id("secure"),
+            certificates: path("secure"),
             until_stdin_ends: matches.get_flag("until-stdin-ends"),
             nodes: matches.get_one("nodes").copied(),
             json_log: matches.get_one::<String>("log-format").is_some_and(|format| format == "json"),
         }
+    }
+
+    /// Makes a temporary directory if `--ephemeral` is set.
+    pub(super) fn temporary_dir(&self) -> anyhow::Result<Option<tempfile::TempDir>> {
+        self.ephemeral.then(|| tempfile::Builder::new().prefix("ottla-").tempdir()).transpose().context("cannot make a temporary directory")
+    }
+
+    /// Returns the name of the listener for clients, unless a file names one.
+    pub(super) fn listener_name(&self) -> &'static str {
+        if self.secure { "SASL_SSL" } else { "PLAINTEXT" }
     }
 
     /// Returns the directory of a cluster on this machine.
@@ -204,11 +229,11 @@ impl Options {
                 // The advertised addresses in the file belong to its listeners, which are replaced
                 // here.
                 all.remove("advertised.listeners");
-                let listeners = listeners_with(all, &listen_address(listen)?);
+                let listeners = listeners_with(all, self.listener_name(), &listen_address(listen)?);
                 all.insert("listeners".to_owned(), listeners);
             }
             None => {
-                all.entry("listeners".to_owned()).or_insert_with(|| format!("PLAINTEXT://{DEFAULT_LISTEN}"));
+                all.entry("listeners".to_owned()).or_insert_with(|| format!("{}://{DEFAULT_LISTEN}", self.listener_name()));
             }
         }
         all.extend(self.overrides.iter().cloned());
@@ -245,7 +270,7 @@ fn mistake(error: &clap::Error) -> String {
 /// Returns the file's listeners with those for clients replaced by a single one at `address`. It
 /// gets the name of the listener between brokers, or else that of the first replaced one. The
 /// listeners for controllers do not change.
-fn listeners_with(properties: &BTreeMap<String, String>, address: &str) -> String {
+fn listeners_with(properties: &BTreeMap<String, String>, default_name: &str, address: &str) -> String {
     let list = |key: &str| {
         let text = properties.get(key).map_or("", String::as_str);
         text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect::<Vec<_>>()
@@ -255,7 +280,7 @@ fn listeners_with(properties: &BTreeMap<String, String>, address: &str) -> Strin
     let (kept, replaced): (Vec<String>, Vec<String>) =
         list("listeners").into_iter().partition(|listener| controllers.contains(&name(listener)));
     let inter_broker = properties.get("inter.broker.listener.name").map(|name| name.trim().to_owned());
-    let client = inter_broker.or_else(|| replaced.first().map(name)).unwrap_or_else(|| "PLAINTEXT".to_owned());
+    let client = inter_broker.or_else(|| replaced.first().map(name)).unwrap_or_else(|| default_name.to_owned());
     let listeners: Vec<String> = std::iter::once(format!("{client}://{address}")).chain(kept).collect();
     listeners.join(",")
 }

@@ -20,6 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::Options;
+use super::secure::Secured;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::format::{Formatting, NewDirectory, bootstrap_records};
@@ -84,18 +85,21 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
             folder: dir.join(format!("node-{id}")),
         })
         .collect();
+    let secured = options.secure.then(|| Secured::cluster(options, &dir, &host)).transpose()?;
     format(&nodes)?;
     for node in &nodes {
-        let lines = node_properties(node, &nodes, &host).into_iter().map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));
-        let text: String = lines.collect();
+        let lines = node_properties(node, &nodes, options.listener_name(), &host)
+            .into_iter()
+            .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));
+        let text: String = lines.chain(secured.as_ref().map(|secured| secured.directory.node_security())).collect();
         std::fs::write(node.properties_file(), text).with_context(|| format!("cannot write {}", node.properties_file().display()))?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
-    runtime.block_on(supervise(options, &nodes, &dir))
+    runtime.block_on(supervise(options, &nodes, &dir, secured.as_ref()))
 }
 
 /// Starts the processes, says when all are ready, and stops them in turn.
-async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path) -> anyhow::Result<()> {
+async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured: Option<&Secured>) -> anyhow::Result<()> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut hang_up = signal(SignalKind::hangup())?;
     let (events, mut happened) = mpsc::unbounded_channel();
@@ -106,29 +110,30 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path) -> anyh
     let mut addresses = BTreeMap::new();
     loop {
         tokio::select! {
-            event = happened.recv() => match event {
-                Some(Event::Ready { id, line }) => {
-                    addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
-                    if addresses.len() == nodes.len() {
-                        let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
-                        let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
-                    }
+                    event = happened.recv() => match event {
+                        Some(Event::Ready { id, line }) => {
+                            addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
+                            if addresses.len() == nodes.len() {
+                                let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
+                                let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
+        if let Some(secured) = secured { secured.print_how_to_connect(&all); }
+                            }
+                        }
+                        Some(Event::Ended { id, status }) => {
+                            running.remove(&id);
+                            let node = &nodes[usize::from(id) - 1];
+                            let again = format!("start it again with: ottla serve --config {}", node.properties_file().display());
+                            let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
+                            if running.is_empty() {
+                                bail!("all nodes have ended");
+                            }
+                        }
+                        None => bail!("all nodes have ended"),
+                    },
+                    _ = terminate.recv() => break,
+                    _ = interrupt.recv() => break,
+                    _ = hang_up.recv() => break,
                 }
-                Some(Event::Ended { id, status }) => {
-                    running.remove(&id);
-                    let node = &nodes[usize::from(id) - 1];
-                    let again = format!("start it again with: ottla serve --config {}", node.properties_file().display());
-                    let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
-                    if running.is_empty() {
-                        bail!("all nodes have ended");
-                    }
-                }
-                None => bail!("all nodes have ended"),
-            },
-            _ = terminate.recv() => break,
-            _ = interrupt.recv() => break,
-            _ = hang_up.recv() => break,
-        }
     }
     stop_in_turn(running, &mut happened).await;
     Ok(())
@@ -225,7 +230,7 @@ fn format(nodes: &[PlannedNode]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn node_properties(node: &PlannedNode, nodes: &[PlannedNode], host: &str) -> Vec<(&'static str, String)> {
+fn node_properties(node: &PlannedNode, nodes: &[PlannedNode], listener: &str, host: &str) -> Vec<(&'static str, String)> {
     let voters: Vec<String> = nodes.iter().map(|node| format!("{}@{host}:{}", node.id, node.controller_port)).collect();
     let replicas = nodes.len().min(3).to_string();
     let in_sync = if nodes.len() > 2 { "2" } else { "1" };
@@ -233,9 +238,9 @@ fn node_properties(node: &PlannedNode, nodes: &[PlannedNode], host: &str) -> Vec
         ("process.roles", "broker,controller".to_owned()),
         ("node.id", node.id.to_string()),
         ("controller.quorum.voters", voters.join(",")),
-        ("listeners", format!("PLAINTEXT://{host}:{},CONTROLLER://{host}:{}", node.client_port, node.controller_port)),
+        ("listeners", format!("{listener}://{host}:{},CONTROLLER://{host}:{}", node.client_port, node.controller_port)),
         ("controller.listener.names", "CONTROLLER".to_owned()),
-        ("inter.broker.listener.name", "PLAINTEXT".to_owned()),
+        ("inter.broker.listener.name", listener.to_owned()),
         ("log.dirs", node.data().display().to_string()),
         ("default.replication.factor", replicas.clone()),
         ("min.insync.replicas", in_sync.to_owned()),

@@ -1,0 +1,74 @@
+//! `ottla serve --secure`: makes or renews a directory as `ottla certificates` does, and runs the
+//! node with its TLS, its logins and the authorizer.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, bail};
+use ottla_security::certificates::{Directory, Request};
+use tempfile::TempDir;
+
+use super::command_line::Options;
+use crate::broker::config::endpoint;
+use crate::broker::net::host_name;
+use crate::broker::net::ports::is_wildcard;
+use crate::common::properties;
+
+/// The certificates of a running node or cluster.
+pub(super) struct Secured {
+    pub(super) directory: Directory,
+    /// Removes the certificates of `--ephemeral` at the end.
+    _temporary: Option<TempDir>,
+}
+
+impl Secured {
+    /// Secures a single node. What `node` already has takes precedence, as it comes from `--override`.
+    pub(super) fn node(options: &Options, node: &mut BTreeMap<String, String>) -> anyhow::Result<Secured> {
+        let list = |keys: &[&str]| {
+            keys.iter().filter_map(|key| node.get(*key)).flat_map(|list| list.split(',')).map(str::trim).collect::<Vec<_>>()
+        };
+        let hosts = list(&["listeners", "advertised.listeners"]).into_iter().filter_map(endpoint::split).map(|(_, host, _)| host);
+        let data =
+            list(&["log.dirs", "log.dir", "metadata.log.dir"]).into_iter().map(std::path::absolute).collect::<Result<Vec<_>, _>>()?;
+        let temporary = options.temporary_dir()?;
+        let path = match options.certificates.as_deref().or(temporary.as_ref().map(TempDir::path)) {
+            Some(path) => std::path::absolute(path)?,
+            None => beside(data.first().context("log.dirs is not set")?),
+        };
+        if data.iter().any(|data| path.starts_with(data)) {
+            bail!("{} is in the data directory, where only partitions may be: choose another place with --secure DIR", path.display());
+        }
+        let directory = update(options, &path, hosts.collect())?;
+        let inter_broker = ("inter.broker.listener.name".to_owned(), options.listener_name().to_owned());
+        for (key, value) in properties::parse(&directory.node_security())?.into_iter().chain([inter_broker]) {
+            node.entry(key).or_insert(value);
+        }
+        Ok(Secured { directory, _temporary: temporary })
+    }
+
+    /// Makes the certificates for a cluster whose nodes have their folders in `dir`.
+    pub(super) fn cluster(options: &Options, dir: &Path, host: &str) -> anyhow::Result<Secured> {
+        let path = options.certificates.clone().unwrap_or_else(|| dir.join("certificates"));
+        Ok(Secured { directory: update(options, &path, vec![host])?, _temporary: None })
+    }
+
+    pub(super) fn print_how_to_connect(&self, address: &str) {
+        let _ = writeln!(std::io::stdout(), "connect with: {}", self.directory.connect_command(address));
+    }
+}
+
+/// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
+fn beside(data: &Path) -> PathBuf {
+    data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
+}
+
+fn update(options: &Options, path: &Path, hosts: Vec<&str>) -> anyhow::Result<Directory> {
+    let mut own_names = vec![host_name::of_machine()];
+    if hosts.iter().any(|host| host.is_empty() || is_wildcard(host)) {
+        own_names.push(tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(host_name::canonical()));
+    }
+    let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
+    let advice = if options.certificates.is_none() { "; --secure DIR keeps the certificates elsewhere" } else { "" };
+    Directory::update(path, &Request { aliases, ..Request::default() }).map_err(|error| anyhow!("{error}{advice}"))
+}
