@@ -53,6 +53,21 @@ $ottlaPrograms = [ordered]@{
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
     }
+    'certificates' = @{
+        About = 'Make certificates, passwords and config files for a secured cluster'
+        Operand = 'files'
+        Flags = [ordered]@{
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--days' = @{ Help = 'How long the certificates of nodes and users are valid [default: 730]'; Values = @() }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--host' = @{ Help = 'A name or IP address of a node, besides localhost and this machine''s name; may be repeated'; Values = @() }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--user' = @{ Help = 'A user who gets a password and a certificate, besides admin; may be repeated'; Values = 'users' }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
     'check' = @{
         About = 'Look through data directories and say what is wrong in them'
         Operand = 'files'
@@ -733,6 +748,7 @@ $ottlaPrograms = [ordered]@{
             '--log-format' = @{ Help = 'Write log messages as lines of text (the default) or as one JSON object a line'; Values = @('text', 'json') }
             '--nodes' = @{ Help = 'Run a cluster of so many nodes, each a process with its own ports and its own directory below the data directory'; Values = @() }
             '--override' = @{ Help = 'Set one property, over the file and the other options; may be repeated'; Values = @() }
+            '--secure' = @{ Help = 'Require TLS, a login and ACLs; certificates and passwords are made in DIR (default: beside the data)'; Values = 'files' }
             '--until-stdin-ends' = @{ Help = 'Stop when standard input ends: then the node does not outlive the program that started it'; Values = $null }
         }
     }

@@ -71,6 +71,21 @@ _ottla_broker_api_versions() {
     _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--help\n--output\n--profile\n--quiet\n--version\n--yes'
 }
 
+_ottla_certificates() {
+    local cur flag after_equals
+    _ottla_words
+    case $flag in
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --days) :; return ;;
+        --host) :; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --user) _ottla_offer "$(_ottla_names users)"; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    [[ $cur != -* ]] && { _ottla_offer_files -d; return; }
+    _ottla_offer $'--color\n--days\n--help\n--host\n--output\n--quiet\n--user\n--version\n--yes'
+}
+
 _ottla_check() {
     local cur flag after_equals
     _ottla_words
@@ -654,10 +669,11 @@ _ottla_serve() {
         --log-format) _ottla_offer $'text\njson'; return ;;
         --nodes) :; return ;;
         --override) :; return ;;
+        --secure) [[ $cur != -* ]] && { _ottla_offer_files -d; return; } ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -f; return; }
-    _ottla_offer $'--config\n--data\n--ephemeral\n--listen\n--log-format\n--nodes\n--override\n--until-stdin-ends'
+    _ottla_offer $'--config\n--data\n--ephemeral\n--listen\n--log-format\n--nodes\n--override\n--secure\n--until-stdin-ends'
 }
 
 _ottla_server_start() {
@@ -908,12 +924,13 @@ _ottla_verifiable_share_consumer() {
 _ottla() {
     if [[ $COMP_CWORD -eq 1 ]]; then
         local cur=${COMP_WORDS[1]}
-        _ottla_offer $'acls\nbroker-api-versions\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nquickstart\nreassign-partitions\nreplica-verification\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
+        _ottla_offer $'acls\nbroker-api-versions\ncertificates\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nquickstart\nreassign-partitions\nreplica-verification\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
         return
     fi
     case ${COMP_WORDS[1]} in
         acls|kafka-acls) _ottla_acls ;;
         broker-api-versions|kafka-broker-api-versions) _ottla_broker_api_versions ;;
+        certificates) _ottla_certificates ;;
         check) _ottla_check ;;
         client-compatibility|kafka-client-compatibility) _ottla_client_compatibility ;;
         client-metrics|kafka-client-metrics) _ottla_client_metrics ;;

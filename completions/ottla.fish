@@ -13,6 +13,7 @@ end
 complete -c ottla -f
 complete -c ottla -n 'test (count (commandline -opc)) -eq 1' -a acls -d 'List, add and remove access control lists (ACLs)'
 complete -c ottla -n 'test (count (commandline -opc)) -eq 1' -a broker-api-versions -d 'Show which requests the brokers take, and at which versions'
+complete -c ottla -n 'test (count (commandline -opc)) -eq 1' -a certificates -d 'Make certificates, passwords and config files for a secured cluster'
 complete -c ottla -n 'test (count (commandline -opc)) -eq 1' -a check -d 'Look through data directories and say what is wrong in them'
 complete -c ottla -n 'test (count (commandline -opc)) -eq 1' -a client-compatibility -d 'Try what clients do with a cluster, and say whether all works as expected'
 complete -c ottla -n 'test (count (commandline -opc)) -eq 1' -a client-metrics -d 'Subscribe to the metrics of clients, and show the subscriptions'
@@ -143,6 +144,18 @@ complete -c kafka-broker-api-versions -l quiet -d 'Print no progress and no noti
 complete -c kafka-broker-api-versions -l version -d 'Print the version of Kafka that this tool is compatible with'
 complete -c kafka-broker-api-versions -l yes -d 'Delete and overwrite without asking'
 complete -c kafka-broker-api-versions.sh -w kafka-broker-api-versions
+
+# certificates
+complete -c ottla -n '__ottla_command certificates' -f -a '(__fish_complete_directories)'
+complete -c ottla -n '__ottla_command certificates' -l color -x -a 'auto always never' -d 'Colour the output [default: auto]'
+complete -c ottla -n '__ottla_command certificates' -l days -x -d 'How long the certificates of nodes and users are valid [default: 730]'
+complete -c ottla -n '__ottla_command certificates' -l help -d 'Print this help'
+complete -c ottla -n '__ottla_command certificates' -l host -x -d 'A name or IP address of a node, besides localhost and this machine\'s name; may be repeated'
+complete -c ottla -n '__ottla_command certificates' -l output -x -a 'plain table json' -d 'How to print the result: Kafka\'s text, a table, or JSON [default: a table on a terminal, else plain]'
+complete -c ottla -n '__ottla_command certificates' -l quiet -d 'Print no progress and no notices on standard error'
+complete -c ottla -n '__ottla_command certificates' -l user -x -a '(__ottla_names users)' -d 'A user who gets a password and a certificate, besides admin; may be repeated'
+complete -c ottla -n '__ottla_command certificates' -l version -d 'Print the version of Kafka that this tool is compatible with'
+complete -c ottla -n '__ottla_command certificates' -l yes -d 'Delete and overwrite without asking'
 
 # check
 complete -c ottla -n '__ottla_command check' -f -a '(__fish_complete_directories)'
@@ -1236,6 +1249,7 @@ complete -c ottla -n '__ottla_command serve' -l listen -x -d 'Listen here (defau
 complete -c ottla -n '__ottla_command serve' -l log-format -x -a 'text json' -d 'Write log messages as lines of text (the default) or as one JSON object a line'
 complete -c ottla -n '__ottla_command serve' -l nodes -x -d 'Run a cluster of so many nodes, each a process with its own ports and its own directory below the data directory'
 complete -c ottla -n '__ottla_command serve' -l override -x -d 'Set one property, over the file and the other options; may be repeated'
+complete -c ottla -n '__ottla_command serve' -l secure -a '(__fish_complete_directories)' -d 'Require TLS, a login and ACLs; certificates and passwords are made in DIR (default: beside the data)'
 complete -c ottla -n '__ottla_command serve' -l until-stdin-ends -d 'Stop when standard input ends: then the node does not outlive the program that started it'
 
 # server-start
