@@ -42,7 +42,7 @@ impl SaslServer {
         if names.is_empty() {
             names.push(GSSAPI);
         } else if !kerberos.is_empty() {
-            server.warnings.push(format!("listener {listener} does not offer GSSAPI, because ottla does not support Kerberos"));
+            server.warnings.push("GSSAPI is not offered, because ottla does not support Kerberos".to_owned());
         }
         for name in names {
             let mechanism = Mechanism::parse(name).map_err(|problem| settings.error(ENABLED_MECHANISMS, problem))?;
@@ -64,12 +64,9 @@ impl SaslServer {
         Ok(match mechanism {
             Mechanism::Plain => {
                 let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE));
-                let no_users = format!(
-                    "listener {listener} has no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";",
-                    jaas::PLAIN_MODULE
-                );
+                let no_users = format!("no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";", jaas::PLAIN_MODULE);
                 if context.modules.is_empty() {
-                    return Err(SettingError(no_users));
+                    return Err(SettingError(format!("listener {listener} has {no_users}")));
                 }
                 self.warnings.extend((!server.has_users()).then_some(no_users));
                 Checker::Plain(Arc::new(server))
@@ -78,9 +75,7 @@ impl SaslServer {
             Mechanism::OAuthBearer => {
                 let validator = Validator::new(settings, &context.module(jaas::OAUTH_MODULE)).await?;
                 if validator.is_unsecured() {
-                    self.warnings.push(format!(
-                        "listener {listener} accepts OAUTHBEARER tokens without a signature: anybody can log in as any user"
-                    ));
+                    self.warnings.push("OAUTHBEARER accepts tokens without a signature: anybody can log in as any user".to_owned());
                 }
                 Checker::OAuthBearer(Arc::new(validator))
             }
@@ -92,7 +87,7 @@ impl SaslServer {
         self.mechanisms.iter().map(|(name, _)| *name).collect()
     }
 
-    /// Returns what the operator should know about the properties.
+    /// Returns what the operator should know about the properties. The caller adds the listener.
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.clone()
     }
