@@ -18,14 +18,16 @@ $ottlaPrograms = [ordered]@{
             '--deny-host' = @{ Help = 'With --deny-principal: from this address only; may be repeated [default: *]'; Values = @() }
             '--deny-principal' = @{ Help = 'Who is denied, which goes before what is allowed; may be repeated'; Values = @() }
             '--dry-run' = @{ Help = 'Only show what --add or --remove would do'; Values = $null }
+            '--explain' = @{ Help = 'Say whether --principal may use the resources, why, and which command would allow it'; Values = $null }
             '--force' = @{ Help = 'Remove without asking, as --yes'; Values = $null }
             '--group' = @{ Help = 'A consumer group, or ''*'' for all; may be repeated'; Values = 'groups' }
             '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--host' = @{ Help = 'With --explain: the client''s IP address [default: only ACLs for all hosts count]'; Values = @() }
             '--idempotent' = @{ Help = 'With --producer: also IdempotentWrite on the cluster, which brokers before Kafka 2.8 want'; Values = $null }
             '--list' = @{ Help = 'List the ACLs, or those of the resources that are named'; Values = $null }
             '--operation' = @{ Help = 'What is allowed or denied; may be repeated [default: All]'; Values = @('All', 'Read', 'Write', 'Create', 'Delete', 'Alter', 'Describe', 'ClusterAction', 'DescribeConfigs', 'AlterConfigs', 'IdempotentWrite', 'CreateTokens', 'DescribeTokens', 'TwoPhaseCommit') }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--principal' = @{ Help = 'With --list: only ACLs of this principal; may be repeated'; Values = @() }
+            '--principal' = @{ Help = 'With --list: only ACLs of this principal. With --explain: who asks. May be repeated'; Values = @() }
             '--producer' = @{ Help = 'What a producer needs: Write, Describe and Create on the topics, Write and Describe on transactional ids'; Values = $null }
             '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
@@ -390,7 +392,7 @@ $ottlaPrograms = [ordered]@{
             '--expire' = @{ Help = 'End a token'; Values = $null }
             '--expiry-time-period' = @{ Help = 'With --expire: after how long; -1 is at once'; Values = @() }
             '--help' = @{ Help = 'Print this help'; Values = $null }
-            '--hmac' = @{ Help = 'With --renew and --expire: the token''s secret, as --create shows it'; Values = @() }
+            '--hmac' = @{ Help = 'With --renew and --expire: the token''s secret, as --create shows it, or @FILE'; Values = @() }
             '--max-life-time-period' = @{ Help = 'With --create: how long it may live; -1 is the brokers'' default [default: -1]'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--owner-principal' = @{ Help = 'Whose token it is, as in User:alice [default: the user who asks]'; Values = @() }
@@ -847,7 +849,7 @@ $ottlaPrograms = [ordered]@{
         About = 'Format the directories of a node, or show what is in them'
         Operand = @('info', 'format', 'version-mapping', 'feature-dependencies', 'random-uuid')
         Flags = [ordered]@{
-            '--add-scram' = @{ Help = 'A user to begin with: name, password, and perhaps salt, iterations, saltedpassword; may be repeated (format; -S)'; Values = @() }
+            '--add-scram' = @{ Help = 'A user to begin with: name, password or password-file, and perhaps salt, iterations, saltedpassword; may be repeated (format; -S)'; Values = @() }
             '--cluster-id' = @{ Help = 'The cluster that the node belongs to (format; -t)'; Values = @() }
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
             '--config' = @{ Help = 'The node''s server.properties (info, format; -c)'; Values = 'files' }

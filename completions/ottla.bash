@@ -44,6 +44,7 @@ _ottla_acls() {
         --deny-host) :; return ;;
         --deny-principal) :; return ;;
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
+        --host) :; return ;;
         --operation) _ottla_offer $'All\nRead\nWrite\nCreate\nDelete\nAlter\nDescribe\nClusterAction\nDescribeConfigs\nAlterConfigs\nIdempotentWrite\nCreateTokens\nDescribeTokens\nTwoPhaseCommit'; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --principal) [[ $cur != -* ]] && { :; return; } ;;
@@ -54,7 +55,7 @@ _ottla_acls() {
         --user-principal) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--add\n--allow-host\n--allow-principal\n--bootstrap-controller\n--bootstrap-server\n--cluster\n--color\n--command-config\n--consumer\n--delegation-token\n--deny-host\n--deny-principal\n--dry-run\n--force\n--group\n--help\n--idempotent\n--list\n--operation\n--output\n--principal\n--producer\n--profile\n--quiet\n--remove\n--resource-pattern-type\n--topic\n--transactional-id\n--user-principal\n--version\n--yes'
+    _ottla_offer $'--add\n--allow-host\n--allow-principal\n--bootstrap-controller\n--bootstrap-server\n--cluster\n--color\n--command-config\n--consumer\n--delegation-token\n--deny-host\n--deny-principal\n--dry-run\n--explain\n--force\n--group\n--help\n--host\n--idempotent\n--list\n--operation\n--output\n--principal\n--producer\n--profile\n--quiet\n--remove\n--resource-pattern-type\n--topic\n--transactional-id\n--user-principal\n--version\n--yes'
 }
 
 _ottla_broker_api_versions() {

@@ -29,6 +29,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use super::exit::Usage;
+use super::secret_text::is_secret;
 use rewrite::rewrite;
 
 pub(crate) use commands::{Commands, ToolCommand};
@@ -257,6 +258,7 @@ impl Options {
         match self.values(name)[..] {
             [] => Ok(None),
             [value] => Ok(Some(value)),
+            _ if is_secret(name) && !self.in_kafkas_words => Err(Usage(format!("--{name} takes one value"))),
             [first, second, ..] => Err(self.mistake(
                 format!("Found multiple arguments for option {name}, but you asked for only one"),
                 format!("--{name} takes one value, but was given '{first}' and '{second}'"),

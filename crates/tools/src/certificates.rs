@@ -33,9 +33,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    // The parser would find -h ambiguous, because --host begins with it too.
-    let words = args::utf8(words.iter().map(|word| if word == "-h" { "--help".into() } else { word.clone() }))?;
-    let options = Options::parse(command(), &words, false)?;
+    let options = Options::parse(command(), &args::utf8(words.to_vec())?, false)?;
     session.choose(&options);
     if options.has("help") {
         return super::help(session, command(), true, true);

@@ -4,7 +4,8 @@
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: `--describe` without
 //! `--owner-principal` shows all tokens that the user may see, as Kafka's help says, while Kafka's
 //! tool asks for the tokens of no owner. `--command-config`, `--max-life-time-period` and
-//! `--renew-time-period` are optional. Source: `org.apache.kafka.tools.DelegationTokenCommand`.
+//! `--renew-time-period` are optional. The first line does not repeat `--hmac`.
+//! Source: `org.apache.kafka.tools.DelegationTokenCommand`.
 
 use std::io::Write;
 
@@ -17,9 +18,10 @@ use serde_json::json;
 use super::args::{self, Options, connection_args, flag, optional_value};
 use super::exit::{Exit, Failure, Usage};
 use super::output::{Cut, Format, Table, TableCell, Tone, print_json, text};
+use super::secret_text::HIDDEN;
 use super::session::Session;
 use super::time::local_minute;
-use super::{Parser, Tool, connect};
+use super::{Parser, Tool, connect, secret};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, DelegationToken, KafkaPrincipal};
 use crate::common::clock::{Clock, SystemClock};
@@ -42,7 +44,7 @@ fn command() -> Command {
             optional_value("owner-principal", "PRINCIPAL", "Whose token it is, as in User:alice [default: the user who asks]"),
             optional_value("renewer-principal", "PRINCIPAL", "With --create: who else may renew it; may be repeated"),
             optional_value("max-life-time-period", "MS", "With --create: how long it may live; -1 is the brokers' default [default: -1]"),
-            optional_value("hmac", "HMAC", "With --renew and --expire: the token's secret, as --create shows it"),
+            optional_value("hmac", "HMAC", "With --renew and --expire: the token's secret, as --create shows it, or @FILE"),
             optional_value("renew-time-period", "MS", "With --renew: for how long; -1 is the brokers' default [default: -1]"),
             optional_value("expiry-time-period", "MS", "With --expire: after how long; -1 is at once"),
         ])
@@ -105,7 +107,10 @@ fn principals(options: &Options, flag: &str) -> Result<Vec<KafkaPrincipal>, Fail
 impl Request {
     fn read(options: &Options) -> anyhow::Result<Request> {
         let period = |name: &str| -> Result<i64, Usage> { Ok(options.parsed(name)?.unwrap_or(-1)) };
-        let hmac = || -> Result<String, Usage> { Ok(options.value("hmac")?.unwrap_or_default().to_owned()) };
+        let hmac = || -> anyhow::Result<String> {
+            let text = options.value("hmac")?.unwrap_or_default();
+            text.strip_prefix('@').map_or_else(|| Ok(text.to_owned()), secret::from_file)
+        };
         Ok(if options.has("create") {
             Request::Create {
                 renewers: principals(options, "renewer-principal")?,
@@ -122,17 +127,18 @@ impl Request {
     }
 
     /// Returns the first line that Kafka's tool prints.
-    fn announcement(&self) -> String {
+    fn announcement(&self, shows_secret: bool) -> String {
+        let shown = |hmac| if shows_secret { hmac } else { HIDDEN };
         let list = |principals: &[KafkaPrincipal]| principals.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match self {
             Request::Create { renewers, max_lifetime_ms, .. } => {
                 format!("Calling create token operation with renewers :[{}] , max-life-time-period :{max_lifetime_ms}", list(renewers))
             }
             Request::Renew { hmac, period_ms } => {
-                format!("Calling renew token operation with hmac :{hmac} , renew-time-period :{period_ms}")
+                format!("Calling renew token operation with hmac :{} , renew-time-period :{period_ms}", shown(hmac))
             }
             Request::Expire { hmac, period_ms } => {
-                format!("Calling expire token operation with hmac :{hmac} , expire-time-period :{period_ms}")
+                format!("Calling expire token operation with hmac :{} , expire-time-period :{period_ms}", shown(hmac))
             }
             Request::Describe { owners } if owners.is_empty() => "Calling describe token operation for current user.".to_owned(),
             Request::Describe { owners } => format!("Calling describe token operation for owners: [{}]", list(owners)),
@@ -152,10 +158,11 @@ impl Request {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     check(session, options)?;
     let request = Request::read(options)?;
+    let announcement = request.announcement(session.compat());
     let mut is_announced = session.format() != Format::Plain;
     let result = connect::with_admin(session, options, request.call(), async |session, admin| {
         if !std::mem::replace(&mut is_announced, true) {
-            writeln!(session.out, "{}", request.announcement())?;
+            writeln!(session.out, "{announcement}")?;
         }
         work(session, admin, &request).await
     });
@@ -166,7 +173,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         && !is_announced
         && connect::timeout_message(error).is_some()
     {
-        writeln!(session.out, "{}", request.announcement())?;
+        writeln!(session.out, "{announcement}")?;
     }
     result.map_err(|error| match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::DelegationTokenRequestNotAllowed => {
@@ -303,14 +310,14 @@ mod tests {
     #[test]
     fn announcements_are_kafkas() {
         assert_eq!(
-            read("--create --max-life-time-period -1 --renewer-principal User:a --renewer-principal User:b").announcement(),
+            read("--create --max-life-time-period -1 --renewer-principal User:a --renewer-principal User:b").announcement(true),
             "Calling create token operation with renewers :[User:a, User:b] , max-life-time-period :-1"
         );
         assert_eq!(
-            read("--renew --hmac aGk= --renew-time-period 5").announcement(),
+            read("--renew --hmac aGk= --renew-time-period 5").announcement(true),
             "Calling renew token operation with hmac :aGk= , renew-time-period :5"
         );
-        assert_eq!(read("--describe --owner-principal User:a").announcement(), "Calling describe token operation for owners: [User:a]");
+        assert_eq!(read("--describe --owner-principal User:a").announcement(true), "Calling describe token operation for owners: [User:a]");
     }
 
     #[test]

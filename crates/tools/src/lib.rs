@@ -34,6 +34,7 @@ mod coordinator_records;
 mod date_format;
 mod delegation_tokens;
 mod delete_records;
+mod denied;
 mod dump_log;
 mod e2e_latency;
 mod environment;
@@ -67,6 +68,7 @@ mod reassign_partitions;
 mod record_json;
 mod replica_verification;
 mod secret;
+mod secret_text;
 mod select;
 mod server;
 mod session;
@@ -226,6 +228,7 @@ fn conclude(session: &mut Session, result: anyhow::Result<Exit>) -> Exit {
 fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     let command = (tool.command)();
     let words = args::utf8(words)?;
+    session.hide_secrets_of(&words);
     let takes_words = command.get_positionals().next().is_some();
     let by_argparse = !matches!(tool.parser, Parser::Jopt | Parser::JoptWithRequired);
     let parsed = Options::parse(command.clone(), &words, session.compat() && !by_argparse);
@@ -262,6 +265,7 @@ fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> an
     for notice in options.notices() {
         session.warn(notice);
     }
+    session.warn_of_secrets(&options);
     (tool.run)(session, &options)
 }
 

@@ -1,24 +1,27 @@
-//! Reads passwords without showing them, and keeps them out of messages.
+//! Reads passwords from a file, or from the terminal without showing them.
 
 use std::io::{self, BufRead, Write};
 
 use anyhow::Context;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
+use super::connect::ConnectError;
 use super::exit::Failure;
 use super::session::Session;
+use crate::common::text;
 
-/// Names of settings that contain one of these words have secret values.
-const SECRETS: [&str; 5] = ["password", "secret", "jaas.config", "token", "keystore.key"];
-
-/// Returns the text without the value of the first secret in it, and without everything after that
-/// value.
-pub(crate) fn hide(text: &str) -> String {
-    let lower = text.to_ascii_lowercase();
-    let value = SECRETS.iter().filter_map(|name| lower.find(name)).min().and_then(|at| Some(at + text[at..].find('=')? + 1));
-    match value {
-        Some(value) if value < text.len() => format!("{}[hidden]{}", &text[..value], if text.ends_with(']') { "]" } else { "" }),
-        _ => text.to_owned(),
+/// Returns the password in a file. The file must have a single line, and a line end after it is
+/// ignored.
+pub(crate) fn from_file(path: &str) -> anyhow::Result<String> {
+    let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
+    let content = text::decode(&bytes);
+    let mut lines = text::lines(&content).filter(|line| !line.is_empty());
+    match (lines.next(), lines.next()) {
+        (Some(password), None) => Ok(password.to_owned()),
+        (None, _) => Err(Failure::new(format!("{path} is empty")).into()),
+        (Some(_), Some(_)) => {
+            Err(Failure::new(format!("{path} has more than one line")).advise("a password file holds the password alone").into())
+        }
     }
 }
 
@@ -87,18 +90,5 @@ mod tests {
         assert_eq!(typed("aé\u{7f}b\n").as_deref(), Some("ab"));
         assert_eq!(typed("wrong\u{15}right\r").as_deref(), Some("right"));
         assert_eq!((typed("abc\u{3}"), typed("\u{4}")), (None, None));
-    }
-
-    #[test]
-    fn values_of_secrets_are_left_out() {
-        for (text, expected) in [
-            ("SCRAM-SHA-256=[iterations=8192,password=p,x]", "SCRAM-SHA-256=[iterations=8192,password=[hidden]]"),
-            ("ssl.keystore.password=p,a=b", "ssl.keystore.password=[hidden]"),
-            ("sasl.jaas.config=x password=\"p\";", "sasl.jaas.config=[hidden]"),
-            ("--password-file", "--password-file"),
-            ("retention.ms=1", "retention.ms=1"),
-        ] {
-            assert_eq!(hide(text), expected);
-        }
     }
 }

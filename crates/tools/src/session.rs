@@ -19,6 +19,7 @@ use super::connect::{self, ConnectError};
 use super::exit::{Exit, Failure, Usage};
 use super::output::{Format, wants_color};
 use super::profile::{Consent, is_yes};
+use super::{denied, secret_text};
 use crate::common::loggers;
 
 /// A spinner appears only after this time, because it would only flicker during shorter work.
@@ -56,6 +57,10 @@ pub(crate) struct Session {
     /// The user's name for the current cluster.
     cluster: Option<String>,
     consent: Arc<Consent>,
+    /// The parts of the command line that have the form `NAME=SECRET`, the longest first.
+    secrets: Vec<String>,
+    /// Whether the user was told what to do about a missing right.
+    has_advised: bool,
 }
 
 impl Session {
@@ -93,6 +98,8 @@ impl Session {
             asked_profile: None,
             cluster: None,
             consent: Arc::new(Consent::new(terminals)),
+            secrets: Vec::new(),
+            has_advised: false,
         }
     }
 
@@ -181,8 +188,31 @@ impl Session {
         crossterm::terminal::size().ok().map(|(columns, _)| usize::from(columns)).filter(|&columns| columns > 0)
     }
 
+    /// Keeps the secrets in these arguments out of all warnings and errors.
+    pub(crate) fn hide_secrets_of(&mut self, words: &[String]) {
+        self.secrets = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}")).collect();
+        self.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    }
+
+    /// Warns once if the arguments contain secrets.
+    pub(crate) fn warn_of_secrets(&mut self, options: &Options) {
+        let warning = options.occurrences(&secret_text::FLAGS).into_iter().find_map(|(flag, value)| secret_text::warning(flag, value));
+        if let Some(warning) = warning.filter(|_| !self.compat && !self.quiet) {
+            self.warn(warning);
+        }
+    }
+
+    /// Returns a message without secrets. The first one about a missing right gets advice.
+    fn for_user(&mut self, message: String) -> Failure {
+        let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, &secret_text::hide(secret)));
+        let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
+        self.has_advised |= advice.is_some();
+        Failure { message, advice }
+    }
+
     /// Prints a line on standard error that is not an error.
     pub(crate) fn warn(&mut self, message: impl std::fmt::Display) {
+        let message = self.for_user(message.to_string());
         // Standard error may be closed, which must not stop the work.
         let _ = writeln!(self.err, "{}: {message}", self.program);
     }
@@ -196,6 +226,7 @@ impl Session {
         if let Some(advice) = connect::advice(error).filter(|_| !self.compat) {
             line = format!("{line}; {advice}");
         }
+        let line = self.for_user(line);
         let usage = error.downcast_ref::<Usage>().is_some();
         // Kafka's tools print the message without a prefix, and programs that read their standard
         // error may look for that.

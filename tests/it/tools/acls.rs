@@ -156,3 +156,82 @@ async fn a_broker_without_an_authorizer_says_so() {
                    No Authorizer is configured on the broker\nexit code 1\n";
     assert!(kafkas.transcript().await.ends_with(printed));
 }
+
+#[tokio::test]
+async fn an_explanation_names_the_acls_that_nearly_match() {
+    let broker = broker().await;
+    let mistakes = [
+        "--add --allow-principal User:alice --operation Read --topic orders-* --topic orders --topic Orders-eu --topic unrelated",
+        "--add --allow-principal user:alice --allow-principal User:a* --allow-principal User:bob --topic orders-eu",
+        "--add --allow-principal User:alice --allow-host ::1 --allow-host 192.0.2.0/24 --allow-host 192.0.2.1 --topic orders-eu",
+        "--add --allow-principal User:alice --operation Write --topic orders-eu",
+    ];
+    calls(&broker, &mistakes).await;
+    let question = "--explain --principal User:alice --operation Read --topic orders-eu";
+    assert_eq!(
+        calls(&broker, &[question, &format!("{question} --host 192.0.2.1")]).await,
+        format!(
+            "$ {question}
+User:alice may not READ TOPIC orders-eu
+  because:  no ACL allows it
+  nearly:   ALLOW User:alice READ on TOPIC LITERAL Orders-eu
+            the name is spelt differently
+  nearly:   ALLOW User:alice READ on TOPIC LITERAL orders
+            LITERAL matches only the whole name: did you mean PREFIXED?
+  nearly:   ALLOW User:alice READ on TOPIC LITERAL orders-*
+            * is not a wildcard inside a name: did you mean PREFIXED orders-?
+  nearly:   ALLOW User:a* ALL on TOPIC LITERAL orders-eu
+            User:* is the only wildcard for principals
+  nearly:   ALLOW User:alice WRITE on TOPIC LITERAL orders-eu
+            WRITE does not include READ
+  nearly:   ALLOW User:alice ALL on TOPIC LITERAL orders-eu from 192.0.2.0/24
+            a host must be one IP address or *, not a name or a network
+  nearly:   ALLOW User:alice ALL on TOPIC LITERAL orders-eu from 192.0.2.1
+            it applies only with --host 192.0.2.1
+  nearly:   ALLOW User:alice ALL on TOPIC LITERAL orders-eu from ::1
+            the address must be written 0:0:0:0:0:0:0:1
+  nearly:   ALLOW user:alice ALL on TOPIC LITERAL orders-eu
+            the principal is spelt differently
+  to allow: --add --allow-principal User:alice --operation Read --topic orders-eu
+Principals in the brokers' super.users may do everything.
+$ {question} --host 192.0.2.1
+User:alice may READ TOPIC orders-eu from 192.0.2.1
+  because:  ALLOW User:alice ALL on TOPIC LITERAL orders-eu from 192.0.2.1
+"
+        )
+    );
+}
+
+#[tokio::test]
+async fn the_commands_of_an_explanation_give_the_right() {
+    let broker = broker().await;
+    calls(&broker, &["--add --deny-principal User:* --deny-principal User:a --operation Read --topic t --resource-pattern-type prefixed"])
+        .await;
+    let line = format!("kafka-acls --bootstrap-server {} --explain --principal User:a --consumer --topic top --group g", broker.address);
+    let answers = async || -> Vec<serde_json::Value> {
+        serde_json::from_slice(&call(&format!("{line} --output json")).output().await.stdout).expect("JSON")
+    };
+    let before = answers().await;
+    assert_eq!((&before[0]["decidedBy"]["permissionType"], &before[2]["resourceHasAcls"]), (&"DENY".into(), &false.into()));
+    for command in before.iter().flat_map(|answer| answer["commands"].as_array().expect("commands")) {
+        let command = command.as_str().expect("a text").replace("'User:*'", "User:*");
+        assert!(call(&command).argument("--yes").output().await.status.success(), "{command}");
+    }
+    let allowed = |answers: Vec<serde_json::Value>| answers.iter().map(|answer| answer["allowed"] == true).collect::<Vec<_>>();
+    assert_eq!([allowed(before), allowed(answers().await)], [[false; 3], [true; 3]]);
+}
+
+#[tokio::test]
+async fn a_question_must_be_complete() {
+    let broker = broker().await;
+    for (line, expected) in [
+        ("--explain --topic t", "--explain needs a --principal"),
+        ("--explain --topic t --principal a", "did you mean User:a?"),
+        ("--explain --topic t --principal User:a --host laptop", "--host takes the client's IP address"),
+        ("--add --topic t --allow-principal User:a --host ::1", "--host works only with --explain"),
+        ("-h", "Usage:"),
+    ] {
+        let transcript = calls(&broker, &[line]).await;
+        assert!(transcript.contains(expected), "{transcript}");
+    }
+}

@@ -174,6 +174,8 @@ async fn quotas_and_credentials_belong_to_users() {
          ! kafka-configs: there is no password, and no terminal to ask for one; give --password-file FILE, which may be /dev/stdin\n\
          exit code 1\n\
          $ kafka-configs --user alice --alter --add-config SCRAM-SHA-256=[password=secret,iterations=8192]\n\
+         ! kafka-configs: ps shows the secret in --add-config to other users of this machine; leave it out to be asked for it, or use \
+         --password-file\n\
          ! kafka-configs: SCRAM-SHA-256: what follows password= is all password; write iterations=N before it, or keep the password \
          in a --password-file\n\
          exit code 1\n\

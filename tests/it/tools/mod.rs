@@ -31,6 +31,7 @@ mod perf;
 mod profile;
 mod reassign_partitions;
 mod replica_verification;
+mod secrets;
 mod serve_secure;
 mod server;
 mod share_groups;

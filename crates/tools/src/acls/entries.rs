@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_security::acl::Resource;
+
 use super::options::{in_pascal_case, pattern_type};
 use crate::args::Options;
 use crate::client::admin::{AccessControlEntry, AclBindingFilter, ResourcePattern};
@@ -14,11 +16,8 @@ use crate::suggest;
 /// Access control entries by the resource that they apply to.
 pub(super) type Entries = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
 
-/// The name of the cluster as a resource.
-const CLUSTER: &str = "kafka-cluster";
-
 /// The flags that name resources, each with the type of its resources.
-const RESOURCES: [(&str, ResourceType); 5] = [
+pub(super) const RESOURCES: [(&str, ResourceType); 5] = [
     ("topic", ResourceType::Topic),
     ("group", ResourceType::Group),
     ("transactional-id", ResourceType::TransactionalId),
@@ -52,7 +51,7 @@ pub(super) fn resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, 
 }
 
 fn cluster() -> ResourcePattern {
-    ResourcePattern { resource_type: ResourceType::Cluster, name: CLUSTER.to_owned(), pattern_type: PatternType::Literal }
+    ResourcePattern { resource_type: ResourceType::Cluster, name: Resource::CLUSTER.name.to_owned(), pattern_type: PatternType::Literal }
 }
 
 /// Returns the entries that the arguments describe, by resource. A resource without entries means
@@ -123,7 +122,9 @@ fn parse_operation(options: &Options, name: &str) -> Option<AclOperation> {
 
 fn with_operations(options: &Options, operations: &[AclOperation]) -> anyhow::Result<BTreeSet<AccessControlEntry>> {
     let mut entries = BTreeSet::new();
-    let sides = [("allow-principal", "allow-host", AclPermissionType::Allow), ("deny-principal", "deny-host", AclPermissionType::Deny)];
+    // `--explain` asks about the entries that `--add` would give to its principals.
+    let allowed = if options.has("explain") { "principal" } else { "allow-principal" };
+    let sides = [(allowed, "allow-host", AclPermissionType::Allow), ("deny-principal", "deny-host", AclPermissionType::Deny)];
     for (principals, hosts, permission_type) in sides {
         let hosts = if options.has(hosts) { options.values(hosts) } else { vec!["*"] };
         for principal in self::principals(options, principals)? {

@@ -1,10 +1,11 @@
 //! `kafka-acls` lists, adds and removes the rules that say who may do what with which resource.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: errors go to standard error, and all
-//! output is sorted. Beyond Kafka: `--dry-run`, and a list of the entries that a removal will
-//! remove. Source: `org.apache.kafka.tools.AclCommand`.
+//! output is sorted. Beyond Kafka: `--explain`, `--dry-run`, and a list of the entries that a
+//! removal will remove. Source: `org.apache.kafka.tools.AclCommand`.
 
 mod entries;
+mod explain;
 mod options;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +67,12 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
             let principals = entries::principals(options, "principal")?;
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
                 list(session, admin, &resources, &principals).await
+            })
+        }
+        Action::Explain => {
+            let questions = explain::questions(options)?;
+            connect::with_admin(session, options, "describeAcls", async |session, admin| {
+                explain::explain(session, options, admin, &questions).await
             })
         }
         Action::Add => {
@@ -132,24 +139,24 @@ fn by_resource(bindings: impl IntoIterator<Item = AclBinding>) -> Entries {
 }
 
 fn as_json(entries: &Entries, more: &[(&str, Value)]) -> Vec<Value> {
-    let each = entries.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| (resource, entry)));
-    let object = |(resource, entry): (&ResourcePattern, &AccessControlEntry)| {
-        let mut object = serde_json::Map::new();
-        for (name, value) in [
-            ("resourceType", resource.resource_type.name()),
-            ("name", &resource.name),
-            ("patternType", resource.pattern_type.name()),
-            ("principal", &entry.principal),
-            ("host", &entry.host),
-            ("operation", entry.operation.name()),
-            ("permissionType", entry.permission_type.name()),
-        ] {
-            object.insert(name.to_owned(), value.into());
-        }
-        object.extend(more.iter().map(|(name, value)| (name.to_string(), value.clone())));
-        Value::Object(object)
-    };
-    each.map(object).collect()
+    entries.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| entry_json(resource, entry, more))).collect()
+}
+
+fn entry_json(resource: &ResourcePattern, entry: &AccessControlEntry, more: &[(&str, Value)]) -> Value {
+    let mut object = serde_json::Map::new();
+    for (name, value) in [
+        ("resourceType", resource.resource_type.name()),
+        ("name", &resource.name),
+        ("patternType", resource.pattern_type.name()),
+        ("principal", &entry.principal),
+        ("host", &entry.host),
+        ("operation", entry.operation.name()),
+        ("permissionType", entry.permission_type.name()),
+    ] {
+        object.insert(name.to_owned(), value.into());
+    }
+    object.extend(more.iter().map(|(name, value)| (name.to_string(), value.clone())));
+    Value::Object(object)
 }
 
 fn table(entries: &Entries) -> Table {

@@ -19,6 +19,7 @@ pub(super) fn command() -> Command {
             flag("list", "List the ACLs, or those of the resources that are named"),
             flag("add", "Add ACLs"),
             flag("remove", "Remove ACLs; all of a resource if no principal is named"),
+            flag("explain", "Say whether --principal may use the resources, why, and which command would allow it"),
         ])
         .next_help_heading("Resources")
         .args([
@@ -41,7 +42,8 @@ pub(super) fn command() -> Command {
             value("deny-host", "HOST", "With --deny-principal: from this address only; may be repeated [default: *]"),
             value("operation", "OPERATION", "What is allowed or denied; may be repeated [default: All]")
                 .long_help(format!("What is allowed or denied; may be repeated [default: All]. One of {}", operation_names().join(", "))),
-            optional_value("principal", "PRINCIPAL", "With --list: only ACLs of this principal; may be repeated"),
+            optional_value("principal", "PRINCIPAL", "With --list: only ACLs of this principal. With --explain: who asks. May be repeated"),
+            value("host", "ADDRESS", "With --explain: the client's IP address [default: only ACLs for all hosts count]"),
             flag("producer", "What a producer needs: Write, Describe and Create on the topics, Write and Describe on transactional ids"),
             flag("consumer", "What a consumer needs: Read and Describe on the topics, Read on the groups"),
             flag("idempotent", "With --producer: also IdempotentWrite on the cluster, which brokers before Kafka 2.8 want"),
@@ -54,6 +56,7 @@ pub(super) fn command() -> Command {
              kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:alice --producer --topic orders\n  \
              kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:bob --operation Read \\\n      \
              --topic shop- --resource-pattern-type prefixed\n  \
+             kafka-acls --bootstrap-server localhost:9092 --explain --principal User:bob --operation Read --topic orders\n  \
              kafka-acls --bootstrap-server localhost:9092 --remove --allow-principal User:bob --topic orders --dry-run",
         );
     args::with_general_args(command)
@@ -75,6 +78,7 @@ pub(super) enum Action {
     List,
     Add,
     Remove,
+    Explain,
 }
 
 /// Checks the combination of flags in the same order as Kafka's tool, and returns the action.
@@ -83,16 +87,18 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
         return Err(Usage::new("Only one of --bootstrap-server or --bootstrap-controller must be specified"));
     }
     connect::require_servers_or(session, options, "One of --bootstrap-server or --bootstrap-controller must be specified")?;
-    let actions = [("list", Action::List), ("add", Action::Add), ("remove", Action::Remove)];
+    options.conflict("explain", &["list", "add", "remove"])?;
+    let actions = [("list", Action::List), ("add", Action::Add), ("remove", Action::Remove), ("explain", Action::Explain)];
     let mut given = actions.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (given.next(), given.next()) else {
         return Err(Usage::new("Command must include exactly one action: --list, --add, --remove. "));
     };
     options.conflict("list", &["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"])?;
+    options.conflict("explain", &["allow-host", "allow-principal", "deny-host", "deny-principal", "resource-pattern-type"])?;
     for role in ["producer", "consumer"] {
         options.conflict(role, &["operation", "deny-principal", "deny-host"])?;
     }
-    if options.has("principal") && action != Action::List {
+    if options.has("principal") && !matches!(action, Action::List | Action::Explain) {
         let meant = "; to add or remove use --allow-principal or --deny-principal";
         let kafkas = "The --principal option is only available if --list is set";
         return Err(options.mistake(kafkas, format!("{kafkas}{meant}")));
@@ -109,6 +115,7 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
             "With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.",
         ));
     }
+    options.only_with("host", &["explain"])?;
     options.only_with("dry-run", &["add", "remove"])?;
     options.only_with("force", &["add", "remove", "list"])?;
     Ok(action)

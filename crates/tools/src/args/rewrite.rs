@@ -42,6 +42,8 @@ fn abbreviated<'a>(command: &'a Command, name: &str) -> Result<&'a Arg, Usage> {
     let candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
     match candidates[..] {
         [arg] => Ok(arg),
+        // `-h` asks for help even if another flag begins with this letter.
+        [.., help] if name == "h" && help.get_id() == "help" => Ok(help),
         [] => Err(match suggest::closest(name, command.get_arguments().filter_map(Arg::get_long)) {
             Some(near) => Usage(format!("unknown option --{name}; did you mean --{near}?")),
             None => Usage(format!("unknown option --{name}")),

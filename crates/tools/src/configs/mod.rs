@@ -27,7 +27,7 @@ use super::args::Options;
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::java_exception::KafkaFailure;
 use super::session::Session;
-use super::{Parser, Tool, connect, secret};
+use super::{Parser, Tool, connect, secret_text};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-configs", parser: Parser::Jopt, command: options::command, run };
 
@@ -52,7 +52,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if error.is::<Usage>() || error.is::<Failure>() || is_broken_pipe(&error) {
             return error;
         }
-        let words: Vec<String> = options.typed().iter().map(|word| secret::hide(word)).collect();
+        let words: Vec<String> = options.typed().iter().map(|word| secret_text::hide(word)).collect();
         let _ = writeln!(session.err, "Error while executing config command with args '{}'", words.join(" "));
         match error.downcast_ref::<KafkaFailure>() {
             Some(failure) => Failure::new(&failure.kafka).into(),

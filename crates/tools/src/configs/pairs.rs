@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::exit::Failure;
+use crate::secret_text::secrets;
 
 /// Parses the pairs as Kafka's tool does, which removes every bracket from a value, wherever it is.
 pub(super) fn parse_as_kafka(text: &str) -> Result<BTreeMap<String, String>, Failure> {
@@ -48,6 +49,10 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, Failure> {
     for part in split_at_depth_zero(text).into_iter().filter(|part| !part.trim().is_empty()) {
         match part.split_once('=') {
             Some((name, value)) => pairs.push((name.trim().to_owned(), without_brackets(value).to_owned())),
+            // The part may be the end of a password.
+            None if secrets(text).next().is_some() => {
+                return Err(Failure::new("a config is not NAME=VALUE").advise("a value with commas needs brackets, as in NAME=[a,b]"));
+            }
             None => {
                 let failure = Failure::new(format!("'{}' is not NAME=VALUE", part.trim()));
                 return Err(match pairs.last() {

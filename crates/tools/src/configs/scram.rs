@@ -3,15 +3,11 @@
 //!
 //! Invariant: a password is never printed.
 
-use std::fs;
-
 use super::changes::Changes;
 use crate::args::Options;
 use crate::client::ApiError;
 use crate::client::admin::UserScramCredentialAlteration;
 use crate::common::scram::Mechanism;
-use crate::common::text;
-use crate::connect::ConnectError;
 use crate::exit::Failure;
 use crate::java_exception;
 use crate::protocol::error_code::ErrorCode;
@@ -113,7 +109,7 @@ pub(super) fn alterations(
             (None, Some(password)) => password.clone(),
             (None, None) => {
                 let password = match file {
-                    Some(path) => Some(from_file(path)?),
+                    Some(path) => Some(secret::from_file(path)?),
                     None => secret::ask(session, &format!("Password for {user}"))?,
                 };
                 let Some(password) = password else { return Ok(None) };
@@ -130,21 +126,6 @@ pub(super) fn alterations(
         alterations.push(UserScramCredentialAlteration::Upsertion { mechanism, iterations, password });
     }
     Ok(Some(alterations))
-}
-
-/// Returns the password in a file. The file must have a single line, and a line end after it is
-/// ignored.
-fn from_file(path: &str) -> anyhow::Result<String> {
-    let bytes = fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
-    let content = text::decode(&bytes);
-    let mut lines = text::lines(&content).filter(|line| !line.is_empty());
-    match (lines.next(), lines.next()) {
-        (Some(password), None) => Ok(password.to_owned()),
-        (None, _) => Err(Failure::new(format!("{path} is empty")).into()),
-        (Some(_), Some(_)) => {
-            Err(Failure::new(format!("{path} has more than one line")).advise("a password file holds the password alone").into())
-        }
-    }
 }
 
 #[cfg(test)]

@@ -27,11 +27,9 @@ use super::args::{self, Options, file, flag, value};
 use super::connect;
 use super::exit::{Exit, Failure, Usage};
 use super::output::{self, Format, Table, TableCell, Tone, text};
+use super::secret_text::{HIDDEN, is_secret};
 use super::session::Session;
 use crate::client::{ChangeGuard, ClientConfig, ClientKind, Profile};
-
-/// The text that `show` and `list` print in place of a secret.
-const HIDDEN: &str = "[hidden]";
 
 /// Returns the profile for this call, if there is one. `asked` is the value of `--profile`.
 pub(crate) fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<Option<Profile>> {
@@ -93,6 +91,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     let words = args::utf8(words.iter().cloned())?;
+    session.hide_secrets_of(&words);
     let options = Options::parse(command(), &words, false)?;
     session.choose(&options);
     if options.has("help") {
@@ -151,6 +150,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     if name.is_empty() || !name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter)) {
         return Err(Usage(format!("'{name}' cannot be a profile's name: use letters, digits, '-', '_' and '.'")).into());
     }
+    session.warn_of_secrets(options);
     let mut properties = BTreeMap::new();
     for text in options.values("command-property") {
         let Some((key, value)) = text.split_once('=') else {
@@ -182,13 +182,6 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
         session.warn(format_args!("created; 'ottla profile use {name}' makes it the one that all tools use"));
     }
     Ok(())
-}
-
-/// Returns whether the value of this property must not be shown.
-fn is_secret(key: &str) -> bool {
-    ["password", "secret", "jaas", "passphrase", "keystore.key", "token"].iter().any(|part| key.contains(part))
-        && !key.ends_with(".url")
-        && !key.ends_with(".file")
 }
 
 fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, &str> {

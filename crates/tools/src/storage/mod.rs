@@ -69,7 +69,7 @@ fn command() -> Command {
             value(
                 "add-scram",
                 "MECHANISM=[NAME=VALUE,...]",
-                "A user to begin with: name, password, and perhaps salt, iterations, saltedpassword; may be repeated (format; -S)",
+                "A user to begin with: name, password or password-file, and perhaps salt, iterations, saltedpassword; may be repeated (format; -S)",
             )
             .alias("S"),
         ]),

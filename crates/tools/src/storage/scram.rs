@@ -1,5 +1,6 @@
 //! Parses the users with which a cluster starts: `SCRAM-SHA-256=[name=alice,password=secret]`.
-//! Source: Kafka's `ScramParser`.
+//! Source: Kafka's `ScramParser`. Beyond Kafka: `password-file=FILE`. Differs: errors do not
+//! repeat what may be a part of a password.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,8 @@ use crate::common::random::Random;
 use crate::common::scram::{Mechanism, Verifiers, random_salt};
 use crate::exit::Failure;
 use crate::protocol::messages::UserScramCredentialRecord;
+use crate::secret;
+use crate::secret_text::{HIDDEN, is_secret};
 
 const DEFAULT_ITERATIONS: i32 = 4096;
 
@@ -29,7 +32,8 @@ pub(super) fn parse(argument: &str, random: &mut Random) -> Result<UserScramCred
     let mut values: BTreeMap<&str, &str> = BTreeMap::new();
     for config in configs.split(',') {
         let Some((name, value)) = config.split_once('=') else {
-            return fail(format!("No equals sign found in SCRAM component: {config}"));
+            let may_be_secret = is_secret(config) || values.contains_key("password");
+            return fail(format!("No equals sign found in SCRAM component: {}", if may_be_secret { HIDDEN } else { config }));
         };
         let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
         values.insert(name, quoted.unwrap_or(value));
@@ -45,12 +49,18 @@ pub(super) fn parse(argument: &str, random: &mut Random) -> Result<UserScramCred
         Some((_, Ok(iterations))) => iterations,
         Some((text, Err(_))) => return fail(format!("Failed to parse iterations count: {text}")),
     };
-    let salted = match (values.remove("password"), values.remove("saltedpassword")) {
+    let from_file = match values.remove("password-file") {
+        Some(_) if values.contains_key("password") => {
+            return fail("You must supply only one of 'password' and 'password-file' to add-scram");
+        }
+        path => path.map(secret::from_file).transpose().map_err(|error| Failure::new(error.to_string()))?,
+    };
+    let salted = match (values.remove("password").or(from_file.as_deref()), values.remove("saltedpassword")) {
         (None, None) => return fail("You must supply one of 'password' or 'saltedpassword' to add-scram"),
         (None, Some(_)) if salt.is_none() => return fail("You must supply 'salt' with 'saltedpassword' to add-scram"),
         (None, Some(text)) => match STANDARD.decode(text) {
             Ok(salted) => Salted::Already(salted),
-            Err(_) => return fail(format!("Failed to decode given saltedPassword: {text}")),
+            Err(_) => return fail(format!("Failed to decode given saltedPassword: {HIDDEN}")),
         },
         // If there is a password, Kafka accepts a salted password too and ignores it.
         (Some(password), _) => Salted::From(password),
@@ -112,6 +122,21 @@ mod tests {
         assert_eq!(record.stored_key[..4], [0x58, 0x6e, 0x5d, 0xf2]);
         let random = parse("SCRAM-SHA-512=[name=a,password=b]", &mut Random::new(1)).expect("parsed");
         assert_eq!((random.salt.len(), random.stored_key.len(), random.mechanism), (26, 64, 2));
+    }
+
+    #[test]
+    fn a_password_may_come_from_a_file() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, "\u{feff}pencil\r\n").expect("written");
+        let user = |password: &str| parse(&format!("SCRAM-SHA-256=[name=a,{password}]"), &mut Random::new(1)).expect("parsed");
+        assert_eq!(user(&format!("password-file={}", file.path().display())), user("password=pencil"));
+    }
+
+    #[test]
+    fn errors_do_not_repeat_passwords() {
+        for password in ["password=a,pencil", "password:pencil", "salt=YQ==,saltedpassword=pencil!"] {
+            assert!(error(&format!("SCRAM-SHA-256=[name=a,{password}]")).ends_with(": [hidden]"), "{password}");
+        }
     }
 
     #[test]

@@ -1,0 +1,69 @@
+//! Recognizes secrets in `NAME=VALUE` texts by their names, and keeps them out of messages.
+
+/// The text in place of a secret.
+pub(crate) const HIDDEN: &str = "[hidden]";
+
+/// Returns whether the value of this setting must not be shown. A misspelt password counts too.
+pub(crate) fn is_secret(name: &str) -> bool {
+    const PARTS: [&str; 10] =
+        ["passw", "pasw", "passphrase", "secret", "jaas", "keystore.key", "key.pem", "oauthbearer.config", "token", "hmac"];
+    const HARMLESS_ENDS: [&str; 4] = [".url", "file", ".ms", "tokenauth"];
+    let name = name.to_ascii_lowercase();
+    PARTS.iter().any(|part| name.contains(part)) && !HARMLESS_ENDS.iter().any(|end| name.ends_with(end))
+}
+
+/// Returns the name of each secret in the text, and all that follows its `=`.
+pub(crate) fn secrets(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.match_indices('=').filter_map(|(at, _)| {
+        let name = text[..at].trim_end().rsplit(['=', ',', '[', ' ']).next()?;
+        Some((name, &text[at + 1..])).filter(|(name, rest)| is_secret(name) && !rest.is_empty())
+    })
+}
+
+/// Returns the text without the value of the first secret in it, and without everything after that
+/// value.
+pub(crate) fn hide(text: &str) -> String {
+    match secrets(text).next() {
+        Some((_, rest)) => format!("{}{HIDDEN}{}", &text[..text.len() - rest.len()], if text.ends_with(']') { "]" } else { "" }),
+        None => text.to_owned(),
+    }
+}
+
+/// The flags whose values may contain secrets.
+pub(crate) const FLAGS: [&str; 7] =
+    ["command-property", "producer-property", "consumer-property", "producer-props", "add-config", "add-scram", "hmac"];
+
+/// Returns a warning if the value of one of [`FLAGS`] contains a secret.
+pub(crate) fn warning(flag: &str, value: &str) -> Option<String> {
+    // A JAAS text is harmless if it only refers to its password.
+    let is_spelt_out = |(name, rest): (&str, &str)| !name.contains("jaas") && !rest.trim_start_matches(['"', '\'']).starts_with("${");
+    let way_out = match flag {
+        "hmac" if !value.is_empty() && !value.starts_with('@') => "use --hmac @FILE",
+        _ if !secrets(value).any(is_spelt_out) => return None,
+        "add-scram" => "write password-file=FILE in its place",
+        "add-config" if value.contains("SCRAM-SHA-") => "leave it out to be asked for it, or use --password-file",
+        "add-config" => "use --add-config-file",
+        _ => "put it in a --command-config file, or use config.providers and ${env:NAME} or ${file:PATH:KEY}",
+    };
+    Some(format!("ps shows the secret in --{flag} to other users of this machine; {way_out}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_of_secrets_are_left_out() {
+        for (text, expected) in [
+            ("SCRAM-SHA-256=[iterations=8192,password=p,x]", "SCRAM-SHA-256=[iterations=8192,password=[hidden]]"),
+            ("ssl.keystore.password=p,a=b", "ssl.keystore.password=[hidden]"),
+            ("sasl.jaas.config=x password=\"p\";", "sasl.jaas.config=[hidden]"),
+            ("ssl.key.pasword = p", "ssl.key.pasword =[hidden]"),
+            ("delegation.token.expiry.time.ms=1", "delegation.token.expiry.time.ms=1"),
+            ("--password-file", "--password-file"),
+            ("retention.ms=1", "retention.ms=1"),
+        ] {
+            assert_eq!(hide(text), expected);
+        }
+    }
+}
