@@ -93,6 +93,8 @@ async fn kafka_configs_replaces_a_keystore_for_good() {
         let error = set(config).await.expect_err("refused");
         assert!(error.contains(reason), "{error}");
     }
+    node.configs("--alter --broker 1 --add-config ssl.client.auth=requested").await.expect("accepted, as by Kafka");
+    node.logged("keep their old ssl.client.auth until the next start");
     node.write("new.pem", &server_certificate(&node.authority, Validity::days(90)).keystore());
     set("ssl.keystore.location=new.pem").await.expect("accepted");
     node.logged("listener SSL uses its new certificates");

@@ -63,14 +63,14 @@ pub(super) struct Signer {
 impl Signer {
     fn new(settings: &Settings) -> Result<Signer, SettingError> {
         let text = |name: &str| settings.text(&key(name));
-        let claim = |name: &str| Some((name.to_owned(), text(&format!("claim.{name}"))?.into()));
+        let claim = |name: &str| Some((name.strip_prefix("claim.")?.to_owned(), text(name)?.into()));
         let no_key = || SettingError(format!("an assertion needs {} or {}", key("private.key.file"), key("file")));
         Ok(Signer {
             algorithm: text("algorithm").unwrap_or("RS256").to_uppercase(),
             key_file: text("private.key.file").ok_or_else(no_key)?.into(),
             passphrase: text("private.key.passphrase").map(Secret::new),
             template_file: text("template.file").map(PathBuf::from),
-            claims: ["aud", "iss", "sub"].into_iter().filter_map(claim).collect(),
+            claims: ["claim.aud", "claim.iss", "claim.sub"].into_iter().filter_map(claim).collect(),
             exp_seconds: settings.number(&key("claim.exp.seconds"), 300)?,
             nbf_seconds: settings.number(&key("claim.nbf.seconds"), 60)?,
             includes_jti: settings.boolean(&key("claim.jti.include"), false)?,

@@ -1,5 +1,6 @@
 //! Warnings about security settings that are valid, but probably not what the operator wants.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::gate::Gate;
@@ -38,6 +39,12 @@ pub(super) fn no_users(gate: &Gate, users: &ScramImage) -> Option<String> {
             gate.listener
         )
     })
+}
+
+/// Returns a warning for each changed setting that the open listeners do not follow.
+pub(super) fn postponed(old: &BrokerConfig, new: &BrokerConfig) -> BTreeSet<String> {
+    let changed = new.differences(old).filter(|name| name.starts_with("ssl.") || name.starts_with("sasl."));
+    changed.map(|name| format!("the listeners that are open keep their old {name} until the next start")).collect()
 }
 
 /// Returns a warning for each certificate that ends soon. Its text changes once a day.

@@ -34,7 +34,7 @@ impl Authentication {
                 logged = warnings;
             }
             tokio::select! {
-                _ = configs.changed(&config) => {}
+                new = configs.changed(&config) => advice::postponed(&config, &new).iter().for_each(|warning| warn!("{warning}")),
                 () = self.reload_wanted.notified() => {}
                 () = tokio::time::sleep(RELOAD_INTERVAL) => {}
             }

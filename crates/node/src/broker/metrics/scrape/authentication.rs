@@ -1,7 +1,5 @@
 //! Metrics about logins and certificates. Sources: `Selector.SelectorMetrics`, `SocketServer`.
 
-use std::collections::BTreeMap;
-
 use crate::broker::authentication::Outcome;
 use crate::broker::context::Broker;
 use crate::broker::metrics::exposition::{Exposition, Labels};
@@ -33,20 +31,15 @@ pub(super) fn logins(out: &mut Exposition, broker: &Broker) {
 }
 
 pub(super) fn certificates(out: &mut Exposition, broker: &Broker) {
-    // A store may hold a certificate and its successor, and then the later end counts.
-    let mut ends = BTreeMap::new();
+    let (now_ms, mut samples) = (broker.clock.now_ms(), Vec::new());
     for gate in broker.authentication.gates() {
         for certificate in gate.tls.iter().flat_map(|tls| tls.certificates()) {
-            let end = ends.entry((gate.listener.clone(), certificate.store, certificate.subject)).or_insert(i64::MIN);
-            *end = certificate.not_after_ms.max(*end);
+            let labels =
+                Labels::new([("listener", gate.listener.as_str()), ("store", certificate.store), ("subject", &certificate.subject)]);
+            samples.push((labels, (certificate.not_after_ms - now_ms) as f64 / DAY_MS));
         }
     }
-    if ends.is_empty() {
-        return;
+    if !samples.is_empty() {
+        out.gauge("kafka_server_certificate_expiry_days", "Days until a certificate expires; negative once it has.", samples);
     }
-    let now_ms = broker.clock.now_ms();
-    let samples = ends.iter().map(|((listener, store, subject), end_ms)| {
-        (Labels::new([("listener", listener.as_str()), ("store", store), ("subject", subject)]), (end_ms - now_ms) as f64 / DAY_MS)
-    });
-    out.gauge("kafka_server_certificate_expiry_days", "Days until a certificate expires; negative once it has.", samples);
 }
