@@ -119,3 +119,21 @@ fn a_transaction_takes_and_shows_only_allowed_topics() {
         assert_eq!(described.transaction_states[0].topics.len(), topics);
     }
 }
+
+#[test]
+fn a_name_that_a_request_repeats_is_logged_once() {
+    let (node, mut alice) = alice_with(&[]);
+    alice.call(&request!(ListOffsetsRequest { topics[{ name: "twice" }, { name: "twice" }] }), 7);
+    assert_eq!(node.log().matches("Topic:LITERAL:twice").count(), 1);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_long_name_is_not_copied_for_each_of_its_partitions() {
+    let broker = Broker::start();
+    let (mut client, name, many) = (broker.connect(), "x".repeat(32_000), || (0..10_000).collect::<Vec<i32>>());
+    client.call(&request!(FetchRequest { forgotten_topics_data[{ topic: &name, partitions = many() }] }), 12);
+    client.call(&request!(AddPartitionsToTxnRequest { v3_and_below_topics[{ name: &name, partitions = many() }] }), 3);
+    client.call(&request!(DescribeProducersRequest { topics[{ name: &name, partition_indexes = many() }] }), 0);
+    assert!(broker.peak_memory_mb() < 250, "the copies of one request take 320 MB");
+}

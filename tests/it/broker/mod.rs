@@ -88,6 +88,13 @@ impl Broker {
         Connection::to(self.address)
     }
 
+    #[cfg(target_os = "linux")]
+    pub(crate) fn peak_memory_mb(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
+        let kb = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        kb.and_then(|kb| kb.parse::<u64>().ok()).expect("a number") / 1024
+    }
+
     /// SIGKILL: nothing of the process's own memory reaches the disk.
     pub(crate) fn kill(mut self) {
         self.child.kill().expect("killed");

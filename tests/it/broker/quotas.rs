@@ -252,3 +252,13 @@ fn an_address_over_its_rate_of_connections_is_closed() {
         assert_eq!(connection.call(&ApiVersionsRequest::default(), 0).error_code, 0);
     }
 }
+
+#[test]
+fn no_quota_holds_back_another_node() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    set(&mut broker.connect(), &[("user", None)], "request_percentage", 0.000_001);
+    let is_throttled =
+        |replica_id| broker.connect().call(&FetchRequest { replica_id, ..fetch_request("t", 0, 0) }, 12).throttle_time_ms > 0;
+    assert_eq!([-1, 2].map(is_throttled), [true, false]);
+}

@@ -390,3 +390,13 @@ fn an_operator_ends_a_hanging_transaction() {
     assert_eq!(latest(&mut connection, "t", READ_COMMITTED), 2);
     assert_eq!(read(&mut connection, "t", READ_COMMITTED).0, Vec::<String>::new());
 }
+
+#[test]
+fn a_debugging_consumer_sees_no_more_than_any_other() {
+    let broker = Broker::start();
+    let mut connection = broker.connect();
+    connection.create_topic("t", 1);
+    assert_eq!(Producer::new(&mut connection, "open", true).send("t", 0, "uncommitted"), ErrorCode::None);
+    let request = FetchRequest { replica_id: -2, isolation_level: 1, ..fetch_request("t", 0, 0) };
+    assert_eq!(values(&only_partition(connection.call(&request, 12))), []);
+}

@@ -65,18 +65,24 @@ enum Handler {
 /// Calls a handler if the client has the rights that the table asks for:
 /// - `Nothing`: every client is served.
 /// - `Cluster(operation)`: a client that may not do this on the cluster never reaches the handler.
+///   `ClusterAction` is the right of nodes, whose requests no quota holds back.
 /// - `PerItem`: the rights or the refusal depend on the request, so the handler asks
 ///   [`Node::access`]. `tests/it/authorization` tries every API without rights.
 macro_rules! authorized {
-    (Nothing, $access:expr, $request:ident, $handle:expr) => {
+    (Nothing, $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
         $handle
     };
-    (PerItem, $access:expr, $request:ident, $handle:expr) => {
+    (PerItem, $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
         $handle
     };
-    (Cluster($operation:ident), $access:expr, $request:ident, $handle:expr) => {
-        match $access.check(AclOperation::$operation, Resource::CLUSTER) {
-            Ok(()) => $handle,
+    (Cluster($operation:ident), $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
+        match $node.access($ctx).check(AclOperation::$operation, Resource::CLUSTER) {
+            Ok(()) => {
+                if AclOperation::$operation == AclOperation::ClusterAction {
+                    $ctx.exempt_from_quotas();
+                }
+                $handle
+            }
             Err(error) => $request.refuse(error),
         }
     };
@@ -96,7 +102,7 @@ macro_rules! served_apis {
             handler: Handler::$listeners(|context, ctx, body| Box::pin(async move {
                 let request = decode::<crate::protocol::messages::$request>(body, ctx.api_version)
                     .map_err(|source| DispatchError::Malformed { key: ctx.api_key, version: ctx.api_version, source })?;
-                let mut answer = authorized!($rights $(($operation))?, context.access(ctx), request,
+                let mut answer = authorized!($rights $(($operation))?, context, ctx, request,
                     handlers::$handler::handle(context, ctx, request).await);
                 if ctx.account.is_some() {
                     let throttle_ms = context.quotas.settle(ctx, answer.has_response());

@@ -11,12 +11,14 @@
 //!   begins with the partition after the last one that had records.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_response::PartitionData;
+use crate::security::principal::Principal;
 
 /// The session id of a request without a session.
 const NO_SESSION: i32 = 0;
@@ -27,6 +29,9 @@ const FINAL_EPOCH: i32 = -1;
 /// Any new session may replace a session that has been unused for this time. A larger new session
 /// may also replace a session that was created this long ago.
 const EVICTION_MS: u64 = 120_000;
+/// No topic has a longer name. A request with one gets no session, because the name would be hashed
+/// for each partition while all sessions are locked.
+const MAX_NAME_BYTES: usize = 255;
 
 /// A topic as the request names it: by id from version 13 on, and by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -49,12 +54,14 @@ pub(crate) struct WantedPartition {
 }
 
 /// What a request says of the session that it wants.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SessionTerms {
     pub(crate) uses_topic_ids: bool,
     /// The session of a follower. It can replace the sessions of clients, but they cannot replace
     /// it.
     pub(crate) is_privileged: bool,
+    /// The only principal that finds the session, if there is an authorizer.
+    pub(crate) owner: Option<Arc<Principal>>,
 }
 
 /// The partitions that a request wants, and its session.
@@ -108,6 +115,7 @@ struct Slot {
     created_ms: u64,
     last_used_ms: u64,
     is_privileged: bool,
+    owner: Option<Arc<Principal>>,
     size: usize,
 }
 
@@ -157,15 +165,21 @@ impl FetchSessions {
         forgotten: &[(TopicKey, i32)],
         now_ms: u64,
     ) -> Result<FetchContext, ErrorCode> {
+        let mut topics = requested.iter().map(|wanted| &wanted.topic).chain(forgotten.iter().map(|(topic, _)| topic));
+        let fits = !topics.any(|topic| matches!(topic, TopicKey::Name(name) if name.len() > MAX_NAME_BYTES));
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
-            if session_id != NO_SESSION {
-                lock(&self.state).slots.remove(&session_id);
+            if session_id != NO_SESSION
+                && let Entry::Occupied(slot) = lock(&self.state).slots.entry(session_id)
+                && slot.get().owner == terms.owner
+            {
+                slot.remove();
             }
-            let kind = if epoch == FINAL_EPOCH { Kind::Sessionless } else { Kind::WantsSession(terms) };
+            let kind = if epoch == FINAL_EPOCH || !fits { Kind::Sessionless } else { Kind::WantsSession(terms) };
             return Ok(FetchContext { wanted: requested, kind });
         }
         let mut state = lock(&self.state);
-        let slot = state.slots.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let slot =
+            state.slots.get_mut(&session_id).filter(|slot| fits && slot.owner == terms.owner).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let shared = Arc::clone(&slot.session);
         let mut session = lock(&shared);
         if session.epoch != epoch {
@@ -198,7 +212,7 @@ impl FetchSessions {
         match &context.kind {
             Kind::Sessionless => (NO_SESSION, results),
             Kind::WantsSession(terms) => {
-                let id = self.create(&context.wanted, &results, *terms, now_ms);
+                let id = self.create(&context.wanted, &results, terms.clone(), now_ms);
                 (id, results)
             }
             Kind::Incremental(session) => {
@@ -221,7 +235,7 @@ impl FetchSessions {
 
     /// Creates a session. Returns 0 if there is no room for one.
     fn create(&self, wanted: &[WantedPartition], results: &[(TopicKey, PartitionData)], terms: SessionTerms, now_ms: u64) -> i32 {
-        let SessionTerms { uses_topic_ids, is_privileged } = terms;
+        let SessionTerms { uses_topic_ids, is_privileged, owner } = terms;
         if self.max_sessions == 0 {
             return NO_SESSION;
         }
@@ -243,9 +257,10 @@ impl FetchSessions {
             }
         }
         let size = session.partitions.len();
-        state
-            .slots
-            .insert(id, Slot { session: Arc::new(Mutex::new(session)), created_ms: now_ms, last_used_ms: now_ms, is_privileged, size });
+        state.slots.insert(
+            id,
+            Slot { session: Arc::new(Mutex::new(session)), created_ms: now_ms, last_used_ms: now_ms, is_privileged, owner, size },
+        );
         id
     }
 }
@@ -357,7 +372,7 @@ mod tests {
         FetchSessions::new(max, Random::new(1))
     }
 
-    const CLIENT: SessionTerms = SessionTerms { uses_topic_ids: false, is_privileged: false };
+    const CLIENT: SessionTerms = SessionTerms { uses_topic_ids: false, is_privileged: false, owner: None };
 
     fn new_session(sessions: &FetchSessions, count: i32, now_ms: u64) -> i32 {
         new_session_of(CLIENT, sessions, count, now_ms)
@@ -367,6 +382,21 @@ mod tests {
         let context = sessions.open(0, 0, terms, (0..count).map(wanted).collect(), &[], now_ms).expect("a full request");
         let results = (0..count).map(|partition| result(partition, 0, b"")).collect();
         sessions.close(&context, results, now_ms).0
+    }
+
+    #[test]
+    fn only_its_owner_continues_or_closes_a_session() {
+        let (sessions, of) = (sessions(10), |user| SessionTerms { owner: Some(Arc::new(Principal::user(user))), ..CLIENT });
+        let id = new_session_of(of("alice"), &sessions, 1, 0);
+        let open = |user, epoch| sessions.open(id, epoch, of(user), vec![], &[], 0).err();
+        assert_eq!([open("eve", 1), open("eve", FINAL_EPOCH), open("alice", 1)], [Some(ErrorCode::FetchSessionIdNotFound), None, None]);
+    }
+
+    #[test]
+    fn an_impossible_name_gets_no_session() {
+        let (sessions, long) = (sessions(10), WantedPartition { topic: TopicKey::Name("t".repeat(1000).into()), ..wanted(0) });
+        let context = sessions.open(0, 0, CLIENT, vec![long], &[], 0).expect("a full request");
+        assert_eq!(sessions.close(&context, Vec::new(), 0).0, NO_SESSION);
     }
 
     #[test]
@@ -432,14 +462,14 @@ mod tests {
     #[test]
     fn followers_replace_clients_and_not_the_reverse() {
         let sessions = sessions(1);
-        let follower = SessionTerms { is_privileged: true, ..CLIENT };
+        let follower = || SessionTerms { is_privileged: true, ..CLIENT };
         let client = new_session(&sessions, 9, 0);
         assert_ne!(client, 0);
-        let first = new_session_of(follower, &sessions, 1, 1);
+        let first = new_session_of(follower(), &sessions, 1, 1);
         assert_ne!(first, 0);
         assert_eq!(sessions.open(client, 1, CLIENT, vec![], &[], 1).err(), Some(ErrorCode::FetchSessionIdNotFound));
-        sessions.open(first, 1, follower, vec![], &[], EVICTION_MS).expect("the follower's session");
+        sessions.open(first, 1, follower(), vec![], &[], EVICTION_MS).expect("the follower's session");
         assert_eq!(new_session(&sessions, 9, EVICTION_MS + 2), 0);
-        assert_ne!(new_session_of(follower, &sessions, 9, EVICTION_MS + 2), 0);
+        assert_ne!(new_session_of(follower(), &sessions, 9, EVICTION_MS + 2), 0);
     }
 }

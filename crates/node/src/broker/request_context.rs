@@ -91,6 +91,11 @@ impl Clone for Waited {
 }
 
 impl RequestContext {
+    /// Marks the request of another node, which no quota for clients may hold back.
+    pub(crate) fn exempt_from_quotas(&self) {
+        self.account.iter().for_each(|account| account.exempt());
+    }
+
     /// Returns the client's host as Kafka shows it in descriptions of groups, such as `/127.0.0.1`.
     pub fn client_host(&self) -> String {
         format!("/{}", self.client_address.ip())

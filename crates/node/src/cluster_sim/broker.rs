@@ -234,7 +234,7 @@ impl Process {
         let forgotten = request.forgotten_topics_data.iter();
         let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|&index| (TopicKey::Id(topic.topic_id), index)));
         let forgotten: Vec<(TopicKey, i32)> = forgotten.collect();
-        let terms = SessionTerms { uses_topic_ids: true, is_privileged: true };
+        let terms = SessionTerms { uses_topic_ids: true, is_privileged: true, owner: None };
         let (id, epoch) = (request.session_id, request.session_epoch);
         let context = match self.fetch_sessions.open(id, epoch, terms, wanted.collect(), &forgotten, world.now_ms) {
             Ok(context) => context,

@@ -15,6 +15,7 @@ pub(crate) mod groups;
 pub(crate) mod remembered;
 pub(crate) mod settings;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::audit::{Action, Logged};
@@ -82,11 +83,22 @@ impl<'a> Access<'a> {
         self.check(operation, resource).is_ok()
     }
 
+    /// Returns a check for resources of one type that logs a denied name once, however often a
+    /// request repeats it.
+    fn once_for_each_name(self, operation: AclOperation) -> impl FnMut(Resource<'_>) -> Result<(), ErrorCode> {
+        let mut denied = BTreeMap::new();
+        move |resource| match denied.get(resource.name) {
+            Some(error) => Err(*error),
+            None => self.check(operation, resource).map_err(|error| *denied.entry(resource.name.to_owned()).or_insert(error)),
+        }
+    }
+
     /// Checks every topic, so that the audit log names all that are denied.
     pub(crate) fn check_topics(self, operation: AclOperation, names: impl IntoIterator<Item: AsRef<str>>) -> Result<(), ErrorCode> {
         let mut result = Ok(());
         if self.is_restricted() {
-            names.into_iter().for_each(|name| result = result.and(self.check(operation, Resource::topic(name.as_ref()))));
+            let mut check = self.once_for_each_name(operation);
+            names.into_iter().for_each(|name| result = result.and(check(Resource::topic(name.as_ref()))));
         }
         result
     }
@@ -104,7 +116,8 @@ impl<'a> Access<'a> {
 
     /// Removes the items on whose resource the client may not do `operation`, and returns them.
     pub(crate) fn take_denied<T>(self, operation: AclOperation, items: &mut Vec<T>, resource: impl Fn(&T) -> Resource<'_>) -> Vec<T> {
-        if self.is_restricted() { items.extract_if(.., |item| !self.may(operation, resource(item))).collect() } else { Vec::new() }
+        let mut check = self.once_for_each_name(operation);
+        if self.is_restricted() { items.extract_if(.., |item| check(resource(item)).is_err()).collect() } else { Vec::new() }
     }
 
     /// Removes the items that the client may not describe.

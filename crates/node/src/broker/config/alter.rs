@@ -102,6 +102,18 @@ pub(crate) fn preprocess(
     alterations.iter().map(verdict).collect()
 }
 
+/// Fills the gaps that [`preprocess`] has left with the controller's answers, which are given by the
+/// type and the name of their resource.
+pub(crate) fn complete(
+    alterations: &[Alteration<'_>],
+    verdicts: Vec<Option<Verdict>>,
+    mut answers: BTreeMap<(i8, String), Verdict>,
+) -> Vec<Verdict> {
+    let missing = || (ErrorCode::UnknownServerError, Some(ErrorCode::UnknownServerError.message().to_owned()));
+    let mut answer = |it: &Alteration<'_>| answers.remove(&(it.resource_type, it.resource_name.to_owned())).unwrap_or_else(missing);
+    alterations.iter().zip(verdicts).map(|(alteration, verdict)| verdict.unwrap_or_else(|| answer(alteration))).collect()
+}
+
 fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, authorize: Authorize<'_>) -> Result<Option<Verdict>, Verdict> {
     let mut names = BTreeSet::new();
     if !alteration.changes.iter().all(|change| names.insert(change.name)) {

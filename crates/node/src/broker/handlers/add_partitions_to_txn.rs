@@ -9,7 +9,7 @@
 //! - From version 2 on, a fenced producer gets PRODUCER_FENCED; before, it gets
 //!   INVALID_PRODUCER_EPOCH.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::broker::access::Resource;
@@ -45,6 +45,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if let Err(error) = broker.access(ctx).check(ClusterAction, Resource::CLUSTER) {
         return AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() };
     }
+    ctx.exempt_from_quotas();
     let mut response = AddPartitionsToTxnResponse::default();
     let mut transactions = request.transactions.into_iter();
     loop {
@@ -68,7 +69,7 @@ async fn add_for_producer(
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let access = broker.access(ctx);
     if let Err(error) = access.check(Write, Resource::transactional_id(&transaction.transactional_id)) {
-        return topic_results(with_each(partitions_of(&transaction), |_| error));
+        return refusals(&transaction, |_, _| error);
     }
     // Only coordinators write to internal topics, so a client's transaction cannot include them.
     let is_denied = |name: &&String| topic_name::is_internal(name) || !access.may(Write, Resource::topic(name));
@@ -88,19 +89,19 @@ async fn add(
     denied_topics: BTreeSet<String>,
 ) -> AddPartitionsToTxnResult {
     let image = broker.image();
+    let id = transaction.transactional_id.clone();
+    let problem = |topic: &str, partition| match denied_topics.contains(topic) {
+        true => Some(ErrorCode::TopicAuthorizationFailed),
+        false => image.topics.partition(topic, partition).is_none().then_some(ErrorCode::UnknownTopicOrPartition),
+    };
+    if transaction.topics.iter().any(|topic| topic.partitions.iter().any(|&partition| problem(&topic.name, partition).is_some())) {
+        let topic_results =
+            refusals(&transaction, |topic, partition| problem(topic, partition).unwrap_or(ErrorCode::OperationNotAttempted));
+        return AddPartitionsToTxnResult { transactional_id: id, topic_results, ..Default::default() };
+    }
     let partitions = partitions_of(&transaction);
     let producer = ProducerIdAndEpoch { producer_id: transaction.producer_id, producer_epoch: transaction.producer_epoch };
-    let id = transaction.transactional_id.clone();
-    let exists = |it: &TopicPartition| image.topics.partition(&it.topic, it.partition).is_some();
-    let forbidden = |it: &TopicPartition| denied_topics.contains(&it.topic);
-    let errors: Vec<(TopicPartition, ErrorCode)> = if partitions.iter().any(|it| !exists(it) || forbidden(it)) {
-        let error = |it: &TopicPartition| match exists(it) {
-            _ if forbidden(it) => ErrorCode::TopicAuthorizationFailed,
-            true => ErrorCode::OperationNotAttempted,
-            false => ErrorCode::UnknownTopicOrPartition,
-        };
-        with_each(partitions, error)
-    } else if transaction.verify_only {
+    let errors = if transaction.verify_only {
         broker.transactions.verify_partitions(id, producer, partitions).await
     } else {
         let client_version = if api_version > 3 { EPOCH_BUMP_VERSION } else { 0 };
@@ -112,11 +113,28 @@ async fn add(
     AddPartitionsToTxnResult { transactional_id: transaction.transactional_id, topic_results: topic_results(errors), ..Default::default() }
 }
 
+/// Returns an error for each partition. A name is copied only once, because it may be very long.
+fn refusals(transaction: &AddPartitionsToTxnTransaction, error: impl Fn(&str, i32) -> ErrorCode) -> Vec<AddPartitionsToTxnTopicResult> {
+    let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in transaction.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+        topics.entry(&topic.name).or_default().extend(&topic.partitions);
+    }
+    topics
+        .into_iter()
+        .map(|(name, partitions)| topic_result(name.to_owned(), partitions.into_iter().map(|it| (it, error(name, it)))))
+        .collect()
+}
+
 fn topic_results(errors: Vec<(TopicPartition, ErrorCode)>) -> Vec<AddPartitionsToTxnTopicResult> {
-    let topics = by_topic(errors.into_iter().map(|(TopicPartition { topic, partition }, error)| {
-        let partition_error_code = error.code();
-        (topic, AddPartitionsToTxnPartitionResult { partition_index: partition, partition_error_code, ..Default::default() })
-    }));
-    let topic = |(name, results_by_partition)| AddPartitionsToTxnTopicResult { name, results_by_partition, ..Default::default() };
-    topics.into_iter().map(topic).collect()
+    let topics = by_topic(errors.into_iter().map(|(TopicPartition { topic, partition }, error)| (topic, (partition, error))));
+    topics.into_iter().map(|(name, errors)| topic_result(name, errors)).collect()
+}
+
+fn topic_result(name: String, errors: impl IntoIterator<Item = (i32, ErrorCode)>) -> AddPartitionsToTxnTopicResult {
+    let results = errors.into_iter().map(|(partition_index, error)| AddPartitionsToTxnPartitionResult {
+        partition_index,
+        partition_error_code: error.code(),
+        ..Default::default()
+    });
+    AddPartitionsToTxnTopicResult { name, results_by_partition: results.collect(), ..Default::default() }
 }

@@ -3,7 +3,7 @@
 //! values it can use. The controller handles the other resources. Source:
 //! `KafkaApis.handleAlterConfigsRequest`, `ConfigAdminManager`.
 
-use crate::broker::config::alter::{Alteration, Change, Verdict, Via, authorize, preprocess};
+use crate::broker::config::alter::{Alteration, Change, Via, authorize, complete, preprocess};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::protocol::error_code::ErrorCode;
@@ -34,20 +34,17 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConf
         true => Vec::new(),
         false => node.controller.on_behalf_of(ctx).alter_configs(remaining).await.responses,
     };
-    let answer = |resource_type: i8, resource_name: &str| -> Verdict {
-        let found = answers.iter().find(|it| it.resource_type == resource_type && it.resource_name == resource_name);
-        let missing = (ErrorCode::UnknownServerError, Some(ErrorCode::UnknownServerError.message().to_owned()));
-        found.map_or(missing, |it| (ErrorCode::from_code(it.error_code), it.error_message.clone()))
-    };
-    let responses = request.resources.iter().zip(verdicts).map(|(resource, verdict)| {
-        let (code, error_message) = verdict.unwrap_or_else(|| answer(resource.resource_type, &resource.resource_name));
-        AlterConfigsResourceResponse {
-            error_code: code.code(),
-            error_message,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            ..Default::default()
-        }
-    });
+    let answers =
+        answers.into_iter().map(|it| ((it.resource_type, it.resource_name), (ErrorCode::from_code(it.error_code), it.error_message)));
+    let responses =
+        request.resources.iter().zip(complete(&alterations, verdicts, answers.collect())).map(|(resource, (code, error_message))| {
+            AlterConfigsResourceResponse {
+                error_code: code.code(),
+                error_message,
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.clone(),
+                ..Default::default()
+            }
+        });
     AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }

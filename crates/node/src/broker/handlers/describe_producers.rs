@@ -12,6 +12,9 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
+/// The text about an invalid name contains the name, and is repeated for each partition.
+const MAX_TEXT_CHARS: usize = 400;
+
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
@@ -34,7 +37,8 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 }
 
 fn check_topic(broker: &Broker, ctx: &RequestContext, name: &str) -> Result<(), (ErrorCode, Option<String>)> {
-    topic_name::validate(name).map_err(|message| (ErrorCode::InvalidTopicException, Some(message)))?;
+    topic_name::validate(name)
+        .map_err(|message| (ErrorCode::InvalidTopicException, Some(message.chars().take(MAX_TEXT_CHARS).collect())))?;
     let allowed = broker.access(ctx).check(Read, Resource::topic(name));
     let found = allowed.and_then(|()| broker.image().topics.topic(name).map(drop).ok_or(ErrorCode::UnknownTopicOrPartition));
     found.map_err(|code| (code, Some(code.message().to_owned())))

@@ -86,11 +86,10 @@ pub(crate) fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FetchR
 fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result<(FetchContext, Limits), ErrorCode> {
     let by_id = ctx.api_version >= 13;
     let key = |name: &str, id| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
-    let forgotten: Vec<(TopicKey, i32)> = request
-        .forgotten_topics_data
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|&partition| (key(&topic.topic, topic.topic_id), partition)))
-        .collect();
+    let mut forgotten = Vec::new();
+    for topic in &request.forgotten_topics_data {
+        forgotten.extend(std::iter::repeat(key(&topic.topic, topic.topic_id)).zip(topic.partitions.iter().copied()));
+    }
     let mut requested = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &request.topics {
         let topic_key = key(&topic.topic, topic.topic_id);
@@ -111,7 +110,11 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
     };
     let follower = (replica_id >= 0).then_some((replica_id, broker_epoch));
     let is_privileged = follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
-    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged };
+    if is_privileged {
+        ctx.exempt_from_quotas();
+    }
+    let owner = broker.access(ctx).is_restricted().then(|| Arc::clone(&ctx.principal));
+    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged, owner };
     let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
     let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
     let burst = if follower.is_none() { broker.quotas.fetch_burst(ctx) } else { None };
@@ -121,7 +124,7 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_wait_ms: u32::try_from(request.max_wait_ms).unwrap_or(0),
         isolation: match (replica_id, request.isolation_level) {
-            (DEBUGGING_CONSUMER | 0.., _) => FetchIsolation::LogEnd,
+            (0.., _) => FetchIsolation::LogEnd,
             (_, 1) => FetchIsolation::TransactionCommitted,
             _ => FetchIsolation::HighWatermark,
         },

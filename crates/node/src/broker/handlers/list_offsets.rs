@@ -45,7 +45,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         let mut response = ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() };
         let mut told = HashSet::new();
         for partition in &topic.partitions {
-            let duplicate = duplicates.contains(&(topic.name.clone(), partition.partition_index));
+            let duplicate = duplicates.contains(&(topic.name.as_str(), partition.partition_index));
             if duplicate && !told.insert(partition.partition_index) {
                 continue;
             }
@@ -132,10 +132,10 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
     }
 }
 
-fn duplicates(request: &ListOffsetsRequest) -> HashSet<(String, i32)> {
+fn duplicates(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
     let mut seen = HashSet::new();
     let all = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index)));
-    all.filter(|&(topic, partition)| !seen.insert((topic, partition))).map(|(topic, partition)| (topic.clone(), partition)).collect()
+    all.filter(|&(topic, partition)| !seen.insert((topic, partition))).map(|(topic, partition)| (topic.as_str(), partition)).collect()
 }
 
 #[cfg(test)]

@@ -11,16 +11,22 @@
 
 use std::sync::Arc;
 
+use indexmap::IndexMap;
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::common::uuid::Uuid;
 use crate::controller::refusal::Refuse;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::protocol::acls::AclOperation::Read;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use crate::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+
+/// The answers for the partitions, by the name and the id of their topic.
+type Results = IndexMap<(String, Uuid), Vec<OffsetCommitResponsePartition>>;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
     let access = broker.access(ctx);
@@ -29,47 +35,34 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     }
     let by_id = ctx.api_version >= 10;
     let image = broker.image();
-    let mut response = OffsetCommitResponse::default();
-    let mut known = Vec::with_capacity(request.topics.len());
+    let mut results = Results::default();
     for mut topic in std::mem::take(&mut request.topics) {
         let found = match find(access, &image, &topic, by_id) {
             Ok(found) => found,
             Err(error) => {
-                topic.partitions.iter().for_each(|p| add(&mut response, &topic, p.partition_index, error));
+                refuse(&mut results, &topic, &topic.partitions, error);
                 continue;
             }
         };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
-        let (exist, missing): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut topic.partitions).into_iter().partition(|p| found.partition(p.partition_index).is_some());
-        missing.iter().for_each(|p| add(&mut response, &topic, p.partition_index, ErrorCode::UnknownTopicOrPartition));
-        if !exist.is_empty() {
-            topic.partitions = exist;
-            known.push(topic);
+        let missing: Vec<_> = topic.partitions.extract_if(.., |p| found.partition(p.partition_index).is_none()).collect();
+        refuse(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
+        if !topic.partitions.is_empty() {
+            request.topics.push(topic);
         }
     }
-    if known.is_empty() {
-        return response;
-    }
-    let asked: Vec<OffsetCommitRequestTopic> = known.clone();
-    request.topics = known;
-    match broker.groups.commit_offsets(ctx, request).await {
-        Ok(committed) => {
-            for topic in committed.topics {
-                match response.topics.iter_mut().find(|other| same_topic(other, &topic.name, topic.topic_id)) {
-                    Some(other) => other.partitions.extend(topic.partitions),
-                    None => response.topics.push(topic),
-                }
+    if !request.topics.is_empty() {
+        let asked = request.topics.clone();
+        match broker.groups.commit_offsets(ctx, request).await {
+            Ok(committed) => {
+                committed.topics.into_iter().for_each(|it| results.entry((it.name, it.topic_id)).or_default().extend(it.partitions))
             }
-        }
-        Err(error) => {
-            for topic in &asked {
-                topic.partitions.iter().for_each(|p| add(&mut response, topic, p.partition_index, error));
-            }
+            Err(error) => asked.iter().for_each(|topic| refuse(&mut results, topic, &topic.partitions, error)),
         }
     }
-    response
+    let topic = |((name, topic_id), partitions)| OffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() };
+    OffsetCommitResponse { topics: results.into_iter().map(topic).collect(), ..Default::default() }
 }
 
 /// Returns the topic if it exists and the client may read it.
@@ -87,20 +80,9 @@ fn find<'a>(
     image.topics.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn same_topic(topic: &OffsetCommitResponseTopic, name: &str, id: crate::common::uuid::Uuid) -> bool {
-    topic.topic_id == id && topic.name == name
-}
-
-/// Adds one partition's error to the response, next to its topic's other partitions.
-fn add(response: &mut OffsetCommitResponse, topic: &OffsetCommitRequestTopic, partition_index: i32, error: ErrorCode) {
-    let partition = OffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
-    match response.topics.iter_mut().find(|other| same_topic(other, &topic.name, topic.topic_id)) {
-        Some(other) => other.partitions.push(partition),
-        None => response.topics.push(OffsetCommitResponseTopic {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partitions: vec![partition],
-            ..Default::default()
-        }),
+fn refuse(results: &mut Results, topic: &OffsetCommitRequestTopic, partitions: &[OffsetCommitRequestPartition], error: ErrorCode) {
+    if !partitions.is_empty() {
+        let refused = |partition_index| OffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
+        results.entry((topic.name.clone(), topic.topic_id)).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));
     }
 }

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use indexmap::IndexMap;
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
@@ -16,7 +18,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         return OffsetDeleteResponse { error_code: error.code(), ..Default::default() };
     }
     let image = broker.image();
-    let mut refused: Vec<OffsetDeleteResponseTopic> = Vec::new();
+    let mut results: IndexMap<String, Vec<OffsetDeleteResponsePartition>> = IndexMap::new();
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
         let allowed = broker.access(ctx).check(Read, Resource::topic(&topic.name));
@@ -28,8 +30,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
                 error_code: allowed.err().unwrap_or(ErrorCode::UnknownTopicOrPartition).code(),
                 ..Default::default()
             };
-            let partitions = missing.iter().map(|p| partition(p.partition_index)).collect();
-            refused.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions, ..Default::default() });
+            results.entry(topic.name.clone()).or_default().extend(missing.iter().map(|p| partition(p.partition_index)));
         }
         if !exist.is_empty() {
             topic.partitions = exist;
@@ -43,11 +44,12 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         return response;
     }
     for topic in response.topics.drain(..) {
-        match refused.iter_mut().find(|other| other.name == topic.name) {
-            Some(other) => other.partitions.extend(topic.partitions),
-            None => refused.push(topic),
-        }
+        results.entry(topic.name).or_default().extend(topic.partitions);
     }
-    response.topics = refused;
+    response.topics.extend(results.into_iter().map(|(name, partitions)| OffsetDeleteResponseTopic {
+        name,
+        partitions,
+        ..Default::default()
+    }));
     response
 }

@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+use indexmap::IndexMap;
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::transaction_verification::{self, TransactionSupport};
@@ -20,12 +22,15 @@ use crate::coordinator::runtime::{TransactionalProducer, operation_error};
 use crate::coordinator::transaction::ProducerIdAndEpoch;
 use crate::protocol::acls::AclOperation::{Read, Write};
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
+use crate::protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
 use crate::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
 use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 /// Means "no sequence number": the batches of a coordinator have none that could be checked.
 const NO_SEQUENCE: i32 = -1;
+
+/// The answers for the partitions, by topic.
+type Results = IndexMap<String, Vec<TxnOffsetCommitResponsePartition>>;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let access = broker.access(ctx);
@@ -34,47 +39,30 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         return request.refuse(error);
     }
     let image = broker.image();
-    let mut response = TxnOffsetCommitResponse::default();
-    let mut known = Vec::with_capacity(request.topics.len());
+    let mut results = Results::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        if let Err(error) = access.check(Read, Resource::topic(&topic.name)) {
-            topic.partitions.iter().for_each(|it| add(&mut response, &topic.name, it.partition_index, error));
-            continue;
-        }
-        let found = image.topics.topic(&topic.name);
-        let (exist, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
-            .into_iter()
-            .partition(|it| found.is_some_and(|found| found.partition(it.partition_index).is_some()));
-        missing.iter().for_each(|it| add(&mut response, &topic.name, it.partition_index, ErrorCode::UnknownTopicOrPartition));
-        if !exist.is_empty() {
-            topic.partitions = exist;
-            known.push(topic);
+        let allowed = access.check(Read, Resource::topic(&topic.name));
+        let found = image.topics.topic(&topic.name).filter(|_| allowed.is_ok());
+        let refused: Vec<_> =
+            topic.partitions.extract_if(.., |it| found.is_none_or(|found| found.partition(it.partition_index).is_none())).collect();
+        refuse(&mut results, &topic.name, &refused, allowed.err().unwrap_or(ErrorCode::UnknownTopicOrPartition));
+        if !topic.partitions.is_empty() {
+            request.topics.push(topic);
         }
     }
-    if known.is_empty() {
-        return response;
-    }
-    let asked: Vec<TxnOffsetCommitRequestTopic> = known.clone();
-    request.topics = known;
-    match commit(broker, ctx, request).await {
-        Ok(committed) => {
-            for topic in committed.topics {
-                topic.partitions.iter().for_each(|it| {
-                    add(&mut response, &topic.name, it.partition_index, ErrorCode::from_code(it.error_code));
-                });
-            }
-        }
-        Err(error) => {
-            let error = match error {
-                ErrorCode::CoordinatorLoadInProgress if ctx.api_version < 2 => ErrorCode::CoordinatorNotAvailable,
-                error => error,
-            };
-            for topic in &asked {
-                topic.partitions.iter().for_each(|it| add(&mut response, &topic.name, it.partition_index, error));
-            }
+    if !request.topics.is_empty() {
+        let asked = request.topics.clone();
+        let committed = commit(broker, ctx, request).await.map_err(|error| match error {
+            ErrorCode::CoordinatorLoadInProgress if ctx.api_version < 2 => ErrorCode::CoordinatorNotAvailable,
+            error => error,
+        });
+        match committed {
+            Ok(committed) => committed.topics.into_iter().for_each(|it| results.entry(it.name).or_default().extend(it.partitions)),
+            Err(error) => asked.iter().for_each(|topic| refuse(&mut results, &topic.name, &topic.partitions, error)),
         }
     }
-    response
+    let topic = |(name, partitions)| TxnOffsetCommitResponseTopic { name, partitions, ..Default::default() };
+    TxnOffsetCommitResponse { topics: results.into_iter().map(topic).collect(), ..Default::default() }
 }
 
 async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCommitRequest) -> Result<TxnOffsetCommitResponse, ErrorCode> {
@@ -107,13 +95,10 @@ async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCo
     broker.groups.commit_transactional_offsets(ctx, producer, request).await
 }
 
-/// Adds one partition's error to the response, next to its topic's other partitions.
-fn add(response: &mut TxnOffsetCommitResponse, topic: &str, partition_index: i32, error: ErrorCode) {
-    let partition = TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
-    match response.topics.iter_mut().find(|other| other.name == topic) {
-        Some(other) => other.partitions.push(partition),
-        None => {
-            response.topics.push(TxnOffsetCommitResponseTopic { name: topic.to_owned(), partitions: vec![partition], ..Default::default() })
-        }
+fn refuse(results: &mut Results, topic: &str, partitions: &[TxnOffsetCommitRequestPartition], error: ErrorCode) {
+    if !partitions.is_empty() {
+        let refused =
+            |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
+        results.entry(topic.to_owned()).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));
     }
 }

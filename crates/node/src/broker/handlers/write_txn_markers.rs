@@ -26,6 +26,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if let Err(error) = broker.access(ctx).or_on_cluster(Alter).check(ClusterAction, Resource::CLUSTER) {
         return request.refuse(error);
     }
+    ctx.exempt_from_quotas();
     let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> = request.markers.into_iter().map(marker).collect();
     let producer_ids: Vec<i64> = markers.iter().map(|(marker, _)| marker.producer_id).collect();
     let mut response = WriteTxnMarkersResponse::default();

@@ -35,6 +35,11 @@ impl Account {
         }
     }
 
+    /// Decides that the request is neither counted nor throttled.
+    pub(crate) fn exempt(&self) {
+        self.decided_ms.store(0, Ordering::Relaxed);
+    }
+
     fn nanos(&self) -> u64 {
         u64::try_from(self.opened.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
