@@ -193,7 +193,9 @@ async fn matching(
     for filter in filters {
         let wanted: Vec<String> = filter.topic.iter().cloned().collect();
         let selection = select::select(&all, &wanted, options.has("exclude-internal-topics"), !session.compat())?;
-        failures.extend(selection.missing.iter().map(|name| select::does_not_exist(name, &all, false)));
+        for name in &selection.missing {
+            failures.push(select::not_listed(admin, name, &all, false).await);
+        }
         let topics = selection.names.iter().filter_map(|name| metadata.topic(name));
         let before = found.len();
         let mut most = 0;

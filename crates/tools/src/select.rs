@@ -5,8 +5,11 @@
 //! is a pattern. `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
 //! `Topic.isInternal`.
 
+use crate::client::Admin;
 use crate::common::pattern::Pattern;
+use crate::common::topic_name;
 use crate::exit::Failure;
+use crate::protocol::error_code::ErrorCode;
 use crate::suggest;
 
 /// The properties of a topic that matter for the selection.
@@ -89,9 +92,22 @@ fn pattern_text(argument: &str) -> String {
     text.trim_matches(['"', '\'']).to_owned()
 }
 
+/// Returns the error for a topic that is not among `all`. It asks the broker by name, because ACLs
+/// hide topics from lists.
+pub(crate) async fn not_listed(admin: &Admin, name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
+    if !kafkas_words
+        && topic_name::validate(name).is_ok()
+        && let Some(Err(error)) = admin.describe_topics(&[name.to_owned()]).await.remove(name)
+        && error.is(ErrorCode::TopicAuthorizationFailed)
+    {
+        return Failure::new(format!("not authorized to access topic '{name}'"));
+    }
+    does_not_exist(name, all, kafkas_words)
+}
+
 /// Returns the error for a topic that does not exist, either in Kafka's words or with the most
 /// similar name.
-pub(crate) fn does_not_exist(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
+fn does_not_exist(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
     if kafkas_words {
         return Failure::new(format!("Topic '{name}' does not exist as expected"));
     }

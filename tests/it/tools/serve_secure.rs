@@ -52,6 +52,8 @@ async fn an_added_user_gets_in_after_a_restart_and_has_no_rights() {
     let (_node, list) = serve(&["--data", &data]).await;
     assert_eq!(succeeds(&list).await, "t\n");
     assert_eq!(succeeds(&list.replace("/admin/", "/a.b-c/")).await.trim(), "");
+    let hidden = call(&list.replace("/admin/", "/a.b-c/").replace("--list", "--describe --topic t")).transcript().await;
+    assert!(hidden.contains("not authorized to access topic 't'"), "{hidden}");
 }
 
 #[tokio::test]

@@ -124,7 +124,9 @@ async fn partitions(
             }
         }
     }
-    failures.extend(missing_topics.iter().map(|topic| select::does_not_exist(topic, &all, false)));
+    for topic in &missing_topics {
+        failures.push(select::not_listed(admin, topic, &all, false).await);
+    }
     Ok((wanted, failures))
 }
 

@@ -84,7 +84,7 @@ impl Request {
             let known: &[Candidate] = if self.is_by_file { &exact } else { &all };
             let selection = select::select(known, std::slice::from_ref(topic), false, true)?;
             if !selection.missing.is_empty() || selection.names.iter().any(|name| metadata.topic(name).is_none()) {
-                return Err(select::does_not_exist(topic, &all, false).into());
+                return Err(select::not_listed(admin, topic, &all, false).await.into());
             }
             for name in selection.names {
                 let found = of_topic(&name);

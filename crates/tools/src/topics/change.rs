@@ -81,7 +81,7 @@ pub(super) fn changed(outcome: &mut Outcome, session: &mut Session, topic: &str,
 async fn to_change(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<Selection> {
     let (all, selection) = chosen(session, request, admin).await?;
     match selection.missing.first() {
-        Some(name) if !request.if_exists => Err(select::does_not_exist(name, &all, session.compat()).into()),
+        Some(name) if !request.if_exists => Err(select::not_listed(admin, name, &all, session.compat()).await.into()),
         _ => Ok(selection),
     }
 }

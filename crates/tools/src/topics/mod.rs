@@ -150,7 +150,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
             let (all, selection) = chosen(session, request, admin).await?;
             if !request.if_exists {
                 for name in &selection.missing {
-                    let failure = select::does_not_exist(name, &all, session.compat());
+                    let failure = select::not_listed(admin, name, &all, session.compat()).await;
                     if selection.names.is_empty() && selection.missing.len() == 1 {
                         return Err(failure.into());
                     }
