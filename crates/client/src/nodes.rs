@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, RequestError};
+use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, Disconnect, RequestError};
 use super::pool::{self, connect_any};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
@@ -95,7 +95,7 @@ impl NodeConnections {
         })?;
         match connect_any(&[server], &self.options, &credentials).await {
             Ok((connection, _)) => Ok(connection),
-            Err(failures) if failures.authentication().is_some() => Err(self.warned(failures)),
+            Err(failures) if failures.failures.iter().any(is_about_security) => Err(self.warned(failures)),
             Err(failures) => Err(failures),
         }
     }
@@ -121,4 +121,9 @@ impl NodeConnections {
         let connection = self.connection(purpose, host, port).await?;
         Ok(connection.send_within(request, limit).await?)
     }
+}
+
+/// Returns whether the other node runs, and TLS or the login has failed.
+fn is_about_security(failure: &ConnectFailure) -> bool {
+    matches!(failure.error, ConnectError::Disconnected(Disconnect::Authentication(_) | Disconnect::AnswersTls | Disconnect::Io(_)))
 }

@@ -1,5 +1,6 @@
 //! TLS and logins over the wire: a real broker with secured listeners, and our client core and tools.
 
+mod listeners;
 mod logins;
 mod oauth;
 mod tls;

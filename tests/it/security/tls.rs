@@ -129,29 +129,3 @@ async fn clients_that_stall_hold_up_nobody_and_are_closed() {
     assert!(stalled.into_iter().all(|mut connection| connection.is_closed()));
     node.logged("has not finished its TLS handshake within 10s");
 }
-
-#[test]
-fn a_listener_that_cannot_be_secured_ends_the_start() {
-    for (protocol, setting, reason) in [
-        ("SSL", "ssl.keystore.type=PEM", "ssl.keystore.location"),
-        ("SSL", "principal.builder.class=com.example.Names", "cannot load the Java class com.example.Names"),
-        ("SASL_PLAINTEXT", "sasl.enabled.mechanisms=GSSAPI", "GSSAPI"),
-        ("SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config"),
-    ] {
-        let listeners = format!("listeners=PLAINTEXT://127.0.0.1:0,{protocol}://127.0.0.1:0");
-        let output = command(&["--ephemeral", "--override", &listeners, "--override", setting]).output().expect("runs");
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(1) && error.lines().count() == 1 && error.contains(reason), "{error}");
-    }
-}
-
-/// Former releases, which had no TLS, started with such properties too.
-#[test]
-fn a_sole_node_starts_without_the_keys_of_its_controllers_listener() {
-    let node = Secured::start(
-        "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL\n\
-         ssl.keystore.location=missing.pem",
-    );
-    node.logged("listener CONTROLLER stays closed");
-    node.broker.connect().create_topic("t", 1);
-}

@@ -242,7 +242,7 @@ impl Cluster {
         ApiError::check(response.error_code, None)?;
         if response.brokers.is_empty() {
             // The old metadata is better than none, so the cache stays as it is.
-            let message = "the broker does not know the cluster yet: it is starting";
+            let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
             return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
         }
         self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));

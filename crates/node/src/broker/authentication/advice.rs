@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::gate::Gate;
-use crate::broker::config::{BrokerConfig, Endpoint, SecurityProtocol};
+use crate::broker::config::{BrokerConfig, Endpoint};
 use crate::common::scram::Mechanism;
 use crate::metadata::image::ScramImage;
 
@@ -15,7 +15,7 @@ const NOTICE_DAYS: i64 = 30;
 /// Returns warnings about the listeners that other machines reach without TLS, on a node that is
 /// otherwise secured.
 pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
-    if config.listeners.iter().all(|endpoint| endpoint.security_protocol == SecurityProtocol::Plaintext) {
+    if !config.has_secured_listener() {
         return Vec::new();
     }
     let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());

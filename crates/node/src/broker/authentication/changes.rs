@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
-use super::{Authentication, advice, outgoing};
-use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable};
+use super::{Authentication, Gate, advice, outgoing};
+use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
 use crate::common::clock::Clock;
 use crate::security::settings::SettingError;
 use crate::security::tls::{self, ServerTls};
@@ -56,11 +56,35 @@ impl Authentication {
         warnings
     }
 
+    fn open_gate(&self, listener: &str) -> Option<Arc<Gate>> {
+        self.gates().into_iter().find(|gate| gate.listener == listener)
+    }
+
+    /// Checks that an open listener keeps its protocol, and a secured one all its settings except keys
+    /// and limits. Source: `DynamicListenerConfig.validateReconfiguration`.
+    fn validate_fixed_settings(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+        let stays = |old: &&Endpoint| new.listeners.iter().any(|new| new.listener == old.listener);
+        for Endpoint { listener, .. } in old.listeners.iter().filter(stays) {
+            if new.security_protocol(listener) != old.security_protocol(listener) {
+                return Err(format!("Security protocol cannot be updated for existing listener ListenerName({listener})"));
+            }
+            let prefix = format!("listener.name.{}.", listener.to_lowercase());
+            let mut changed = new.differences(old).filter_map(|name| name.strip_prefix(&prefix));
+            if self.open_gate(listener).is_some() && !changed.all(is_reconfigurable) {
+                return Err(format!(
+                    "Configs cannot be updated dynamically for existing listener ListenerName({listener}), restart broker or create a new \
+                     listener for update"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a listener can use the keys in `new`.
     fn validate_keys(&self, endpoint: &Endpoint, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), SettingError> {
         let settings = new.settings().of_listener(&endpoint.listener);
         let renewed = ServerTls::new(&settings, endpoint.security_protocol)?;
-        let gate = self.gates().into_iter().find(|gate| gate.listener == endpoint.listener);
+        let gate = self.open_gate(&endpoint.listener);
         let Some(current) = gate.as_ref().and_then(|gate| gate.tls.as_ref()) else { return Ok(()) };
         current.validate(&settings)?;
         if endpoint.listener != new.inter_broker_listener_name {
@@ -81,6 +105,7 @@ impl Authentication {
 
 impl Reconfigurable for Authentication {
     fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+        self.validate_fixed_settings(old, new)?;
         // Setting the same path again is Kafka's way to ask for a reload.
         self.reload_wanted.notify_one();
         let changes_keys = new.differences(old).any(|name| name.contains("ssl."));

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio::sync::watch;
 
-use super::{BrokerConfig, Endpoint, SecurityProtocol};
+use super::{BrokerConfig, Endpoint};
 use crate::broker::access::settings::OF_AUTHORIZER;
 use crate::common::config_providers;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
@@ -205,7 +205,6 @@ impl DynamicConfig {
             let text = format!("listener {listener} has its address in the node's properties, and only a restart changes it");
             return Err(refused(&text));
         }
-        keeps_security_of_listeners(&current, new).map_err(|reason| refused(&reason))?;
         let names = |endpoints: &[Endpoint]| endpoints.iter().map(|endpoint| endpoint.listener.clone()).collect::<Vec<_>>();
         // Differs: if `advertised.listeners` is not set, it has the value of `listeners`, and Kafka
         // then refuses to remove any listener. This broker allows it.
@@ -217,27 +216,6 @@ impl DynamicConfig {
         }
         self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| refused(&reason)))
     }
-}
-
-/// Checks that an open listener keeps its protocol, and a secured one all its settings except keys
-/// and limits. Source: `DynamicListenerConfig.validateReconfiguration`.
-fn keeps_security_of_listeners(old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
-    let stays = |old: &&Endpoint| new.listeners.iter().any(|new| new.listener == old.listener);
-    for Endpoint { listener, security_protocol, .. } in old.listeners.iter().filter(stays) {
-        if new.security_protocol(listener) != *security_protocol {
-            return Err(format!("Security protocol cannot be updated for existing listener ListenerName({listener})"));
-        }
-        let prefix = format!("listener.name.{}.", listener.to_lowercase());
-        let mut changed = new.differences(old).filter_map(|name| name.strip_prefix(&prefix));
-        let is_fixed = |name: &str| !is_security(name) && !CLUSTER_WIDE_LISTENER_CONFIGS.contains(&name);
-        if *security_protocol != SecurityProtocol::Plaintext && changed.any(is_fixed) {
-            return Err(format!(
-                "Configs cannot be updated dynamically for existing listener ListenerName({listener}), restart broker or create a new \
-                 listener for update"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Returns Kafka's text for a change that a part of the node cannot follow. The text is odd because
@@ -307,6 +285,11 @@ fn is_security(name: &str) -> bool {
         "ssl.truststore.certificates",
     ];
     CONFIGS.contains(&name)
+}
+
+/// Returns whether an open listener follows a change of this config, given without its prefix.
+pub(crate) fn is_reconfigurable(name: &str) -> bool {
+    is_security(name) || CLUSTER_WIDE_LISTENER_CONFIGS.contains(&name)
 }
 
 /// Returns whether this config must not be set for all brokers at once.

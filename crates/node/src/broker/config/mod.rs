@@ -21,7 +21,7 @@ use std::time::Duration;
 
 pub use describe::describe;
 pub use dynamic::DynamicConfig;
-pub(crate) use dynamic::Reconfigurable;
+pub(crate) use dynamic::{Reconfigurable, is_reconfigurable};
 pub use endpoint::{Endpoint, SecurityProtocol};
 pub use schema::NodeConfigSchema;
 
@@ -202,6 +202,7 @@ impl BrokerConfig {
         if !unresolved.is_empty() {
             config.warnings.push(unresolved.join("; "));
         }
+        config.warnings.extend(listeners::unknown_prefixes(&config));
         // Only the properties are checked for this, because Kafka accepts any lags in a change at
         // runtime.
         config::rules::compaction_lags(&config.topic_values)?;
@@ -211,7 +212,11 @@ impl BrokerConfig {
     /// Parses other properties for the same node. [`BrokerConfig::from_properties`] has already
     /// added the missing ones.
     fn reparsed(originals: BTreeMap<String, String>, node: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
-        BrokerConfig::parse(originals, node.roles_are_given)
+        let mut config = BrokerConfig::parse(originals, node.roles_are_given)?;
+        // A map that was set long ago must not undo the security that the properties have now.
+        let fixed = node.listeners.iter().map(|endpoint| &endpoint.listener).chain(&node.controller_listener_names);
+        config.protocols.extend(fixed.map(|listener| (listener.to_uppercase(), node.security_protocol(listener))));
+        Ok(config)
     }
 
     fn parse(originals: BTreeMap<String, String>, roles_are_given: bool) -> Result<BrokerConfig, ConfigError> {
@@ -355,6 +360,10 @@ impl BrokerConfig {
     /// Returns the protocol of a listener of this node or of another one.
     pub(crate) fn security_protocol(&self, listener: &str) -> SecurityProtocol {
         self.protocols.get(&listener.to_uppercase()).copied().unwrap_or(SecurityProtocol::Plaintext)
+    }
+
+    pub(crate) fn has_secured_listener(&self) -> bool {
+        self.listeners.iter().any(|endpoint| endpoint.security_protocol != SecurityProtocol::Plaintext)
     }
 
     /// Returns `connections.max.idle.ms`. A negative value means centuries.
@@ -700,7 +709,7 @@ mod tests {
 
     #[test]
     fn unknown_keys_are_warnings() {
-        let config = parse(&[("num.partitons", "3"), ("listener.name.ext.ssl.keystore.type", "PEM")]).expect("valid");
+        let config = parse(&[("num.partitons", "3"), ("listener.name.ssl.ssl.keystore.type", "PEM")]).expect("valid");
         assert_eq!(config.warnings(), ["unknown configuration 'num.partitons' is ignored; did you mean 'num.partitions'?"]);
         let config = parse(&[("num.partitons", "3"), ("foo", "1"), ("log.preallocate", "true")]).expect("valid");
         let said = [

@@ -76,11 +76,13 @@ impl Acceptors {
         endpoints::open_one(endpoint, gate, config, &self.ports).await
     }
 
-    /// Closes the listeners that only `old` has, and opens those that only `new` has.
+    /// Closes the listeners that only `old` has, and opens those that only `new` has. It tries again
+    /// with an added listener that stayed closed, because the change may have mended it.
     async fn follow(&mut self, old: &BrokerConfig, new: &BrokerConfig) {
-        if old.listeners == new.listeners {
-            return;
-        }
+        let node = Arc::clone(self.role.node());
+        let is_added =
+            |endpoint: &Endpoint| node.dynamic_config.static_config().listeners.iter().all(|it| it.listener != endpoint.listener);
+        let ports = self.ports.clone();
         let kind = self.role.listener_kind();
         let is_own = |endpoint: &&Endpoint| endpoints::kind(endpoint, new) == kind;
         let named = |config: &BrokerConfig, name: &str| config.listeners.iter().find(|endpoint| endpoint.listener == name).cloned();
@@ -94,7 +96,8 @@ impl Acceptors {
             self.ports.remove(listener.as_str());
         }
         for endpoint in new.listeners.iter().filter(is_own) {
-            match named(old, &endpoint.listener) {
+            let stayed_closed = is_added(endpoint) && !self.open.contains_key(endpoint.listener.as_str());
+            match named(old, &endpoint.listener).filter(|_| !stayed_closed) {
                 None => match self.open(endpoint, new).await {
                     Ok(Some(bound)) => {
                         info!("listener {} is open on port {}", bound.name, bound.port);
@@ -107,7 +110,9 @@ impl Acceptors {
                 Some(_) => warn!("listener {} keeps the address that it has in the node's properties", endpoint.listener),
             }
         }
-        if let Role::Broker(broker) = &self.role {
+        if let Role::Broker(broker) = &self.role
+            && self.ports != ports
+        {
             self.register(broker, new).await;
         }
     }
@@ -117,6 +122,9 @@ impl Acceptors {
         let image = broker.image();
         let Some(registered) = image.cluster.broker(broker.node_id()) else { return };
         let advertised = endpoints::advertised(config, &self.ports).await.brokers;
+        for name in self.ports.keys().filter(|name| advertised.iter().all(|endpoint| endpoint.name != ***name)) {
+            warn!("clients cannot use listener {name} until a start with it in advertised.listeners");
+        }
         let listeners = advertised.into_iter().filter(|endpoint| self.ports.contains_key(endpoint.name.as_str()));
         let registration = BrokerOptions {
             cluster_id: broker.cluster_id.clone(),

@@ -46,7 +46,11 @@ pub(crate) async fn open(
                 warn!("listener {} stays closed: {error}", endpoint.listener);
                 continue;
             }
-            Err(error) => return Err(StartError::Config(format!("listener {}: {error}", endpoint.listener))),
+            Err(error) => {
+                let is_dynamic = configs.current().differences(config).any(|name| error.0.contains(name));
+                let origin = if is_dynamic { " (kafka-configs has set this, and it counts before the properties)" } else { "" };
+                return Err(StartError::Config(format!("listener {}: {error}{origin}", endpoint.listener)));
+            }
         };
         if let Some(opened) = open_one(endpoint, gate, config, &ports).await? {
             ports.insert(Arc::clone(&opened.name), opened.port);

@@ -22,7 +22,7 @@ use crate::broker::context::{Node, Role};
 use crate::broker::dispatch;
 use crate::broker::quota::Quotas;
 use crate::broker::quota::connections::{Admission, ConnectionLimits, Connections};
-use crate::broker::request_context::{ConnectionFacts, Peer, Principal};
+use crate::broker::request_context::{Peer, Principal};
 
 /// How long to wait after the kernel has refused a connection, most often because file descriptors
 /// have run out.
@@ -101,7 +101,16 @@ impl Drop for Place {
 pub(crate) async fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<Admissions>) {
     let (kind, node) = (role.listener_kind(), role.node());
     let principal = Arc::new(Principal::anonymous());
-    let security_protocol = gate.as_ref().map_or(SecurityProtocol::Plaintext, |gate| gate.protocol);
+    let stranger = |address| Peer {
+        address,
+        listener_name: Arc::clone(&name),
+        listener_kind: kind,
+        served_apis: dispatch::versions_on(kind),
+        principal: Arc::clone(&principal),
+        security_protocol: gate.as_ref().map_or(SecurityProtocol::Plaintext, |gate| gate.protocol),
+        token_authenticated: false,
+        connection: Arc::default(),
+    };
     let listener_metrics = node.metrics.listener(&name);
     let mut shutdown = role.shutdown_signal();
     let mut connections = JoinSet::new();
@@ -126,22 +135,12 @@ pub(crate) async fn accept(role: Role, listener: TcpListener, name: Arc<str>, ga
                 };
                 match admission {
                     Ok(place) => {
-                        let facts = Arc::<ConnectionFacts>::default();
-                        let peer = Peer {
-                            address,
-                            listener_name: Arc::clone(&name),
-                            listener_kind: kind,
-                            served_apis: dispatch::versions_on(kind),
-                            principal: Arc::clone(&principal),
-                            security_protocol,
-                    token_authenticated: false,
-                    connection: Arc::clone(&facts),
-                        };
-                        let held = (place, listener_metrics.opened());
+                        let (peer, held) = (stranger(address), (place, listener_metrics.opened()));
+                        let facts = Arc::clone(&peer.connection);
                         let task = match gate.clone() {
-                    None => connections.spawn(connection::serve(role.clone(), stream, peer, held)),
-                    Some(gate) => connections.spawn(connection::serve_secured(role.clone(), gate, stream, peer, held)),
-                };
+                            None => connections.spawn(connection::serve(role.clone(), stream, peer, held)),
+                            Some(gate) => connections.spawn(connection::serve_secured(role.clone(), gate, stream, peer, held)),
+                        };
                         admissions.open.add(&name, &facts, task);
                     }
                     Err(Admission::Throttled { ms }) => {

@@ -66,7 +66,8 @@ fn run(options: Options) -> anyhow::Result<()> {
         None => error.into(),
     })?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
+    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)).chain(&secure::forgotten(&config))
+    {
         warn!("{warning}");
     }
     if let Some(advice) = advice::for_data_below_reference(&file.properties, &config.log_dirs) {

@@ -230,6 +230,13 @@ impl Options {
                 // here.
                 all.remove("advertised.listeners");
                 let listeners = listeners_with(all, self.listener_name(), &listen_address(listen)?);
+                let drops_some = all.get("listeners").is_some_and(|old| old.split(',').count() > listeners.split(',').count());
+                if drops_some && all.keys().any(|key| key.contains("ssl.") || key.contains("sasl.")) {
+                    file.warnings.push(format!(
+                        "--listen leaves only {listeners}, which may be less secured than the file's other listeners; \
+                         --override listeners=… keeps them"
+                    ));
+                }
                 all.insert("listeners".to_owned(), listeners);
             }
             None => {
