@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use crate::broker::config::{BrokerConfig, Endpoint, SecurityProtocol};
+use crate::broker::config::{BrokerConfig, Endpoint, SecurityProtocol, connections_max_idle};
 use crate::security::sasl::SaslServer;
 use crate::security::settings::{SettingError, Settings};
 use crate::security::tls::ServerTls;
@@ -58,7 +58,7 @@ impl Gate {
         let max_session_ms = |mechanism| Ok((mechanism, settings.of_mechanism(mechanism).number("connections.max.reauth.ms", 0)?));
         let number = |key: &str| settings.number(key, config.long(key));
         Ok(Gate {
-            time_limit: TIME_LIMIT.min(config.connections_max_idle()),
+            time_limit: TIME_LIMIT.min(connections_max_idle(config)),
             failure_delay: Duration::from_millis(u64::try_from(number("connection.failed.authentication.delay.ms")?).unwrap_or(0)),
             max_login_bytes: i32::try_from(number("sasl.server.max.receive.size")?).unwrap_or(i32::MAX),
             max_session_ms: sasl.iter().flat_map(SaslServer::mechanisms).map(max_session_ms).collect::<Result<_, SettingError>>()?,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::endpoint::split;
 use super::{BrokerConfig, Endpoint, SecurityProtocol};
@@ -124,6 +125,11 @@ pub(super) fn inter_broker_listener_name(
         )));
     }
     Ok(name)
+}
+
+/// Returns `connections.max.idle.ms`. A negative value means centuries.
+pub(crate) fn connections_max_idle(config: &BrokerConfig) -> Duration {
+    Duration::from_millis(u64::try_from(config.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000))
 }
 
 /// Returns a warning for each `listener.name.X.` whose X is not a listener, because the listener that

@@ -17,12 +17,12 @@ mod schema;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 pub use describe::describe;
 pub use dynamic::DynamicConfig;
 pub(crate) use dynamic::{Reconfigurable, is_reconfigurable};
 pub use endpoint::{Endpoint, SecurityProtocol};
+pub(crate) use listeners::connections_max_idle;
 pub use schema::NodeConfigSchema;
 
 use crate::broker::access::settings as access_settings;
@@ -364,11 +364,6 @@ impl BrokerConfig {
 
     pub(crate) fn has_secured_listener(&self) -> bool {
         self.listeners.iter().any(|endpoint| endpoint.security_protocol != SecurityProtocol::Plaintext)
-    }
-
-    /// Returns `connections.max.idle.ms`. A negative value means centuries.
-    pub(crate) fn connections_max_idle(&self) -> Duration {
-        Duration::from_millis(u64::try_from(self.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000))
     }
 
     /// Returns whether the properties set the node's roles.

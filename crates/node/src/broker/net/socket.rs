@@ -21,6 +21,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::request_memory::RequestMemory;
 use super::sending::{PlainSender, send_encrypted};
+use crate::broker::config::connections_max_idle;
 use crate::broker::context::Node;
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::frame::Frame;
@@ -72,7 +73,7 @@ impl Socket {
     pub(crate) fn new(stream: Transport, node: &Node) -> Socket {
         let config = node.config();
         let (max_request_bytes, idle, memory) =
-            (config.socket_request_max_bytes, config.connections_max_idle(), node.request_memory.clone());
+            (config.socket_request_max_bytes, connections_max_idle(&config), node.request_memory.clone());
         Socket { stream, buffer: BytesMut::new(), max_request_bytes, memory, idle, alarm: Box::pin(tokio::time::sleep(idle)) }
     }
 
