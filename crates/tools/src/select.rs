@@ -95,14 +95,16 @@ fn pattern_text(argument: &str) -> String {
 /// Returns the error for a topic that is not among `all`. It asks the broker by name, because ACLs
 /// hide topics from lists.
 pub(crate) async fn not_listed(admin: &Admin, name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
-    if !kafkas_words
-        && topic_name::validate(name).is_ok()
-        && let Some(Err(error)) = admin.describe_topics(&[name.to_owned()]).await.remove(name)
-        && error.is(ErrorCode::TopicAuthorizationFailed)
-    {
+    if !kafkas_words && is_hidden(admin, name).await {
         return Failure::new(format!("not authorized to access topic '{name}'"));
     }
     does_not_exist(name, all, kafkas_words)
+}
+
+/// Returns whether the brokers refuse to say if this topic exists.
+pub(crate) async fn is_hidden(admin: &Admin, name: &str) -> bool {
+    topic_name::validate(name).is_ok()
+        && matches!(admin.describe_topics(&[name.to_owned()]).await.remove(name), Some(Err(error)) if error.is(ErrorCode::TopicAuthorizationFailed))
 }
 
 /// Returns the error for a topic that does not exist, either in Kafka's words or with the most

@@ -1,4 +1,4 @@
-//! `kafka-acls` against a broker that answers as one with an authorizer would, and against ours, which has none.
+//! `kafka-acls` against a fake broker that keeps ACLs, and against ours.
 
 use std::sync::{Arc, Mutex};
 
@@ -234,4 +234,18 @@ async fn a_question_must_be_complete() {
         let transcript = calls(&broker, &[line]).await;
         assert!(transcript.contains(expected), "{transcript}");
     }
+}
+
+#[tokio::test]
+async fn a_refused_tool_names_the_next_step() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let broker = Broker::start_with(&["--override", authorizer, "--override", "super.users=User:admin"]);
+    for tool in ["topics --describe", "topics --delete", "get-offsets", "configs --describe", "console-consumer --partition 0"] {
+        let line = format!("kafka-{tool} --topic t --bootstrap-server {}", broker.address);
+        let transcript = call(&line).transcript().await;
+        assert!(transcript.contains("with 'kafka-acls --explain --principal User:NAME --topic NAME'\n"), "{transcript}");
+    }
+    let as_kafka = call(&format!("kafka-metadata-quorum --bootstrap-server {} describe --status", broker.address));
+    let transcript = as_kafka.variable("KAFKA_CLI_COMPAT", "4.3").transcript().await;
+    assert!(transcript.contains("authorization failed") && !transcript.contains("--explain"), "{transcript}");
 }

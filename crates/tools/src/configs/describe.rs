@@ -17,6 +17,7 @@ use crate::exit::{Exit, Failure};
 use crate::metadata::config::{DefaultValue, documentation, synonyms};
 use crate::output::{Format, TableCell, Tone, paint, print_json, text};
 use crate::protocol::error_code::ErrorCode;
+use crate::select;
 use crate::session::Session;
 use crate::{java_exception, suggest};
 
@@ -113,7 +114,9 @@ async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyh
     let Some(known) = known else { return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS)) };
     let (mut chosen, mut exit) = (Vec::new(), Exit::SUCCESS);
     for name in &wanted {
-        if name.is_empty() || known.contains(*name) {
+        // The request for the configs of a hidden topic reports the missing right.
+        let may_be_hidden = type_ == EntityType::Topics && !session.compat();
+        if name.is_empty() || known.contains(*name) || may_be_hidden && select::is_hidden(admin, name).await {
             chosen.push((*name).clone());
         } else if let Err(error) = missing(session, type_, name, &known) {
             if wanted.len() == 1 {
