@@ -6,7 +6,7 @@
 //! numbers, texts and records does.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -69,6 +69,7 @@ impl Names {
         match value {
             Value::Array(elements) => elements.iter().map(|element| self.rename_value(field, element)).collect(),
             Value::Object(map) => Value::Object(map.iter().map(|(key, value)| (key.clone(), self.rename_value(key, value))).collect()),
+            Value::String(text) if field == "hmac" && !text.is_empty() => json!(format!("<id {text}>")),
             Value::String(text) => json!(self.rename_text(text)),
             Value::Number(number) => match number.as_i64() {
                 Some(id) if field == "sessionId" && id != 0 => json!(format!("<id {id}>")),
@@ -242,9 +243,18 @@ struct Entry {
 }
 
 impl Listed {
+    /// Reads the `differences.txt` of each folder.
+    pub(crate) fn read(folders: &[PathBuf]) -> Result<Listed, String> {
+        let mut entries = Vec::new();
+        for folder in folders {
+            entries.extend(Listed::entries(&folder.join("differences.txt"))?);
+        }
+        Ok(Listed { entries })
+    }
+
     /// Reads lines of the form `API [SECTION] | path | ours | apache | reason`, with `*` for any
     /// text. If a reason begins with `sometimes`, the difference need not occur.
-    pub(crate) fn read(path: &Path) -> Result<Listed, String> {
+    fn entries(path: &Path) -> Result<Vec<Entry>, String> {
         let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let mut entries = Vec::new();
         for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#')) {
@@ -264,7 +274,7 @@ impl Listed {
                 seen: 0,
             });
         }
-        Ok(Listed { entries })
+        Ok(entries)
     }
 
     /// Returns whether the difference is listed. With `count` it is also counted.

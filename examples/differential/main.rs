@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! differential OUR_PORT=DATA_DIRECTORY APACHE_PORT=DATA_DIRECTORY [--only FILE_OR_SECTION] [--verbose]
+//!              [--users NAME,...]
 //! ```
 //!
 //! `tests/interop/run --only differential` starts both brokers and this program. The requests are
@@ -15,6 +16,9 @@
 //! Each request goes first to one broker and then to the other. A change may become visible on one
 //! of them a little later, so the test repeats some requests: those whose response says so
 //! ("coordinator loading"), and those that change nothing, as long as the responses differ.
+//!
+//! `--users` is for brokers with logins and an authorizer (`users.rs`). It adds the scenarios and
+//! the allowed differences in the subdirectory `authorizer`.
 
 #![allow(clippy::print_stdout, reason = "its report")]
 
@@ -27,8 +31,10 @@ mod message;
 mod scenario;
 mod side;
 mod special;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -76,30 +82,41 @@ fn main() -> ExitCode {
 
 fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     let (mut places, mut only, mut verbose) = (Vec::new(), None, false);
-    let mut arguments = arguments;
+    let (mut arguments, mut users) = (arguments, Vec::new());
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--only" => only = arguments.next(),
+            "--users" => users = arguments.next().unwrap_or_default().split(',').map(str::to_owned).collect(),
             "--verbose" => verbose = true,
             _ => places.push(argument),
         }
     }
     let [ours, apache] = &places[..] else { return Err("two of PORT=DIRECTORY are wanted: ours, Apache's".into()) };
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/differential");
+    let is_secured = !users.is_empty();
+    let folders = if is_secured { vec![folder.join("authorizer"), folder] } else { vec![folder] };
     let messages = Messages::read()?;
     let mut test = Test {
-        ours: Side::new(&messages, ours)?,
-        apache: Side::new(&messages, apache)?,
-        listed: Listed::read(&folder.join("differences.txt"))?,
+        ours: Side::new(&messages, ours, is_secured)?,
+        apache: Side::new(&messages, apache, is_secured)?,
+        listed: Listed::read(&folders)?,
         asked: BTreeMap::new(),
         under_way: BTreeMap::new(),
         pairs: Pairs::default(),
         unknown: BTreeSet::new(),
+        users,
+        refused: 0,
         requests: 0,
         wrong: 0,
         verbose,
     };
-    for file in scenario_files(&folder)? {
+    // A scenario names this port where a broker will try to reach a node that does not answer.
+    let silent = TcpListener::bind("127.0.0.1:0").and_then(|listener| Ok((listener.local_addr()?.port(), listener)));
+    let (silent_port, _listener) = silent.map_err(|error| error.to_string())?;
+    for side in [&mut test.ours, &mut test.apache] {
+        side.variables.insert("silentPort".to_owned(), silent_port.into());
+    }
+    for file in folders.iter().map(|folder| scenario_files(folder)).collect::<Result<Vec<_>, _>>()?.concat() {
         for step in scenario::read(&file)? {
             if only.as_ref().is_none_or(|only| step.place.starts_with(only.as_str()) || step.section.contains(only.as_str())) {
                 match test.step(&step) {
@@ -110,7 +127,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
             }
         }
     }
-    Ok(test.report(only.is_some()))
+    Ok(test.report(only.is_some() || is_secured))
 }
 
 fn scenario_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
@@ -133,6 +150,9 @@ struct Test<'a> {
     /// Errors of steps whose variables have no value, because one of the brokers does not serve the
     /// API.
     unknown: BTreeSet<String>,
+    /// The users with limited rights, and how many of their requests were refused.
+    users: Vec<String>,
+    refused: usize,
     requests: usize,
     wrong: usize,
     verbose: bool,
@@ -151,6 +171,8 @@ impl Test<'_> {
                 let answers = (self.ours.receive(&step.connection)?, self.apache.receive(&step.connection)?);
                 self.judge(step, &api, version, &answers)?;
             }
+            // These requests would begin another login.
+            Action::Ask { request, .. } if !self.users.is_empty() && request.api.starts_with("Sasl") => {}
             Action::Ask { request, only_send, now, until } => {
                 let key = api_key(&request.api).ok_or_else(|| format!("no API {}", request.api))?;
                 let Some(common) = self.common(key) else {
@@ -166,7 +188,7 @@ impl Test<'_> {
                         self.ours.send(&step.connection, &request.api, version, &request.body)?;
                         self.apache.send(&step.connection, &request.api, version, &request.body)?;
                         self.under_way.insert(step.connection.clone(), (request.api.clone(), version));
-                    } else {
+                    } else if !self.ask_as_users(step, request, version, *now)? {
                         let answers = self.ask(step, request, version, *now)?;
                         self.judge(step, &request.api, version, &answers)?;
                     }
@@ -191,7 +213,7 @@ impl Test<'_> {
         self.apache.send(connection, api, version, body)?;
         // With acks=0 there is no response. The broker handles the next request on the connection
         // after this one.
-        if api == "Produce" && body.get("acks").and_then(Value::as_i64) == Some(0) {
+        if has_no_response(request) {
             return Ok(self.without_answer(connection));
         }
         let mut answers = (self.ours.receive(connection)?, self.apache.receive(connection)?);
@@ -206,7 +228,7 @@ impl Test<'_> {
         let begin = Instant::now();
         while !now && begin.elapsed() < VISIBLE && !self.unlisted(step, api, &answers, false).is_empty() {
             let early = (has_error(&answers.0, EARLY_ERRORS), has_error(&answers.1, EARLY_ERRORS));
-            let again = match QUESTIONS.iter().any(|question| api.starts_with(question)) {
+            let again = match is_question(api) {
                 true => (true, true),
                 false if early.0 != early.1 => early,
                 false => break,
@@ -334,14 +356,23 @@ impl Test<'_> {
             }
         }
         println!(
-            "{} requests, {} fields differ as listed, {} otherwise, {} listed no longer",
+            "{} requests, {} not authorized, {} fields differ as listed, {} otherwise, {} listed no longer",
             self.requests,
+            self.refused,
             self.listed.seen(),
             self.wrong,
             unseen.len()
         );
         self.wrong == 0 && unseen.is_empty()
     }
+}
+
+fn is_question(api: &str) -> bool {
+    QUESTIONS.iter().any(|question| api.starts_with(question))
+}
+
+fn has_no_response(request: &Request) -> bool {
+    request.api == "Produce" && request.body.get("acks").and_then(Value::as_i64) == Some(0)
 }
 
 fn versions(choice: VersionChoice, (min, max): (i16, i16)) -> std::ops::RangeInclusive<i16> {
@@ -354,12 +385,14 @@ fn versions(choice: VersionChoice, (min, max): (i16, i16)) -> std::ops::RangeInc
     }
 }
 
-/// Returns whether any field named `errorCode` has one of these codes.
+/// Returns whether any field for an error has one of these codes.
 fn has_error(answer: &Value, codes: &[i64]) -> bool {
     match answer {
         Value::Array(elements) => elements.iter().any(|element| has_error(element, codes)),
         Value::Object(map) => map.iter().any(|(key, value)| {
-            (key == "errorCode" && value.as_i64().is_some_and(|code| codes.contains(&code))) || has_error(value, codes)
+            (["errorCode", "partitionErrorCode", "acknowledgeErrorCode"].contains(&key.as_str())
+                && value.as_i64().is_some_and(|code| codes.contains(&code)))
+                || has_error(value, codes)
         }),
         _ => false,
     }

@@ -22,6 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct Side<'a> {
     messages: &'a Messages,
     port: u16,
+    needs_login: bool,
     connections: BTreeMap<String, Connection>,
     pub(crate) variables: BTreeMap<String, Value>,
     pub(crate) names: Names,
@@ -37,12 +38,13 @@ struct Connection {
 
 impl<'a> Side<'a> {
     /// Connects to a broker on this host. `place` has the form `PORT=DIRECTORY`.
-    pub(crate) fn new(messages: &'a Messages, place: &str) -> Result<Side<'a>, String> {
+    pub(crate) fn new(messages: &'a Messages, place: &str, needs_login: bool) -> Result<Side<'a>, String> {
         let (port, directory) = place.split_once('=').ok_or("PORT=DIRECTORY is wanted")?;
         let port = port.parse().map_err(|_| format!("not a port: {port}"))?;
         let mut side = Side {
             messages,
             port,
+            needs_login,
             connections: BTreeMap::new(),
             variables: BTreeMap::new(),
             names: Names::new(port, directory),
@@ -59,6 +61,14 @@ impl<'a> Side<'a> {
     fn ask(&mut self, connection: &str, api: &str, version: i16, body: &Value) -> Result<Value, String> {
         self.send(connection, api, version, body)?;
         self.receive(connection)
+    }
+
+    /// Logs in as USER on a connection named `USER@…`, and as `admin` on all others.
+    fn log_in(&mut self, connection: &str) -> Result<(), String> {
+        let user = connection.split_once('@').map_or("admin", |(user, _)| user);
+        self.ask(connection, "SaslHandshake", 1, &json!({"mechanism": "PLAIN"}))?;
+        let answer = self.ask(connection, "SaslAuthenticate", 2, &json!({"authBytes": format!("\0{user}\0{user}-secret")}))?;
+        if answer["errorCode"] == 0 { Ok(()) } else { Err(format!("{user} cannot log in on port {}: {answer}", self.port)) }
     }
 
     /// Sends a request after replacing its variables with the values of this side.
@@ -82,6 +92,9 @@ impl<'a> Side<'a> {
             let stream = TcpStream::connect(("localhost", self.port)).map_err(|error| format!("port {}: {error}", self.port))?;
             stream.set_read_timeout(Some(PATIENCE)).and_then(|()| stream.set_nodelay(true)).map_err(|error| error.to_string())?;
             self.connections.insert(connection.to_owned(), Connection { stream, waiting: None });
+            if self.needs_login {
+                self.log_in(connection)?;
+            }
         }
         let Some(open) = self.connections.get_mut(connection) else { return Err(format!("no connection {connection}")) };
         if open.waiting.is_some() {

@@ -1,0 +1,43 @@
+//! Sends the scenarios' requests as several users to brokers that have an authorizer.
+//!
+//! A request goes out as one user after the other until one is not refused. The last user may do
+//! everything, so the scenario continues, and later requests are about things that exist. Requests
+//! that change nothing go out as every user. All responses are compared.
+
+use crate::scenario::{Request, Step};
+use crate::{Test, has_error, has_no_response, is_question};
+
+/// The errors whose names end in AUTHORIZATION_FAILED.
+const REFUSALS: &[i64] = &[29, 30, 31, 53, 65];
+
+impl Test<'_> {
+    /// Tries the users with limited rights. Returns whether the request was carried out.
+    pub(crate) fn ask_as_users(&mut self, step: &Step, request: &Request, version: i16, now: bool) -> Result<bool, String> {
+        // Apache's broker never sends its refusal of this request.
+        let is_lost = request.api == "DescribeUserScramCredentials" && request.body["users"].is_null();
+        if self.users.is_empty() || is_lost || has_no_response(request) {
+            return Ok(false);
+        }
+        // The first user always begins, and the others take turns to be second.
+        if let [_, others @ ..] = &mut self.users[..] {
+            others.rotate_left(others.len().min(1));
+        }
+        for user in self.users.clone() {
+            let mut step =
+                Step { connection: format!("{user}@{}", step.connection), place: format!("{} as {user}", step.place), ..step.clone() };
+            let answers = self.ask(&step, request, version, now)?;
+            let is_refused = has_error(&answers.0, REFUSALS) || has_error(&answers.1, REFUSALS);
+            let is_done = !is_refused && !is_question(&request.api);
+            if !is_done {
+                step.captures.clear();
+            }
+            self.refused += usize::from(is_refused);
+            self.judge(&step, &request.api, version, &answers)?;
+            if is_done {
+                return Ok(true);
+            }
+            self.requests += 1;
+        }
+        Ok(false)
+    }
+}
