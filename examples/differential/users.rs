@@ -15,7 +15,9 @@ impl Test<'_> {
     pub(crate) fn ask_as_users(&mut self, step: &Step, request: &Request, version: i16, now: bool) -> Result<bool, String> {
         // Apache's broker never sends its refusal of this request.
         let is_lost = request.api == "DescribeUserScramCredentials" && request.body["users"].is_null();
-        if self.users.is_empty() || is_lost || has_no_response(request) {
+        // On our broker only the user who began a fetch session can continue it.
+        let is_in_session = request.api == "Fetch" && request.body.get("sessionId").is_some();
+        if self.users.is_empty() || is_lost || is_in_session || has_no_response(request) {
             return Ok(false);
         }
         // The first user always begins, and the others take turns to be second.
