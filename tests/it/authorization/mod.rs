@@ -6,6 +6,7 @@ mod requests;
 mod acls;
 mod cases;
 mod cluster;
+mod cost;
 mod groups;
 mod topics;
 mod walk;
