@@ -32,8 +32,7 @@
 //!   request, and at least a third of the time of a Metadata request with 2,000 topics. jemalloc
 //!   was as fast, but used 2 MB more in an idle process. Version 3 of mimalloc used 7 MB more, and
 //!   huge pages 15 MB more.
-//! - One timer for a connection's idle time, instead of one for each read, saves 4 %. Four codegen
-//!   units instead of sixteen save 5 to 8 %.
+//! - One timer for a connection's idle time, instead of one for each read, saves 4 %.
 //! - Computing the summary of a produce request's records without decoding them saves 28 % for
 //!   records of 100 bytes.
 //! - Sending a response with less than 16 KiB from a file in one write instead of three saves two
