@@ -4,7 +4,7 @@
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: `--describe` without
 //! `--owner-principal` shows all tokens that the user may see, as Kafka's help says, while Kafka's
 //! tool asks for the tokens of no owner. `--command-config`, `--max-life-time-period` and
-//! `--renew-time-period` are optional. The first line does not repeat `--hmac`.
+//! `--renew-time-period` are optional.
 //! Source: `org.apache.kafka.tools.DelegationTokenCommand`.
 
 use std::io::Write;
@@ -158,7 +158,9 @@ impl Request {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     check(session, options)?;
     let request = Request::read(options)?;
-    let announcement = request.announcement(session.compat());
+    // Kafka's tool repeats a secret that was typed. One from a file stays there.
+    let is_from_file = options.value("hmac")?.is_some_and(|text| text.starts_with('@'));
+    let announcement = request.announcement(!is_from_file);
     let mut is_announced = session.format() != Format::Plain;
     let result = connect::with_admin(session, options, request.call(), async |session, admin| {
         if !std::mem::replace(&mut is_announced, true) {

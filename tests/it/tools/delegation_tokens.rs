@@ -69,6 +69,8 @@ async fn a_token_is_created_shown_and_ended() {
     let described: serde_json::Value = serde_json::from_str(&said("--describe --output json").await).expect("JSON");
     assert_eq!((&described[0]["tokenId"], &described[0]["hmac"]), (&"token".into(), &"aGk=".into()));
     assert_eq!(said("--expire --hmac aGk= --expiry-time-period -1 --output json").await, "{\"expiryTimestamp\":7}\n");
+    let typed = said("--expire --hmac aGk= --expiry-time-period -1").await;
+    assert!(typed.starts_with("Calling expire token operation with hmac :aGk= ,"), "{typed}");
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "aGk=\r\n").expect("written");
     let expired = said(&format!("--expire --hmac @{} --expiry-time-period -1", file.path().display())).await;

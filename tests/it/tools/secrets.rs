@@ -1,4 +1,4 @@
-//! Secrets on the command line get a warning, and no tool repeats them.
+//! Secrets on the command line get a warning, and no warning or error repeats them.
 
 use super::session;
 use crate::broker::Broker;
@@ -9,7 +9,7 @@ async fn printed(broker: &Broker, line: &str) -> String {
 }
 
 #[tokio::test]
-async fn no_tool_repeats_a_secret() {
+async fn no_message_repeats_a_secret() {
     let broker = Broker::start();
     for (line, expected) in [
         ("kafka-console-producer --topic t --command-property ssl.key.password=aHVudGVy", "put it in a --command-config file"),
@@ -18,7 +18,7 @@ async fn no_tool_repeats_a_secret() {
         ("kafka-configs --alter --user u --add-config SCRAM-SHA-256=[password=aHVudGVy] --dry-run", "--password-file"),
         ("kafka-configs --alter --broker-defaults --add-config ssl.key.password=aHVudGVy --dry-run", "--add-config-file"),
         ("kafka-configs --alter --broker-defaults --add-config ssl.key.password=aHVudGVy,aHVudGVy", "needs brackets"),
-        ("kafka-delegation-tokens --renew --hmac aHVudGVy", "use --hmac @FILE"),
+        ("kafka-delegation-tokens --renew --hmac aHVudGVy --output json", "use --hmac @FILE"),
         ("kafka-delegation-tokens --renew --hmac aHVudGVy --hmac aHVudGVy", "takes one value"),
     ] {
         let printed = printed(&broker, line).await;
