@@ -13,6 +13,7 @@ pub(super) const REFUSED: &str = "connection refused";
 
 /// Why a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Disconnect {
     #[error("answers HTTP, not Kafka")]
     AnswersHttp,

@@ -40,12 +40,14 @@ macro_rules! operations {
     ($($name:ident($request:ty) -> $response:ty),* $(,)?) => {
         /// A decision that the active controller must make.
         #[derive(Debug, Clone, PartialEq)]
+        #[non_exhaustive]
         pub enum Operation {
             $($name($request),)*
         }
 
         /// The response to the [`Operation`] of the same name.
         #[derive(Debug, Clone, PartialEq)]
+        #[non_exhaustive]
         pub enum OperationResponse {
             $($name($response),)*
         }

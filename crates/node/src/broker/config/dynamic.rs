@@ -6,6 +6,7 @@
 //! refused. Source: `DynamicBrokerConfig`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio::sync::watch;
@@ -50,7 +51,8 @@ pub struct DynamicConfig {
     /// The configs without effect that were already mentioned in the log, so that each is mentioned
     /// only once.
     mentioned: Mutex<BTreeSet<String>>,
-    reconfigurable: OnceLock<Arc<dyn Reconfigurable>>,
+    /// The wrapper keeps this public type unwind safe.
+    reconfigurable: OnceLock<AssertUnwindSafe<Arc<dyn Reconfigurable>>>,
 }
 
 impl DynamicConfig {
@@ -68,7 +70,7 @@ impl DynamicConfig {
 
     /// Has [`DynamicConfig::validate`] ask `part` too.
     pub(crate) fn validate_with(&self, part: Arc<dyn Reconfigurable>) {
-        self.reconfigurable.get_or_init(|| part);
+        self.reconfigurable.get_or_init(|| AssertUnwindSafe(part));
     }
 
     /// Returns the node's own properties.
