@@ -9,6 +9,9 @@
 //!   (INVALID_FETCH_SESSION_EPOCH).
 //! - The partitions of a session take turns at being first. After a response, the next request
 //!   begins with the partition after the last one that had records.
+//!
+//! Differs: with an authorizer, only the user who opened a session can continue or close it. A
+//! request with a name that is too long for a topic gets no session.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
