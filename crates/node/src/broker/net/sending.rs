@@ -26,11 +26,16 @@ const SMALL_REGION_BYTES: usize = 16 * 1024;
 const COPIED_REGIONS_BYTES: usize = 128 * 1024;
 /// The number of pieces that one system call writes.
 const MAX_IO_SLICES: usize = 64;
+/// Keeps the bytes for TLS away from the start of a page. rustls copies them behind a header of five
+/// bytes, and some AMD processors copy 25 times slower if the target's offset in its page is just
+/// above the source's. That doubled the cost of a fetch.
+const SKEW_BYTES: usize = 128;
 
 /// Sends `frame` in full TLS records, however small its chunks are.
 pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: Duration) -> io::Result<()> {
     let mut left = frame.len();
-    let mut buffer = vec![0; left.min(BULK_BYTES)];
+    let mut allocation = vec![0; SKEW_BYTES + left.min(BULK_BYTES)];
+    let buffer = &mut allocation[SKEW_BYTES..];
     let mut filled = 0;
     for chunk in &frame.chunks {
         let mut copied = 0;
