@@ -18,7 +18,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("node/src/controller", &["common", "protocol", "metadata"]),
     ("node/src/coordinator", &["common", "protocol", "metadata"]),
     ("node/src/broker", &["common", "protocol", "storage", "raft", "metadata", "client", "replication", "controller", "coordinator"]),
-    ("node/src/cluster_sim", &["common", "protocol", "storage", "raft", "metadata", "replication", "controller", "broker"]),
 ];
 
 /// Folders in `crates` whose comments are checked for plain English. Add a folder once its comments are rewritten.
@@ -27,7 +26,6 @@ const PLAIN: &[&str] = &[
     "log/src/metadata",
     "log/src/storage",
     "node/src/broker",
-    "node/src/cluster_sim",
     "node/src/controller",
     "node/src/coordinator",
     "node/src/replication",

@@ -4,8 +4,6 @@
 //! A crate of its own so that an edit in a tool does not compile it. Programs use it as `ottla::broker` and so on.
 
 pub mod broker;
-#[cfg(test)]
-mod cluster_sim;
 pub mod controller;
 pub mod coordinator;
 pub mod replication;
