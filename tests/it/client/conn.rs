@@ -126,6 +126,24 @@ async fn a_request_that_times_out_ends_the_connection() {
 }
 
 #[tokio::test]
+async fn the_time_limit_holds_when_the_caller_has_stopped_waiting() {
+    let bound = Bound::new().await.on::<ListGroupsRequest>(|_, _| Action::Silence);
+    let broker = bound.on::<DescribeClusterRequest>(|_, _| Action::Answer(DescribeClusterResponse::default())).start();
+    let connection = Connection::connect(broker.address, &options()).await.expect("connects");
+    drop(connection.start(&DescribeClusterRequest::default()).expect("queued"));
+    connection.send(&DescribeClusterRequest::default()).await.expect("giving up on a healthy broker closes nothing");
+
+    let request = ListGroupsRequest::default();
+    tokio::select! {
+        biased;
+        _ = connection.send_within(&request, Duration::from_millis(50)) => unreachable!("it is polled once"),
+        () = std::future::ready(()) => {}
+    }
+    let error = connection.send(&request).await.expect_err("no answer");
+    assert!(matches!(error, RequestError::Disconnected { reason: Disconnect::RequestTimedOut, .. }), "{error}");
+}
+
+#[tokio::test]
 async fn a_malformed_or_huge_answer_ends_the_connection() {
     let huge = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff]);
     let unasked = Bytes::from_static(&[0, 0, 0, 4, 0, 0, 0, 0]);

@@ -11,6 +11,7 @@
 //!
 //! - Requests are sent in the order in which `start` was called, and none is sent while the broker
 //!   throttles this connection.
+//! - The time limit of a request holds even if its caller stops waiting for the response.
 //! - When a connection closes, every pending and every later request gets the reason.
 //! - No response makes the reader allocate more than a megabyte beyond the bytes that have arrived.
 //!
@@ -283,12 +284,36 @@ impl fmt::Debug for Connection {
 #[must_use = "the answer is lost unless it is waited for"]
 pub struct Pending<R: Request> {
     connection: Connection,
-    receiver: oneshot::Receiver<ResponseBytes>,
+    /// `None` after the request has ended.
+    receiver: Option<oneshot::Receiver<ResponseBytes>>,
     version: i16,
     deadline: Instant,
     timeout: Duration,
     has_answer: bool,
     request: PhantomData<fn() -> R>,
+}
+
+impl<R: Request> Drop for Pending<R> {
+    fn drop(&mut self) {
+        if let Some(receiver) = self.receiver.take() {
+            close_if_unanswered(&self.connection.handle.shared, receiver, self.deadline);
+        }
+    }
+}
+
+/// Keeps the time limit of a request whose caller has stopped waiting. Otherwise a dead connection
+/// would stay open, and every later request would wait behind this one.
+fn close_if_unanswered(shared: &Arc<Shared>, response: oneshot::Receiver<ResponseBytes>, deadline: Instant) {
+    let shared = Arc::clone(shared);
+    match tokio::runtime::Handle::try_current() {
+        Ok(runtime) => drop(runtime.spawn(async move {
+            if timeout_at(deadline, response).await.is_err() {
+                shared.close(Disconnect::RequestTimedOut);
+            }
+        })),
+        // This thread has no timer that could keep the limit.
+        Err(_) => shared.close(Disconnect::ClosedHere),
+    }
 }
 
 impl<R: Request> Pending<R> {
@@ -299,9 +324,12 @@ impl<R: Request> Pending<R> {
 
     /// Returns the response. For a request without one, returns a default value as soon as the
     /// operating system has taken the request.
-    pub async fn answer(self) -> Result<R::Response, RequestError> {
+    pub async fn answer(mut self) -> Result<R::Response, RequestError> {
         let peer = self.connection.handle.shared.peer;
-        let answer = match timeout_at(self.deadline, self.receiver).await {
+        let Some(receiver) = &mut self.receiver else { return Err(RequestError::Disconnected { peer, reason: Disconnect::ClosedHere }) };
+        let outcome = timeout_at(self.deadline, receiver).await;
+        self.receiver = None;
+        let answer = match outcome {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.connection.closed().unwrap_or(Disconnect::ClosedHere)),
             Err(_) => {
@@ -575,7 +603,7 @@ impl Connection {
         let deadline = self.deadline.map_or(by_itself, |of_call| of_call.min(by_itself));
         Ok(Pending {
             connection: self.clone(),
-            receiver,
+            receiver: Some(receiver),
             version,
             deadline,
             timeout: limit.min(deadline.saturating_duration_since(Instant::now())),
