@@ -402,3 +402,25 @@ async fn a_call_that_times_out_can_be_repeated() {
     }
     producer.begin_transaction().expect("begins");
 }
+
+#[tokio::test]
+async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
+    let attempt = async |level: i16, commits: bool| {
+        let broker = broker(level, Script::of(&[(ApiKey::Produce, &[ErrorCode::RequestTimedOut])])).await;
+        let producer = producer(&broker, &[("linger.ms", "0"), ("request.timeout.ms", "2000"), ("delivery.timeout.ms", "2000")]).await;
+        producer.init_transactions().await.expect("initialized");
+        producer.begin_transaction().expect("begins");
+        send(&producer, 0).await.expect("accepted");
+        broker.wait_for::<ProduceRequest>(1).await;
+        if commits {
+            assert!(is_abortable(&producer.commit_transaction().await.expect_err("the record expired")));
+        }
+        producer.abort_transaction().await.expect("aborted");
+        producer.begin_transaction().expect("begins");
+        send(&producer, 0).await.expect("accepted");
+        producer.commit_transaction().await.expect("committed");
+        let stamps: Vec<(i16, i32)> = produced(&broker).into_iter().map(|(_, epoch, sequence, _)| (epoch, sequence)).collect();
+        assert_eq!(stamps, [(0, 0), (1, 0)], "version {level}; expired during the commit: {commits}");
+    };
+    tokio::join!(attempt(1, true), attempt(1, false), attempt(2, true), attempt(2, false));
+}

@@ -300,16 +300,12 @@ impl Transactions {
 
     fn complete(&mut self, commit: bool, announced: Option<AnnouncedVersion>) -> Arc<Completion> {
         self.add_new_partitions();
-        let mut done = Arc::<Completion>::default();
+        let done = Arc::<Completion>::default();
         // This comes before the version can change, because a transaction ends with the protocol
         // with which it began.
         self.enqueue(Work::End { commit, version_2: self.version_2 }, Arc::clone(&done));
         if let Some(announced) = announced {
             self.learn_version(announced, false);
-        }
-        if self.raise_epoch {
-            done = Arc::default();
-            self.enqueue(Work::InitProducerId { raise: true }, Arc::clone(&done));
         }
         done
     }
@@ -420,8 +416,9 @@ impl Transactions {
             let mut job = self.jobs.remove(at);
             if is_end && !self.started {
                 // No coordinator knows of the transaction.
-                self.reset();
-                job.done.complete(Ok(()));
+                if self.reset(&job.done) {
+                    job.done.complete(Ok(()));
+                }
                 continue;
             }
             if !is_end {
@@ -432,17 +429,23 @@ impl Transactions {
         }
     }
 
-    /// Prepares for the next transaction after the end of one.
-    fn reset(&mut self) {
+    /// Prepares for the next transaction after the end of one. Returns false if the call that
+    /// waits for `done` has to wait for a new epoch too.
+    ///
+    /// Only now is it known whether one is needed, because batches can fail until the end.
+    fn reset(&mut self, done: &Arc<Completion>) -> bool {
         let next = if self.raise_epoch { State::Initializing } else { State::Ready };
         if self.move_to(next).is_err() {
-            return;
+            return true;
         }
-        self.raise_epoch = false;
+        if std::mem::take(&mut self.raise_epoch) {
+            self.enqueue(Work::InitProducerId { raise: true }, Arc::clone(done));
+        }
         self.started = false;
         self.new_partitions.clear();
         self.pending_partitions.clear();
         self.partitions.clear();
+        next == State::Ready
     }
 
     fn client_raises_epochs(&self) -> bool {
@@ -518,9 +521,9 @@ impl Transactions {
                 }
                 false => error.clone(),
             };
-            if self.client_raises_epochs() && !self.is_completing() {
-                self.raise_epoch = true;
-            }
+            // In the same epoch a leader could take a batch of the next transaction for a
+            // duplicate of the failed one, and acknowledge it without storing it.
+            self.raise_epoch |= self.client_raises_epochs();
             self.abortable(error);
         }
     }

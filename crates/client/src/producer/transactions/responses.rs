@@ -231,8 +231,7 @@ impl Transactions {
                     self.producer = Some(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch });
                     follow_up.reset_sequences = true;
                 }
-                self.reset();
-                Ok(true)
+                Ok(self.reset(&job.done))
             }
             // If the abort itself fails with an abortable error, another abort would never end.
             code @ ErrorCode::TransactionAbortable if is_abort => Err(Fate::Fatal(api(code, "Failed to abort transaction"))),

@@ -385,6 +385,21 @@ fn before_version_2_the_epoch_is_raised_after_an_error() {
 }
 
 #[test]
+fn before_version_2_a_failure_during_the_abort_raises_the_epoch_too() {
+    let refused = |transactions: &mut Transactions| transactions.delivery_failed(&ErrorCode::InvalidRecord.into());
+    for fail in [refused, Transactions::deliveries_unknown] {
+        let mut fixture = Fixture::in_transaction(LEVEL_1);
+        let done = fixture.transactions.abort(None).expect("fits");
+        fail(&mut fixture.transactions);
+        fixture.answer(ended(None, ErrorCode::None));
+        assert_eq!(fixture.work(), Some(Work::InitProducerId { raise: true }));
+        fixture.answer(init(1, ErrorCode::None));
+        assert_eq!(fixture.see(&done), Ok(()));
+        assert_eq!(fixture.transactions.begin(), Ok(()));
+    }
+}
+
+#[test]
 fn a_cluster_that_moves_to_version_2_between_transactions_gives_a_new_epoch_first() {
     let mut fixture = Fixture::in_transaction(LEVEL_1);
     fixture.transactions.commit(Some(LEVEL_2)).expect("fits");
