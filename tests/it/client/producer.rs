@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use ottla::client::cluster::{AutoCreate, Cluster};
 use ottla::client::config::{ClientConfig, ClientKind};
+use ottla::client::pool::Use;
 use ottla::client::producer::{Delivery, Producer, ProducerRecord};
 use ottla::common::clock::SystemClock;
+use ottla::common::topic_partition::TopicPartition;
 use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::batch::{BatchHeader, Batches};
 use ottla::protocol::error_code::ErrorCode;
@@ -40,7 +42,14 @@ impl FakeLog {
     fn append(&mut self, header: &BatchHeader, values: Vec<String>) -> (ErrorCode, i64) {
         let end = self.values().len() as i64;
         if header.has_producer_id() {
-            if self.taken.iter().any(|batch| (batch.epoch, batch.base_sequence) == (header.producer_epoch, header.base_sequence)) {
+            // A leader remembers the last five batches of a producer.
+            if self
+                .taken
+                .iter()
+                .rev()
+                .take(5)
+                .any(|batch| (batch.epoch, batch.base_sequence) == (header.producer_epoch, header.base_sequence))
+            {
                 return (ErrorCode::DuplicateSequenceNumber, -1);
             }
             let same_epoch = self.taken.iter().filter(|batch| batch.epoch == header.producer_epoch);
@@ -456,4 +465,161 @@ async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
     let record = ProducerRecord { topic: "t", value: Some(b"v"), ..Default::default() };
     let error = producer.send(record).await.expect("accepted").wait().await.expect_err("it was not delivered");
     assert!(error.to_string().starts_with("Expiring 1 record(s) for t-0"), "{error}");
+}
+
+/// Stores the batch of a request as a healthy leader does.
+fn store(log: &Mutex<FakeLog>, request: &ProduceRequest) -> ProduceResponse {
+    produce(log, request, &mut (Box::new(|_, _: &BatchHeader| None) as Refusal))
+}
+
+fn first_value(request: &ProduceRequest) -> String {
+    let bytes = request.topic_data[0].partition_data[0].records.as_ref().and_then(|records| records.as_bytes()).expect("records");
+    let batch = Batches::new(bytes).next().expect("a batch").expect("a whole batch");
+    let record = batch.records().next().expect("a record").expect("a whole record");
+    String::from_utf8(record.value.expect("a value").to_vec()).expect("text")
+}
+
+async fn hang_up(producer: &Producer, broker: i32) {
+    producer.cluster().connection(broker, Use::General).await.expect("open").close();
+}
+
+#[tokio::test]
+async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
+    let log = Arc::new(Mutex::new(FakeLog::default()));
+    let (appending, mut has_closed) = (Arc::clone(&log), false);
+    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+        let response = store(&appending, &request);
+        match first_value(&request).as_str() {
+            "expires" => Action::Silence,
+            "younger" if !std::mem::replace(&mut has_closed, true) => Action::Close,
+            _ => Action::Answer(response),
+        }
+    });
+    let broker = bound.start();
+    let producer = producer(&broker.servers(), &[("request.timeout.ms", "3000"), ("delivery.timeout.ms", "3000")]).await;
+    send(&producer, "first").await.wait().await.expect("delivered");
+    let expires = send(&producer, "expires").await;
+    // The second attempt begins this much after the first, so it is on the wire when the record expires.
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    let younger = send(&producer, "younger").await;
+    expires.wait().await.expect_err("never answered");
+    hang_up(&producer, 1).await;
+    let _ = younger.wait().await;
+    send(&producer, "last").await.wait().await.expect("delivered");
+    assert_eq!(log.lock().expect("no panic").values(), ["first", "expires", "younger", "last"]);
+}
+
+/// A leader that stores `older` but reports an error for it, which it does only after the next request has come. It refuses `invalid`.
+async fn doubting_the_older() -> (Fixture, Producer) {
+    let log = Arc::new(Mutex::new(FakeLog::default()));
+    let (appending, gate, mut has_doubted) = (Arc::clone(&log), Gate::new(), false);
+    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+        let value = first_value(&request);
+        if has_doubted {
+            gate.open();
+        }
+        if value == "invalid" {
+            return Action::Answer(produce(
+                &appending,
+                &request,
+                &mut (Box::new(|_, _: &BatchHeader| refuse(ErrorCode::InvalidRecord)) as Refusal),
+            ));
+        }
+        let mut response = store(&appending, &request);
+        if value == "older" && !std::mem::replace(&mut has_doubted, true) {
+            response.responses[0].partition_responses[0].error_code = ErrorCode::NotEnoughReplicasAfterAppend.code();
+            return Action::AnswerAfter(gate.clone(), response);
+        }
+        Action::Answer(response)
+    });
+    let broker = bound.start();
+    let producer = producer(&broker.servers(), &[("batch.size", "1"), ("retry.backoff.ms", "300"), ("retry.backoff.max.ms", "300")]).await;
+    send(&producer, "first").await.wait().await.expect("delivered");
+    (Fixture { broker, log }, producer)
+}
+
+#[tokio::test]
+async fn a_refused_batch_does_not_duplicate_an_older_one_that_may_be_stored() {
+    let (fixture, producer) = doubting_the_older().await;
+    let (older, invalid, last) = (send(&producer, "older").await, send(&producer, "invalid").await, send(&producer, "last").await);
+    invalid.wait().await.expect_err("refused");
+    older.wait().await.expect("delivered");
+    last.wait().await.expect("delivered");
+    assert_eq!(fixture.log.lock().expect("no panic").values(), ["first", "older", "last"]);
+}
+
+#[tokio::test]
+async fn a_renumbered_batch_that_is_out_of_order_gets_another_epoch() {
+    let refusal: Refusal =
+        Box::new(|number, header| if number > 0 && header.producer_epoch < 2 { refuse(ErrorCode::OutOfOrderSequenceNumber) } else { None });
+    let fixture = broker(&[1], refusal).await;
+    let producer = producer(&fixture.broker.servers(), &[("request.timeout.ms", "20000"), ("delivery.timeout.ms", "20000")]).await;
+    for number in 0..2 {
+        send(&producer, &number.to_string()).await.wait().await.expect("delivered");
+    }
+    assert_eq!(fixture.log.lock().expect("no panic").values(), numbers(2));
+}
+
+/// Sends the values, and returns them in the order of their callbacks.
+async fn called_back(producer: &Producer, values: &[String]) -> Vec<String> {
+    let order = Arc::new(Mutex::new(Vec::new()));
+    for value in values {
+        let record = ProducerRecord { topic: "t", value: Some(value.as_bytes()), ..Default::default() };
+        let (order, value) = (Arc::clone(&order), value.clone());
+        producer.send_with(record, move |_| order.lock().expect("no panic").push(value)).await.expect("accepted");
+    }
+    assert!(producer.close(Duration::from_secs(60)).await);
+    order.lock().expect("no panic").clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_callbacks_of_a_partition_come_in_the_order_of_its_records() {
+    let fixture = broker(&[1], Box::new(|_, _| None)).await;
+    let producer = producer(&fixture.broker.servers(), &[("batch.size", "1")]).await;
+    assert_eq!(called_back(&producer, &numbers(500)).await, numbers(500));
+}
+
+#[tokio::test]
+async fn a_callback_waits_for_that_of_an_older_batch_which_is_sent_again() {
+    for younger in ["younger", "invalid"] {
+        let (_fixture, producer) = doubting_the_older().await;
+        let values = ["older".to_owned(), younger.to_owned()];
+        assert_eq!(called_back(&producer, &values).await, values);
+    }
+}
+
+#[tokio::test]
+async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer() {
+    let (old, new) = (Bound::new().await, Bound::new().await);
+    let ports = [(1, old.port()), (2, new.port())];
+    let log = Arc::new(Mutex::new(FakeLog::default()));
+    let script = |bound: Bound, is_old: bool| {
+        let (watched, appending) = (Arc::clone(&log), Arc::clone(&log));
+        let bound = with_metadata(bound, &[1]).on::<MetadataRequest>(move |request, _| {
+            let (leader, epoch) = if watched.lock().expect("no panic").requests < 2 { (1, 0) } else { (2, 1) };
+            metadata_for(&request, metadata(&ports, &[("t", &[leader])], epoch))
+        });
+        let bound = bound.on::<ProduceRequest>(move |request, _| match store(&appending, &request) {
+            _ if is_old && first_value(&request) != "0" => Action::Silence,
+            response => Action::Answer(response),
+        });
+        bound.start()
+    };
+    let (old, new) = (script(old, true), script(new, false));
+    let properties =
+        [("batch.size", "1"), ("metadata.max.age.ms", "10"), ("request.timeout.ms", "20000"), ("delivery.timeout.ms", "20000")];
+    let producer = producer(&old.servers(), &properties).await;
+    let mut deliveries = send_all(&producer, 2).await;
+    while producer.cluster().metadata().leader(&TopicPartition::new("t", 0)) != Some((2, 1)) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    for value in &numbers(10)[2..] {
+        deliveries.push(send(&producer, value).await);
+    }
+    new.wait_for::<ProduceRequest>(4).await;
+    // A producer that does not hold back has the time to send the rest.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    hang_up(&producer, 1).await;
+    assert_eq!(offsets(deliveries).await.len(), 10);
+    assert_eq!(log.lock().expect("no panic").values(), numbers(10));
 }

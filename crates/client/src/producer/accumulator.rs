@@ -5,8 +5,8 @@
 //! records and the [`super::sender`] takes batches out, both under one lock.
 //!
 //! Invariants: a partition's batches are sent in the order of the queue. A batch that returns for a
-//! retry goes before everything that was appended after it. Every batch without a result is in
-//! `incomplete`.
+//! retry goes before everything that was appended after it. Every batch whose result is not
+//! reported yet is in `incomplete`.
 //!
 //! Source: `RecordAccumulator`, `BuiltInPartitioner`.
 
@@ -18,9 +18,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::ProducerRecord;
-use super::batch::{Batch, BatchResult, Callback, Delivery, Listeners};
+use super::batch::{Batch, BatchResult, Callback, Delivery, Listeners, Outcome};
 use super::partitioner::{RoundRobin, Sticky, partition_for_key};
-use super::sequences::{ProducerIdAndEpoch, Sequences};
+use super::result_order::{Finished, ResultOrder};
+use super::sequences::{ProducerIdAndEpoch, REMEMBERED_BATCHES, Sequences};
 use super::transactions::Transactions;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
@@ -67,6 +68,7 @@ pub(super) enum Appended {
 struct Queue {
     batches: VecDeque<Batch>,
     sequences: Sequences,
+    results: ResultOrder,
     in_flight: usize,
     /// The uncompressed size of the last batch that was filled. The next batch reserves as much.
     filled_bytes: usize,
@@ -305,6 +307,7 @@ impl Accumulator {
             let batch = Batch::new(self.next_batch_id, topic_partition, builder, topic.used, Some(permit), listeners);
             self.incomplete.insert(batch.id, Arc::clone(&batch.result));
             self.next_batch_id += 1;
+            queue.results.push(batch.id);
             queue.batches.push_back(batch);
         }
         let Some(batch) = queue.batches.back_mut() else { return Appended::NeedsMetadata };
@@ -406,10 +409,14 @@ impl Accumulator {
                 if !queue.sequences.may_send(first.id, producer) {
                     continue;
                 }
+                // The limit for each connection is not enough while a former leader has requests.
+                if !queue.results.is_among_oldest(first.id, REMEMBERED_BATCHES) {
+                    continue;
+                }
             }
             let Some(mut batch) = queue.batches.pop_front() else { continue };
             if let Some(producer) = producer.filter(|_| self.gathering.idempotent) {
-                let stamp = queue.sequences.stamp(batch.id);
+                let stamp = queue.sequences.send_again(batch.id);
                 let stamp = stamp.unwrap_or_else(|| queue.sequences.assign(batch.id, batch.record_count, producer));
                 if let Err(error) = batch.stamp(stamp) {
                     tracing::error!(%error, "a batch cannot be stamped");
@@ -469,9 +476,11 @@ impl Accumulator {
         for part in &parts {
             self.incomplete.insert(part.id, Arc::clone(&part.result));
         }
-        if let Some(sequences) = self.sequences(topic_partition) {
+        self.incomplete.remove(&whole);
+        if let Some(queue) = self.queue(topic_partition) {
             let counts: Vec<(u64, i32)> = parts.iter().map(|part| (part.id, part.record_count)).collect();
-            sequences.split(whole, &counts);
+            queue.sequences.split(whole, &counts);
+            queue.results.split(whole, parts.iter().map(|part| part.id));
         }
         // In reverse order, because a batch without a sequence is put before those with the same
         // order.
@@ -541,8 +550,23 @@ impl Accumulator {
         wanting
     }
 
-    pub(super) fn completed(&mut self, batch: u64) {
-        self.incomplete.remove(&batch);
+    /// Stores the result of a batch. Adds the results that can be reported now to `due`; the caller
+    /// reports them without the lock.
+    pub(super) fn finish(&mut self, batch: Batch, outcome: Outcome, due: &mut Vec<Finished>) {
+        let before = due.len();
+        match self.queue(&batch.topic_partition) {
+            Some(queue) => queue.results.finish((batch, outcome), due),
+            None => due.push((batch, outcome)),
+        }
+        for (batch, _) in &due[before..] {
+            self.incomplete.remove(&batch.id);
+        }
+    }
+
+    /// Takes out the results that wait for those of older batches.
+    pub(super) fn take_waiting_results(&mut self) -> Vec<Finished> {
+        let queues = self.topics.values_mut().flat_map(|topic| topic.queues.values_mut());
+        queues.flat_map(|queue| queue.results.take_waiting()).collect()
     }
 
     /// Returns the results that are still missing.

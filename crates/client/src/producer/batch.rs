@@ -180,6 +180,8 @@ pub(super) struct Batch {
     pub(super) attempts: u32,
     /// The leader's epoch at the last attempt, because a new leader is tried at once.
     pub(super) attempted_epoch: Option<i32>,
+    /// Whether a broker may have stored the batch in an attempt that failed.
+    pub(super) may_be_stored: bool,
     pub(super) is_part: bool,
     pub(super) largest_record: usize,
     /// The batch takes no more records, because it is full or was sent.
@@ -188,7 +190,7 @@ pub(super) struct Batch {
     stamped: Option<Stamp>,
     is_transactional: bool,
     /// The part of `buffer.memory` that the batch occupies.
-    _memory: Option<OwnedSemaphorePermit>,
+    pub(super) memory: Option<OwnedSemaphorePermit>,
 }
 
 impl Batch {
@@ -212,13 +214,14 @@ impl Batch {
             last_attempt: now,
             attempts: 0,
             attempted_epoch: None,
+            may_be_stored: false,
             is_part: false,
             largest_record: 0,
             closed: false,
             is_transactional: builder.is_transactional(),
             content: Content::Open(builder),
             stamped: None,
-            _memory: memory,
+            memory,
         }
     }
 
@@ -227,6 +230,7 @@ impl Batch {
         let mut part = Batch::new(id, whole.topic_partition.clone(), builder, whole.created, None, whole.listeners.clone());
         part.record_count = part.builder().map_or(0, |builder| builder.record_count());
         part.order = whole.order;
+        part.may_be_stored = whole.may_be_stored;
         part.is_part = true;
         part.closed = true;
         part.seal()?;
@@ -304,55 +308,11 @@ impl Batch {
     pub(super) fn complete(mut self, outcome: Outcome) {
         tell(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), outcome);
     }
-
-    /// Moves the callbacks and listeners out of the batch while its request is in flight.
-    pub(super) fn hand_over_waiters(&mut self) -> Waiters {
-        Waiters {
-            created: self.created,
-            record_count: self.record_count,
-            result: Arc::clone(&self.result),
-            listeners: self.listeners.clone(),
-            callbacks: std::mem::take(&mut self.callbacks),
-        }
-    }
-
-    /// Takes back what [`Batch::hand_over_waiters`] returned.
-    pub(super) fn take_waiters_back(&mut self, mut waiters: Waiters) {
-        self.callbacks = std::mem::take(&mut waiters.callbacks);
-    }
 }
 
 impl Drop for Batch {
     fn drop(&mut self) {
         if !self.callbacks.is_empty() || !self.result.is_complete() {
-            tell(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), closed());
-        }
-    }
-}
-
-/// The callbacks and listeners of a batch whose request is in flight. They may have to get a
-/// timeout before the response arrives.
-pub(super) struct Waiters {
-    pub(super) created: Instant,
-    pub(super) record_count: i32,
-    result: Arc<BatchResult>,
-    listeners: Listeners,
-    callbacks: Vec<(u32, i64, Callback)>,
-}
-
-impl Waiters {
-    pub(super) fn topic_partition(&self) -> &TopicPartition {
-        &self.result.topic_partition
-    }
-
-    pub(super) fn complete(mut self, outcome: Outcome) {
-        tell(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), outcome);
-    }
-}
-
-impl Drop for Waiters {
-    fn drop(&mut self) {
-        if !self.callbacks.is_empty() {
             tell(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), closed());
         }
     }

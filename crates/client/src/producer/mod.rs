@@ -25,6 +25,7 @@ mod accumulator;
 mod batch;
 mod coordination;
 mod partitioner;
+mod result_order;
 mod sender;
 mod sequences;
 mod transactions;
@@ -209,8 +210,9 @@ impl Producer {
     }
 
     /// As [`Producer::send`], with a callback for the result. The producer's task calls the
-    /// callbacks in the order of delivery, so they must be quick and must not wait. If the record
-    /// is not accepted, this returns the error and drops the callback.
+    /// callbacks, so they must be quick and must not wait. Those of one partition come in the order
+    /// of its records, unless the producer is dropped or not closed in time. If the record is not
+    /// accepted, this returns the error and drops the callback.
     pub async fn send_with(
         &self,
         record: ProducerRecord<'_>,
@@ -486,14 +488,17 @@ impl Producer {
     }
 
     fn give_up(&self) {
-        let (batches, results) = {
+        let (finished, batches, results) = {
             let mut accumulator = self.shared.accumulator();
             accumulator.closed = true;
             if let Some(transactions) = &mut accumulator.transactions {
                 transactions.close();
             }
-            (accumulator.take_all(), accumulator.incomplete())
+            (accumulator.take_waiting_results(), accumulator.take_all(), accumulator.incomplete())
         };
+        for (batch, outcome) in finished {
+            batch.complete(outcome);
+        }
         let outcome = || Outcome::Failed { error: ClientError::Closed("producer"), record_errors: Vec::new() };
         for batch in batches {
             batch.complete(outcome());

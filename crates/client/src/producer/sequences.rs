@@ -3,12 +3,16 @@
 //!
 //! Invariants: batches in flight are in the order of their sequences, without gaps. Sequences are
 //! assigned under one producer id and epoch at a time. A new epoch starts at 0 when no batch of the
-//! old one is in flight, or else renumbers all that are.
+//! old one is in flight, or else renumbers all that are. Batches are only renumbered after the
+//! leader has refused the oldest for its sequence, because it would store a renumbered batch twice.
 //!
 //! Source: `TransactionManager`, `TxnPartitionEntry`; KIP-98, KIP-360.
 
 use crate::protocol::batch::{NO_SEQUENCE, decrement_sequence, increment_sequence};
 use crate::protocol::error_code::ErrorCode;
+
+/// How many batches of a producer a leader remembers in order to recognise duplicates.
+pub(super) const REMEMBERED_BATCHES: usize = 5;
 
 /// The identity of a producer for brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +33,7 @@ struct InFlight {
     batch: u64,
     stamp: Stamp,
     count: i32,
-    /// Whether the batch got another sequence after it had been sent.
+    /// Whether the batch got another sequence since it was last sent.
     reset: bool,
 }
 
@@ -52,7 +56,7 @@ pub(super) struct Sequences {
     last_acked_sequence: i32,
     last_acked_offset: i64,
     in_flight: Vec<InFlight>,
-    /// The sequence after a batch of which it is unknown whether the broker stored it.
+    /// The sequence after a batch that was given up, and that the broker may or may not have.
     unresolved: Option<i32>,
 }
 
@@ -77,6 +81,14 @@ impl Sequences {
     /// Returns the stamp of a batch, if it has one.
     pub(super) fn stamp(&self, batch: u64) -> Option<Stamp> {
         self.position(batch).map(|at| self.in_flight[at].stamp)
+    }
+
+    /// As [`Sequences::stamp`], for a batch that is being sent. Its next response is about this
+    /// stamp.
+    pub(super) fn send_again(&mut self, batch: u64) -> Option<Stamp> {
+        let it = self.in_flight.iter_mut().find(|it| it.batch == batch)?;
+        it.reset = false;
+        Some(it.stamp)
     }
 
     /// Returns whether this batch, the first in the queue, may be sent now.
@@ -133,25 +145,6 @@ impl Sequences {
         }
     }
 
-    /// Notes that the batch will not be sent again. Returns true if a new epoch is needed to close
-    /// the gap that it leaves.
-    pub(super) fn failed(&mut self, batch: u64, code: Option<ErrorCode>, fate_is_known: bool) -> bool {
-        if let Some(at) = self.position(batch) {
-            self.in_flight.remove(at);
-        } else {
-            return false;
-        }
-        match code {
-            Some(ErrorCode::OutOfOrderSequenceNumber) => true,
-            Some(ErrorCode::UnknownProducerId) => {
-                self.next = 0;
-                self.last_acked_sequence = NO_SEQUENCE;
-                false
-            }
-            _ => fate_is_known,
-        }
-    }
-
     /// Closes the gap that a refused batch leaves within a transaction: the batches after it get
     /// lower sequences. The epoch cannot change before the transaction ends.
     pub(super) fn close_gap(&mut self, batch: u64) {
@@ -164,8 +157,8 @@ impl Sequences {
         self.next = decrement_sequence(self.next, gone.count);
     }
 
-    /// Notes that a sent batch was given up without a response. The batches after it wait until it
-    /// is known whether the broker stored it.
+    /// Notes that a sent batch will not be sent again. The batches in flight keep their sequences,
+    /// and their responses tell whether there is a gap. New batches wait until then.
     pub(super) fn given_up(&mut self, batch: u64) {
         if let Some(at) = self.position(batch) {
             let done = self.in_flight.remove(at);
@@ -191,8 +184,11 @@ impl Sequences {
     /// gets no new epoch within a transaction.
     pub(super) fn verdict(&self, batch: u64, code: ErrorCode, log_start_offset: i64, otherwise: bool, transactional: bool) -> Verdict {
         let otherwise = if otherwise { Verdict::Retry } else { Verdict::Fail };
-        let Some(it) = self.position(batch).map(|at| &self.in_flight[at]) else { return otherwise };
+        let Some(at) = self.position(batch) else { return otherwise };
+        let it = &self.in_flight[at];
         match code {
+            // An older batch may be stored, and only its own response can tell.
+            ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => Verdict::Retry,
             // The broker did not know the start of its log, so another attempt will get a better
             // response.
             ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => Verdict::Retry,
@@ -201,14 +197,12 @@ impl Sequences {
             ErrorCode::UnknownProducerId if transactional => otherwise,
             // The records have been deleted, or the broker has lost its state.
             ErrorCode::UnknownProducerId => Verdict::RetryWithNewEpoch,
-            ErrorCode::OutOfOrderSequenceNumber => match self.unresolved {
-                // An earlier batch failed and will be sent again first.
-                None if it.reset || !self.is_next(it.stamp.base_sequence) => Verdict::Retry,
-                _ if transactional => otherwise,
-                None => Verdict::RetryWithNewEpoch,
-                Some(sequence) if sequence == it.stamp.base_sequence => Verdict::RetryWithNewEpoch,
-                Some(_) => Verdict::Retry,
-            },
+            // The response is about a sequence that the batch no longer has.
+            ErrorCode::OutOfOrderSequenceNumber if it.reset => Verdict::Retry,
+            // The leader has acknowledged a younger batch, so it may have this one too.
+            ErrorCode::OutOfOrderSequenceNumber if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) => Verdict::Retry,
+            ErrorCode::OutOfOrderSequenceNumber if transactional => otherwise,
+            ErrorCode::OutOfOrderSequenceNumber => Verdict::RetryWithNewEpoch,
             _ => otherwise,
         }
     }

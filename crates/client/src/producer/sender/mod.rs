@@ -1,23 +1,29 @@
 //! The task that sends batches in Produce requests and turns the responses into results.
 //!
 //! One task owns all this state. It never waits for one broker while it could serve another:
-//! connections, requests and metadata are tasks of their own that report back. Requests to one
-//! broker start in order, and at most `max.in.flight.requests.per.connection` are in flight.
+//! connections, calls to coordinators and metadata are tasks of their own that report back. Produce
+//! requests to one broker start and end in order ([`in_flight`]), and at most
+//! `max.in.flight.requests.per.connection` are in flight.
 //!
 //! Source: `Sender`, `TransactionManager` (idempotence).
 
+mod in_flight;
 mod results;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use self::in_flight::{InFlightRequests, Response, Sent};
 use super::Shared;
 use super::accumulator::Terms;
-use super::batch::{Batch, Outcome, Waiters};
+use super::batch::{Batch, Outcome};
 use super::coordination;
+use super::result_order::Finished;
 use super::sequences::ProducerIdAndEpoch;
 use super::transactions::{Job, JobResponse};
 use crate::cluster::{AutoCreate, Cluster, Topics};
@@ -28,7 +34,7 @@ use crate::error::{ApiError, ClientError};
 use crate::metadata::Metadata;
 use crate::pool::Use;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
+use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use crate::protocol::records::Records;
 use crate::retry::Backoff;
 
@@ -53,7 +59,6 @@ pub(super) struct Sending {
 /// The report of a finished task.
 enum Event {
     Connected { broker: i32, outcome: Result<Connection, ClientError> },
-    Answered { broker: i32, batches: Vec<Batch>, names: HashMap<Uuid, String>, outcome: Result<ProduceResponse, ClientError> },
     ProducerId(Result<ProducerIdAndEpoch, ClientError>),
     Coordinated { job: Job, answer: JobResponse, raises_epochs: Option<bool> },
     Refreshed(Result<(), ClientError>),
@@ -63,7 +68,7 @@ enum Event {
 struct BrokerState {
     connection: Option<Connection>,
     connecting: bool,
-    in_flight: usize,
+    in_flight: InFlightRequests,
 }
 
 enum Identity {
@@ -88,8 +93,8 @@ pub(super) struct Sender {
     backoff: Backoff,
     brokers: HashMap<i32, BrokerState>,
     tasks: JoinSet<Event>,
-    /// The callbacks and listeners of all batches in flight, by batch id.
-    waiters: BTreeMap<u64, Waiters>,
+    /// The results to report as soon as the accumulator is unlocked.
+    due: Vec<Finished>,
     identity: Identity,
     /// Partitions whose sequences restart with the next epoch. If there are any, the producer needs
     /// a new epoch.
@@ -112,7 +117,7 @@ impl Sender {
             backoff,
             brokers: HashMap::new(),
             tasks: JoinSet::new(),
-            waiters: BTreeMap::new(),
+            due: Vec::new(),
             identity,
             rewrite: BTreeSet::new(),
             refresh_wanted: false,
@@ -157,6 +162,11 @@ impl Sender {
                 }
             };
             tokio::select! {
+                responses = responses(&mut self.brokers) => {
+                    for (sent, response) in responses {
+                        self.answered(sent, response);
+                    }
+                }
                 Some(event) = self.tasks.join_next() => {
                     if let Ok(event) = event {
                         self.handle(event);
@@ -204,7 +214,7 @@ impl Sender {
         if state.connection.as_ref().is_some_and(Connection::is_closed) {
             state.connection = None;
         }
-        let is_ready = state.connection.is_some() && state.in_flight < self.sending.max_in_flight;
+        let is_ready = state.connection.is_some() && state.in_flight.count() < self.sending.max_in_flight;
         self.shared.accumulator().note_broker(broker, is_ready, now);
         let Some(connection) = state.connection.clone() else {
             if !state.connecting {
@@ -214,7 +224,7 @@ impl Sender {
             }
             return false;
         };
-        if state.in_flight >= self.sending.max_in_flight {
+        if state.in_flight.count() >= self.sending.max_in_flight {
             return false;
         }
         if let Some(until) = connection.throttled_until() {
@@ -253,15 +263,14 @@ impl Sender {
                 }
                 Err(error) => {
                     self.shared.accumulator().landed(&batch.topic_partition);
-                    self.fail(batch, super::unwritable(&error), Vec::new(), true);
+                    self.fail(batch, super::unwritable(&error), Vec::new());
                 }
             }
         }
         sealed
     }
 
-    fn send(&mut self, broker: i32, connection: &Connection, mut batches: Vec<Batch>) {
-        self.waiters.extend(batches.iter_mut().map(|batch| (batch.id, batch.hand_over_waiters())));
+    fn send(&mut self, broker: i32, connection: &Connection, batches: Vec<Batch>) {
         let metadata = self.cluster.metadata();
         let id = |topic: &str| metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
         let mut names = HashMap::new();
@@ -299,14 +308,8 @@ impl Sender {
         };
         let has_answer = self.sending.acks != 0;
         let pending = version.and_then(|version| connection.start_at(&request, version, self.cluster.request_timeout(), has_answer));
-        self.brokers.entry(broker).or_default().in_flight += 1;
-        self.tasks.spawn(async move {
-            let outcome = match pending {
-                Ok(pending) => pending.answer().await,
-                Err(error) => Err(error),
-            };
-            Event::Answered { broker, batches, names, outcome: outcome.map_err(ClientError::from) }
-        });
+        let sent = Sent { batches, expired: Vec::new(), names };
+        self.brokers.entry(broker).or_default().in_flight.push(sent, async move { pending?.answer().await });
     }
 
     fn handle(&mut self, event: Event) {
@@ -322,19 +325,6 @@ impl Sender {
                         self.shared.set_last_error(error);
                     }
                 }
-            }
-            Event::Answered { broker, mut batches, names, outcome } => {
-                for batch in &mut batches {
-                    // If the callbacks are gone, the batch has already expired, and only its
-                    // sequence has to be settled.
-                    if let Some(waiters) = self.waiters.remove(&batch.id) {
-                        batch.take_waiters_back(waiters);
-                    }
-                }
-                if let Some(state) = self.brokers.get_mut(&broker) {
-                    state.in_flight = state.in_flight.saturating_sub(1);
-                }
-                self.answered(batches, &names, outcome);
             }
             Event::ProducerId(Ok(producer)) => self.identity = Identity::Known(producer),
             Event::ProducerId(Err(error)) => {
@@ -402,15 +392,13 @@ impl Sender {
         } else if let Some(error) = transactions.unsent_are_lost() {
             lost.extend(accumulator.take_unsent().into_iter().map(|batch| (batch, error.clone())));
         }
-        for (batch, _) in &lost {
-            accumulator.completed(batch.id);
+        for (batch, error) in lost {
+            accumulator.finish(batch, Outcome::Failed { error, record_errors: Vec::new() }, &mut self.due);
         }
-        let under_way = !accumulator.is_empty();
+        let under_way = !accumulator.is_empty() || self.brokers.values().any(|broker| broker.in_flight.count() > 0);
         let job = accumulator.transactions.as_mut().and_then(|transactions| transactions.next_job(under_way, now, next));
         drop(accumulator);
-        for (batch, error) in lost {
-            batch.complete(Outcome::Failed { error, record_errors: Vec::new() });
-        }
+        self.report();
         if let Some(job) = job {
             let cluster = self.cluster.clone();
             self.tasks.spawn(async move {
@@ -480,6 +468,18 @@ impl Sender {
         let (cluster, auto_create) = (self.cluster.clone(), self.sending.auto_create);
         self.tasks.spawn(async move { Event::Refreshed(cluster.refresh(Topics::Named(&topics), auto_create).await.map(drop)) });
     }
+}
+
+/// Waits until the oldest request of a broker has ended, and returns all that have by then.
+async fn responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(Sent, Response)> {
+    poll_fn(|context| {
+        let mut ended = Vec::new();
+        for broker in brokers.values_mut() {
+            ended.extend(std::iter::from_fn(|| broker.in_flight.poll_oldest(context)));
+        }
+        if ended.is_empty() { Poll::Pending } else { Poll::Ready(ended) }
+    })
+    .await
 }
 
 fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {

@@ -1,13 +1,16 @@
 //! Decides the result of each batch after a response, an error or a timeout.
+//!
+//! Invariant: a batch gets one result. A response that comes after the batch has expired changes
+//! nothing.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{Identity, Sender, earlier};
+use super::in_flight::{Response, Sent};
+use super::{Sender, earlier};
 use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::conn::RequestError;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
@@ -16,20 +19,19 @@ use crate::producer::batch::{Batch, Outcome};
 use crate::producer::sequences::Verdict;
 use crate::protocol::batch::{BatchBuilder, BatchView};
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::ProduceResponse;
 use crate::protocol::messages::produce_response::PartitionProduceResponse;
 use crate::retry::{Recovery, recovery};
 
 impl Sender {
-    pub(super) fn answered(&mut self, batches: Vec<Batch>, names: &HashMap<Uuid, String>, outcome: Result<ProduceResponse, ClientError>) {
+    pub(super) fn answered(&mut self, Sent { batches, expired, names }: Sent, response: Response) {
         {
             let mut accumulator = self.shared.accumulator();
-            for batch in &batches {
-                accumulator.landed(&batch.topic_partition);
+            for partition in batches.iter().map(|batch| &batch.topic_partition).chain(expired.iter().map(|(partition, _)| partition)) {
+                accumulator.landed(partition);
             }
         }
         let mut answers: HashMap<TopicPartition, PartitionProduceResponse> = HashMap::new();
-        let otherwise = match outcome {
+        let otherwise = match response.map_err(ClientError::from) {
             Ok(_) if self.sending.acks == 0 => {
                 let delivered =
                     PartitionProduceResponse { base_offset: -1, log_append_time_ms: -1, log_start_offset: -1, ..Default::default() };
@@ -89,11 +91,11 @@ impl Sender {
             if let Some(sequences) = accumulator.sequences(&batch.topic_partition) {
                 sequences.acknowledged(batch.id, base_offset.unwrap_or(-1));
             }
-            accumulator.completed(batch.id);
+            accumulator.finish(batch, Outcome::Delivered { base_offset, log_append_time }, &mut self.due);
             drop(accumulator);
-            batch.complete(Outcome::Delivered { base_offset, log_append_time });
-            return;
+            return self.report();
         }
+        batch.may_be_stored |= !is_refusal(code);
         if code == ErrorCode::MessageTooLarge && batch.record_count > 1 {
             match self.split(&batch) {
                 Ok(parts) => {
@@ -102,7 +104,6 @@ impl Sender {
                     let results = place_parts(&mut batch, parts);
                     let outcome = Outcome::Split(results.iter().map(|(first, part)| (*first, Arc::clone(&part.result))).collect());
                     accumulator.replace(batch.id, &batch.topic_partition, results.into_iter().map(|(_, part)| part).collect());
-                    accumulator.completed(batch.id);
                     drop(accumulator);
                     batch.complete(outcome);
                     return;
@@ -147,33 +148,37 @@ impl Sender {
             return;
         }
         let record_errors = answer.record_errors.into_iter().map(|it| (it.batch_index, it.batch_index_error_message)).collect();
-        self.fail(batch, error, record_errors, attempts_left);
+        self.fail(batch, error, record_errors);
     }
 
-    /// Fails a batch. `fate_is_known` says that a broker refused it; otherwise the broker may have
-    /// stored it.
-    pub(super) fn fail(&mut self, batch: Batch, error: ClientError, record_errors: Vec<(i32, Option<String>)>, fate_is_known: bool) {
+    /// Passes the results that are due to their callbacks.
+    pub(super) fn report(&mut self) {
+        for (batch, outcome) in self.due.drain(..) {
+            batch.complete(outcome);
+        }
+    }
+
+    /// Fails a batch for good.
+    pub(super) fn fail(&mut self, batch: Batch, error: ClientError, record_errors: Vec<(i32, Option<String>)>) {
         let code = error.code();
         {
             let mut accumulator = self.shared.accumulator();
             if let Some(transactions) = &mut accumulator.transactions {
                 transactions.delivery_failed(&error);
-                if let Some(sequences) = accumulator.sequences(&batch.topic_partition).filter(|_| fate_is_known) {
-                    sequences.close_gap(batch.id);
-                }
             }
-            let gap =
-                accumulator.sequences(&batch.topic_partition).is_some_and(|sequences| sequences.failed(batch.id, code, fate_is_known));
-            accumulator.completed(batch.id);
-            // In a transaction the epoch changes at the end of the transaction.
-            if gap && matches!(self.identity, Identity::Known(_)) {
-                self.rewrite.insert(batch.topic_partition.clone());
+            let is_transactional = accumulator.transactions.is_some();
+            // Neither has an effect on a batch that never had a sequence.
+            match accumulator.sequences(&batch.topic_partition) {
+                Some(sequences) if is_transactional && !batch.may_be_stored => sequences.close_gap(batch.id),
+                Some(sequences) => sequences.given_up(batch.id),
+                None => {}
             }
             if matches!(code, Some(ErrorCode::ClusterAuthorizationFailed | ErrorCode::ProducerFenced | ErrorCode::UnsupportedVersion)) {
                 accumulator.fatal.get_or_insert_with(|| error.clone());
             }
+            accumulator.finish(batch, Outcome::Failed { error, record_errors }, &mut self.due);
         }
-        batch.complete(Outcome::Failed { error, record_errors });
+        self.report();
     }
 
     pub(super) fn fail_all(&mut self, error: &ClientError) {
@@ -185,7 +190,7 @@ impl Sender {
             accumulator.take_all()
         };
         for batch in batches {
-            self.fail(batch, error.clone(), Vec::new(), false);
+            self.fail(batch, error.clone(), Vec::new());
         }
     }
 
@@ -198,25 +203,22 @@ impl Sender {
                 format!("Expiring {count} record(s) for {partition}:{} ms has passed since batch creation{cause}", timeout.as_millis());
             ClientError::from(ApiError::new(ErrorCode::RequestTimedOut, Some(message)))
         };
-        let late: Vec<u64> = self.waiters.iter().filter(|(_, it)| it.created + timeout <= now).map(|(id, _)| *id).collect();
-        for waiters in late.iter().filter_map(|id| self.waiters.remove(id)).collect::<Vec<_>>() {
-            let error = too_late(&self.shared, waiters.record_count, waiters.topic_partition());
-            if let Some(transactions) = &mut self.shared.accumulator().transactions {
-                transactions.delivery_failed(&error);
-            }
-            waiters.complete(Outcome::Failed { error, record_errors: Vec::new() });
+        let mut expired = Vec::new();
+        for broker in self.brokers.values_mut() {
+            let is_late = |batch: &Batch| {
+                let end = batch.created + timeout;
+                *next = earlier(*next, (end > now).then_some(end));
+                end <= now
+            };
+            broker.in_flight.take_expired(is_late, &mut expired);
         }
-        if let Some(first) = self.waiters.values().map(|it| it.created).min() {
-            *next = earlier(*next, Some(first + timeout));
+        for batch in &mut expired {
+            batch.may_be_stored = true;
         }
-        let expired = self.shared.accumulator().expired(now, timeout, next);
+        expired.extend(self.shared.accumulator().expired(now, timeout, next));
         for batch in expired {
             let error = too_late(&self.shared, batch.record_count, &batch.topic_partition);
-            // This has no effect on a batch that never had a sequence.
-            if let Some(sequences) = self.shared.accumulator().sequences(&batch.topic_partition) {
-                sequences.given_up(batch.id);
-            }
-            self.fail(batch, error, Vec::new(), false);
+            self.fail(batch, error, Vec::new());
         }
     }
 
@@ -258,6 +260,12 @@ impl Sender {
         }
         builders.into_iter().map(|builder| Batch::part(self.shared.accumulator().new_batch_id(), batch, builder)).collect()
     }
+}
+
+/// Returns whether an error proves that the attempt has stored nothing. Most temporary errors do
+/// not: a leader can also send them after the append, while it waits for its followers.
+fn is_refusal(code: ErrorCode) -> bool {
+    code == ErrorCode::NotEnoughReplicas || (code != ErrorCode::UnknownServerError && !recovery(code).is_retriable())
 }
 
 /// Moves the callbacks of a batch to its parts. Returns each part with the index of its first

@@ -1,0 +1,60 @@
+//! Keeps the results of one partition's batches in the order of its records.
+//!
+//! A younger batch can finish first: while an older one is sent again, or waits for a former leader.
+//! Its result then waits here, so that no caller takes it for proof that all before it are stored.
+
+use std::collections::VecDeque;
+
+use super::batch::{Batch, Outcome};
+
+/// A batch with the result that its callbacks have yet to get.
+pub(super) type Finished = (Batch, Outcome);
+
+/// The batches of a partition whose results are not reported yet, by id, from the oldest on.
+#[derive(Default)]
+pub(super) struct ResultOrder(VecDeque<(u64, Option<Box<Finished>>)>);
+
+impl ResultOrder {
+    fn position(&self, batch: u64) -> Option<usize> {
+        self.0.iter().position(|(id, _)| *id == batch)
+    }
+
+    pub(super) fn push(&mut self, batch: u64) {
+        self.0.push_back((batch, None));
+    }
+
+    /// Returns whether a batch is among the `count` oldest.
+    pub(super) fn is_among_oldest(&self, batch: u64, count: usize) -> bool {
+        self.0.iter().take(count).any(|(id, _)| *id == batch)
+    }
+
+    /// Puts the parts of a batch in its place.
+    pub(super) fn split(&mut self, whole: u64, parts: impl Iterator<Item = u64>) {
+        let Some(at) = self.position(whole) else { return };
+        self.0.remove(at);
+        for (index, part) in parts.enumerate() {
+            self.0.insert(at + index, (part, None));
+        }
+    }
+
+    /// Stores a result, and moves those that can be reported now to `due`.
+    pub(super) fn finish(&mut self, finished: Finished, due: &mut Vec<Finished>) {
+        match self.position(finished.0.id) {
+            None => due.push(finished),
+            Some(0) => {
+                self.0.pop_front();
+                due.push(finished);
+                while let Some(next) = self.0.front_mut().and_then(|(_, finished)| finished.take()) {
+                    self.0.pop_front();
+                    due.push(*next);
+                }
+            }
+            Some(at) => self.0[at].1 = Some(Box::new(finished)),
+        }
+    }
+
+    /// Takes out the results that wait, because the older batches will get none.
+    pub(super) fn take_waiting(&mut self) -> impl Iterator<Item = Finished> {
+        self.0.drain(..).filter_map(|(_, finished)| Some(*finished?))
+    }
+}

@@ -1,0 +1,61 @@
+//! The Produce requests that wait for one broker's responses.
+//!
+//! Invariant: responses are handled in the order of the requests, in which the broker sends them.
+
+use std::collections::{HashMap, VecDeque};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::conn::RequestError;
+use crate::producer::batch::Batch;
+use crate::protocol::messages::ProduceResponse;
+
+pub(super) type Response = Result<ProduceResponse, RequestError>;
+
+/// What a request carries.
+pub(super) struct Sent {
+    /// The batches that have no result yet.
+    pub(super) batches: Vec<Batch>,
+    /// The partitions of the batches that have expired meanwhile, and the memory that their bytes
+    /// occupy until the request ends.
+    pub(super) expired: Vec<(TopicPartition, Option<OwnedSemaphorePermit>)>,
+    pub(super) names: HashMap<Uuid, String>,
+}
+
+struct Request {
+    sent: Sent,
+    response: Pin<Box<dyn Future<Output = Response> + Send>>,
+}
+
+#[derive(Default)]
+pub(super) struct InFlightRequests(VecDeque<Request>);
+
+impl InFlightRequests {
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn push(&mut self, sent: Sent, response: impl Future<Output = Response> + Send + 'static) {
+        self.0.push_back(Request { sent, response: Box::pin(response) });
+    }
+
+    /// Takes out the oldest request if it has ended.
+    pub(super) fn poll_oldest(&mut self, context: &mut Context<'_>) -> Option<(Sent, Response)> {
+        let Poll::Ready(response) = self.0.front_mut()?.response.as_mut().poll(context) else { return None };
+        Some((self.0.pop_front()?.sent, response))
+    }
+
+    /// Moves the batches that `is_late` selects to `late`. Their responses will be ignored.
+    pub(super) fn take_expired(&mut self, mut is_late: impl FnMut(&Batch) -> bool, late: &mut Vec<Batch>) {
+        for Request { sent, .. } in &mut self.0 {
+            for mut batch in sent.batches.extract_if(.., |batch| is_late(batch)) {
+                sent.expired.push((batch.topic_partition.clone(), batch.memory.take()));
+                late.push(batch);
+            }
+        }
+    }
+}
