@@ -1,8 +1,8 @@
 //! What a client knows about a cluster: brokers, topics and leaders. This is an immutable snapshot,
 //! which [`super::cluster::Cluster`] replaces.
 //!
-//! Invariant: for the same topic id a partition's leader epoch never decreases, so that a broker
-//! with old metadata cannot replace newer information.
+//! Invariant: for the same topic id a partition's leader epoch never decreases, and neither does the
+//! number of partitions, so that a broker with old metadata cannot replace newer information.
 //!
 //! Source: `MetadataSnapshot`, `Metadata.update`; KIP-320 (epochs), KIP-951 (leaders in responses).
 
@@ -227,6 +227,11 @@ fn topic_metadata(
             *partition = old.clone();
         }
     }
+    // Without an id the topic may be a smaller one of the same name.
+    if let Some(old) = old.filter(|old| !old.id.is_zero()) {
+        let last = partitions.last().map_or(-1, |last| last.partition);
+        partitions.extend(old.partitions.iter().filter(|it| it.partition > last).cloned());
+    }
     TopicMetadata { name, id: topic.topic_id, is_internal: topic.is_internal, partitions, fetched }
 }
 
@@ -255,6 +260,17 @@ mod tests {
         let newer = metadata.with_leader(&TopicPartition::new("t", 0), 3, 6).expect("newer");
         assert_eq!(newer.leader(&TopicPartition::new("t", 0)), Some((3, 6)));
         assert_eq!(newer.topic_by_id(Uuid::from_u128(7)).map(|topic| topic.name.as_str()), Some("t"));
+    }
+
+    #[test]
+    fn a_topic_only_gets_fewer_partitions_with_another_id() {
+        let mut grown = response(5, 1);
+        grown.topics[0].partitions.push(MetadataResponsePartition { partition_index: 1, ..Default::default() });
+        let metadata = Metadata::default().updated(&grown, 12, false);
+        let mut answer = response(5, 1);
+        assert_eq!(metadata.updated(&answer, 12, false).topics["t"].partitions.len(), 2);
+        answer.topics[0].topic_id = Uuid::from_u128(8);
+        assert_eq!(metadata.updated(&answer, 12, false).topics["t"].partitions.len(), 1);
     }
 
     #[test]

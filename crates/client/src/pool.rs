@@ -5,13 +5,16 @@
 //! not respond in time gets more time at each attempt, from `socket.connection.setup.timeout.ms` to
 //! its maximum.
 //!
+//! A timeout on one connection casts doubt on the others to that broker, until they have carried a
+//! response again. Kafka's client needs no such rule, because it has one connection to a broker.
+//!
 //! Invariant: there is one attempt at a time for each broker and use; other callers wait for its
 //! result.
 //!
 //! Source: `ClusterConnectionStates`; RFC 8305 (staggered attempts over several addresses).
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -36,17 +39,49 @@ pub enum Use {
 /// How long the attempt with one address runs before the attempt with the next address starts too.
 const STAGGER: Duration = Duration::from_millis(250);
 
+/// The attempts to connect since the last one that succeeded.
 #[derive(Default)]
-struct Slot {
-    connection: Option<Connection>,
+struct Attempts {
     failures: u32,
     /// How often in a row the broker did not respond in time.
     timeouts: u32,
     not_before: Option<Instant>,
 }
 
-/// A slot, locked for the duration of an attempt.
-type SharedSlot = Arc<tokio::sync::Mutex<Slot>>;
+/// The place of one connection.
+#[derive(Default)]
+struct Slot {
+    /// The last connection, which may have ended.
+    connection: Option<Connection>,
+    /// When an earlier connection, or an attempt to connect, last timed out.
+    timed_out_at: Option<Instant>,
+    /// Locked for the duration of an attempt.
+    attempts: Arc<tokio::sync::Mutex<Attempts>>,
+}
+
+/// What the pool knows about the connections to one broker.
+#[derive(Default)]
+struct Contact {
+    open: Vec<(Use, Connection)>,
+    timed_out_at: Option<Instant>,
+}
+
+impl Contact {
+    fn is_in_doubt(&self, connection: &Connection) -> bool {
+        self.timed_out_at.is_some_and(|at| !connection.has_answered_since(at))
+    }
+}
+
+/// How well a broker suits a request that any broker can answer. The least is the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Standing {
+    /// It answers on some connection, and this many requests would come before a new one.
+    InUse(usize),
+    Throttling,
+    Unused,
+    /// It has left something unanswered, and nothing shows that it works again.
+    Silent,
+}
 
 pub(super) struct Pool {
     options: ConnectionOptions,
@@ -56,7 +91,7 @@ pub(super) struct Pool {
     setup_timeouts: Backoff,
     /// `None` keeps connections for any time without use.
     max_idle: Option<Duration>,
-    slots: Mutex<HashMap<(i32, Use), SharedSlot>>,
+    slots: Mutex<HashMap<(i32, Use), Slot>>,
     losses: Arc<Losses>,
 }
 
@@ -86,37 +121,47 @@ impl Pool {
         Arc::clone(&self.losses)
     }
 
-    fn slot(&self, broker: i32, use_: Use) -> SharedSlot {
-        let mut slots = self.slots.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        Arc::clone(slots.entry((broker, use_)).or_default())
+    fn slots(&self) -> MutexGuard<'_, HashMap<(i32, Use), Slot>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the connection to a broker if it is open.
+    pub(super) fn open(&self, broker: i32, use_: Use) -> Option<Connection> {
+        let last = self.slots().get(&(broker, use_))?.connection.clone();
+        last.filter(|connection| !connection.is_closed())
+    }
+
+    fn attempts(&self, broker: i32, use_: Use) -> Arc<tokio::sync::Mutex<Attempts>> {
+        Arc::clone(&self.slots().entry((broker, use_)).or_default().attempts)
     }
 
     /// Returns the open connection to a broker at `host:port`, or makes a new one.
     pub(super) async fn connection(&self, broker: i32, use_: Use, host: &str, port: u16) -> Result<Connection, ConnectFailures> {
-        let slot = self.slot(broker, use_);
+        let attempts = self.attempts(broker, use_);
         // The lock is held during the attempt, so that there is only one for all waiting callers.
-        let mut slot = slot.lock().await;
-        if let Some(connection) = &slot.connection
-            && !connection.is_closed()
-        {
-            return Ok(connection.clone());
+        let mut attempts = attempts.lock().await;
+        if let Some(connection) = self.open(broker, use_) {
+            return Ok(connection);
         }
-        slot.connection = None;
-        if let Some(at) = slot.not_before {
+        if let Some(at) = attempts.not_before {
             sleep_until(at).await;
         }
         let server = (host.to_owned(), port);
-        let options = ConnectionOptions { setup_timeout: self.setup_timeouts.base(slot.timeouts), ..self.options.clone() };
+        let options = ConnectionOptions { setup_timeout: self.setup_timeouts.base(attempts.timeouts), ..self.options.clone() };
         match connect_any(std::slice::from_ref(&server), &options, &self.credentials).await {
             Ok((connection, _)) => {
-                self.keep(&mut slot, &server, connection.clone());
+                *attempts = Attempts::default();
+                self.keep((broker, use_), &server, connection.clone());
                 Ok(connection)
             }
             Err(failures) => {
-                slot.not_before = Some(Instant::now() + self.reconnects.pause(slot.failures));
-                slot.failures += 1;
+                attempts.not_before = Some(Instant::now() + self.reconnects.pause(attempts.failures));
+                attempts.failures += 1;
                 let timed_out = failures.failures.iter().any(|failure| matches!(failure.error, ConnectError::TimedOut(_)));
-                slot.timeouts = if timed_out { slot.timeouts + 1 } else { 0 };
+                attempts.timeouts = if timed_out { attempts.timeouts + 1 } else { 0 };
+                if timed_out {
+                    self.slots().entry((broker, use_)).or_default().timed_out_at = Some(Instant::now());
+                }
                 self.losses.lost(&text(&server), &failures);
                 Err(failures)
             }
@@ -126,14 +171,15 @@ impl Pool {
     /// Uses an open connection for `broker`, which announces `host:port`, unless the pool already
     /// has one.
     pub(super) async fn adopt(&self, broker: i32, host: &str, port: u16, connection: Connection) {
-        let slot = self.slot(broker, Use::General);
-        let mut slot = slot.lock().await;
-        if slot.connection.as_ref().is_none_or(Connection::is_closed) {
-            self.keep(&mut slot, &(host.to_owned(), port), connection);
+        let attempts = self.attempts(broker, Use::General);
+        let mut attempts = attempts.lock().await;
+        if self.open(broker, Use::General).is_none() {
+            *attempts = Attempts::default();
+            self.keep((broker, Use::General), &(host.to_owned(), port), connection);
         }
     }
 
-    fn keep(&self, slot: &mut Slot, server: &(String, u16), connection: Connection) {
+    fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
         self.losses.found(&text(server));
         let ended = connection.attend(self.max_idle);
         let losses = Arc::clone(&self.losses);
@@ -142,26 +188,58 @@ impl Pool {
                 losses.broken.notify_one();
             }
         });
-        *slot = Slot { connection: Some(connection), ..Slot::default() };
+        let timed_out_at = self.contact(place.0).timed_out_at;
+        let mut slots = self.slots();
+        let slot = slots.entry(place).or_default();
+        slot.timed_out_at = timed_out_at;
+        let _ended = slot.connection.replace(connection);
+        drop(slots);
     }
 
-    /// Returns the open general connection with the fewest requests in flight.
-    pub(super) fn least_loaded(&self) -> Option<Connection> {
-        let slots = self.slots.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let open = slots.iter().filter(|((_, use_), _)| *use_ == Use::General);
-        let open = open.filter_map(|(_, slot)| slot.try_lock().ok()?.connection.clone()).filter(|connection| !connection.is_closed());
-        open.min_by_key(Connection::in_flight)
+    fn contact(&self, broker: i32) -> Contact {
+        let mut contact = Contact::default();
+        for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
+            let slot = self.slots().get(&(broker, use_)).map(|slot| (slot.connection.clone(), slot.timed_out_at));
+            let Some((connection, earlier)) = slot else { continue };
+            contact.timed_out_at = contact.timed_out_at.max(earlier).max(connection.as_ref().and_then(Connection::timed_out_at));
+            contact.open.extend(connection.filter(|connection| !connection.is_closed()).map(|connection| (use_, connection)));
+        }
+        contact
+    }
+
+    /// Returns how well a broker suits a request on its general connection. Closes that connection
+    /// if it is idle and in doubt, because a new one shows quickly whether the broker answers.
+    pub(super) fn standing(&self, broker: i32) -> Standing {
+        let contact = self.contact(broker);
+        if let Some((_, general)) = contact.open.iter().find(|(use_, _)| *use_ == Use::General) {
+            match general.in_flight() {
+                0 if contact.is_in_doubt(general) => general.close(),
+                _ if contact.is_in_doubt(general) => return Standing::Silent,
+                _ if general.throttled_until().is_some() => return Standing::Throttling,
+                requests => return Standing::InUse(requests),
+            }
+        }
+        match contact.timed_out_at {
+            _ if contact.open.iter().any(|(_, connection)| !contact.is_in_doubt(connection)) => Standing::InUse(0),
+            Some(_) => Standing::Silent,
+            None => Standing::Unused,
+        }
+    }
+
+    /// Closes those connections to a coordinator that are in doubt, so that the requests on them go
+    /// to its successor. Fetches stay, because they are for the broker as a leader.
+    pub(super) fn give_up_coordinator(&self, broker: i32) {
+        let contact = self.contact(broker);
+        for (_, connection) in contact.open.iter().filter(|(use_, connection)| *use_ != Use::Fetch && contact.is_in_doubt(connection)) {
+            connection.close();
+        }
     }
 
     /// Closes all connections.
     pub(super) fn close(&self) {
-        let slots = std::mem::take(&mut *self.slots.lock().unwrap_or_else(std::sync::PoisonError::into_inner));
-        for slot in slots.into_values() {
-            if let Ok(slot) = slot.try_lock()
-                && let Some(connection) = &slot.connection
-            {
-                connection.close();
-            }
+        let slots = std::mem::take(&mut *self.slots());
+        for connection in slots.into_values().filter_map(|slot| slot.connection) {
+            connection.close();
         }
     }
 }

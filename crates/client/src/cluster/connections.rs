@@ -12,24 +12,31 @@ use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
 use crate::lost_brokers::LostBrokers;
 use crate::metadata::Broker;
-use crate::pool::{self, Use, connect_any, first_of};
+use crate::pool::{self, Standing, Use, connect_any, first_of};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 
 impl Cluster {
-    /// Returns the connection that is easiest to get: an open one, otherwise one to any known
-    /// broker, otherwise one to a bootstrap server.
+    /// Returns a connection to the least loaded of the brokers in use, otherwise to any known
+    /// broker, otherwise to a bootstrap server. A broker that has left a request unanswered comes
+    /// after the other known ones.
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
-        if let Some(connection) = self.inner.pool.least_loaded() {
+        let metadata = self.metadata();
+        let mut brokers: Vec<(Standing, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.standing(it.id), it)).collect();
+        // Chance decides among equals. So clients that start together spread over the brokers, and
+        // none depends on one that is cut off from the controller.
+        if brokers.len() > 1 {
+            let mut random = Random::from_entropy();
+            for last in 1..brokers.len() {
+                brokers.swap(last, random.below(last as u64 + 1) as usize);
+            }
+            brokers.sort_by_key(|(standing, _)| *standing);
+        }
+        if let Some(connection) = brokers.first().and_then(|(_, best)| self.inner.pool.open(best.id, Use::General)) {
             return Ok(self.lent(connection));
         }
-        let mut brokers: Vec<Broker> = self.metadata().brokers.values().cloned().collect();
-        if !brokers.is_empty() {
-            // With a random first broker, clients that start together spread over all of them.
-            let first = Random::from_entropy().below(brokers.len() as u64) as usize;
-            brokers.rotate_left(first);
-        }
+        let brokers: Vec<Broker> = brokers.into_iter().map(|(_, broker)| broker.clone()).collect();
         let may_bootstrap = brokers.is_empty() || self.inner.rebootstrap_after.is_some();
         let attempts = brokers.into_iter().map(|broker| {
             let cluster = self.clone();

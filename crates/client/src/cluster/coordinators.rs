@@ -93,10 +93,12 @@ impl Cluster {
         id
     }
 
-    /// Makes the next call look up the coordinator again.
+    /// Makes the next call look up the coordinator again. If it has left a request unanswered, the
+    /// other requests that wait for it fail too, so that they can go to its successor.
     pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
-        if let Ok(mut cache) = self.inner.coordinators.lock() {
-            cache.remove(&(kind, key.to_owned()));
+        let forgotten = self.inner.coordinators.lock().ok().and_then(|mut cache| cache.remove(&(kind, key.to_owned())));
+        if let Some(broker) = forgotten {
+            self.inner.pool.give_up_coordinator(broker);
         }
     }
 }

@@ -427,18 +427,19 @@ impl Cluster {
         self.metadata().topic_by_id(topic_id).map(|topic| topic.name.clone())
     }
 
-    /// Does what is necessary before another attempt, apart from waiting: forgets the topic or the
-    /// coordinator.
+    /// Does what is necessary before another attempt, apart from waiting: expires the topic, or
+    /// forgets the coordinator.
     pub async fn recover(&self, error: &ClientError, topic: Option<&str>, coordinator: Option<(CoordinatorKind, &str)>) {
         match error.recovery() {
             Recovery::RefreshMetadata => {
-                match topic {
-                    Some(topic) => self.forget_topic(topic),
-                    // This may fail for the same reason as the call. The next attempt will show it.
-                    None => drop(self.refresh(Topics::None, AutoCreate::Never).await),
-                }
                 if let Some((kind, key)) = coordinator {
                     self.forget_coordinator(kind, key);
+                }
+                match topic {
+                    // The leader epochs stay, so that an older answer cannot replace them.
+                    Some(topic) => self.expire_topic(topic),
+                    // This may fail for the same reason as the call. The next attempt will show it.
+                    None => drop(self.refresh(Topics::None, AutoCreate::Never).await),
                 }
             }
             Recovery::FindCoordinator => {

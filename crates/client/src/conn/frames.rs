@@ -74,6 +74,7 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
             let mut state = shared.state();
             state.responses += 1;
             state.last_used = Instant::now();
+            state.answered_at = state.last_used;
             state.pending.remove(&correlation_id)
         };
         match sender {

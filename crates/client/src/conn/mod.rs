@@ -147,6 +147,10 @@ struct State {
     pending: HashMap<i32, oneshot::Sender<ResponseBytes>>,
     /// When a request was last queued or a response last arrived.
     last_used: Instant,
+    /// When a response last arrived.
+    answered_at: Instant,
+    /// When a request timed out, which closed the connection.
+    timed_out_at: Option<Instant>,
     /// The number of responses received so far.
     responses: u64,
     /// Nothing is sent before this moment (KIP-219).
@@ -242,6 +246,7 @@ impl Shared {
                 return;
             }
             state.closed = Some(reason.clone());
+            state.timed_out_at = (reason == Disconnect::RequestTimedOut).then(Instant::now);
             std::mem::take(&mut state.pending)
         };
         for sender in pending.into_values() {
@@ -446,6 +451,8 @@ impl Connection {
             next_correlation_id: FIRST_CORRELATION_ID,
             pending: HashMap::new(),
             last_used: Instant::now(),
+            answered_at: Instant::now(),
+            timed_out_at: None,
             responses: 0,
             throttled_until: None,
             closed: None,
@@ -529,6 +536,16 @@ impl Connection {
 
     pub fn is_closed(&self) -> bool {
         self.handle.shared.state().closed.is_some()
+    }
+
+    /// Returns when a request timed out, if that has ended the connection.
+    pub(super) fn timed_out_at(&self) -> Option<Instant> {
+        self.handle.shared.state().timed_out_at
+    }
+
+    /// Returns whether a response has arrived after `moment`.
+    pub(super) fn has_answered_since(&self, moment: Instant) -> bool {
+        self.handle.shared.state().answered_at > moment
     }
 
     /// Returns the end of the pause that the broker asked for; queued requests wait until then.

@@ -20,7 +20,7 @@ use super::assignors::{Assignor, Member, TopicRacks};
 use super::commits::Positions;
 use super::state::{self, Permission};
 use super::{RebalanceEvent, Shared, protocol};
-use crate::cluster::{CoordinatorKind, Topics};
+use crate::cluster::{Cluster, CoordinatorKind, Topics};
 use crate::common::topic_partition::TopicPartition;
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
@@ -32,6 +32,7 @@ use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use crate::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
 };
+use crate::retry::Recovery;
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// A join takes as long as the slowest member needs. This is the additional time for the
@@ -125,7 +126,7 @@ impl Group {
                 }
                 Err(error) => {
                     let fenced = error.is(ErrorCode::FencedInstanceId);
-                    self.recover(&error).await;
+                    self.recover(&error);
                     if fenced {
                         self.lose();
                         self.shared.fail(error.into());
@@ -146,13 +147,19 @@ impl Group {
         }
     }
 
-    async fn recover(&self, error: &ClientError) {
-        self.shared.cluster.recover(error, None, Some((CoordinatorKind::Group, &self.id))).await;
+    fn recover(&self, error: &ClientError) {
+        if matches!(error.recovery(), Recovery::RefreshMetadata | Recovery::FindCoordinator) {
+            self.shared.cluster.forget_coordinator(CoordinatorKind::Group, &self.id);
+        }
     }
 
     async fn connection(&self, use_: Use) -> Result<Connection, ClientError> {
-        let coordinator = self.shared.cluster.coordinator(CoordinatorKind::Group, &self.id).await?;
-        self.shared.cluster.connection(coordinator, use_).await
+        self.connection_in(&self.shared.cluster, use_).await
+    }
+
+    async fn connection_in(&self, cluster: &Cluster, use_: Use) -> Result<Connection, ClientError> {
+        let coordinator = cluster.coordinator(CoordinatorKind::Group, &self.id).await?;
+        cluster.connection(coordinator, use_).await
     }
 
     fn member(&self) -> state::Member {
@@ -520,7 +527,12 @@ impl Group {
             group_instance_id: self.shared.settings.group_instance_id.clone(),
             ..Default::default()
         };
-        let sent = async { Ok::<_, ClientError>(self.connection(use_).await?.send(&request).await?) };
+        // A coordinator that is silent until the session ends is given up. Its successor began a new
+        // session when it took over, and the member has to find it within that one.
+        let session = self.shared.settings.session_timeout;
+        let rest_of_session = session.saturating_sub(self.shared.settings.heartbeat_interval).max(session / 2);
+        let cluster = self.shared.cluster.until(self.last_beat + rest_of_session);
+        let sent = async { Ok::<_, ClientError>(self.connection_in(&cluster, use_).await?.send(&request).await?) };
         let error = match sent.await {
             Ok(response) => match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => return Beat::Fine,
@@ -540,10 +552,11 @@ impl Group {
                 }
                 code => ClientError::from(code),
             },
+            Err(ClientError::TimedOut { .. }) => ErrorCode::CoordinatorNotAvailable.into(),
             Err(error) => error,
         };
         tracing::debug!(%error, "a heartbeat failed");
-        self.recover(&error).await;
+        self.recover(&error);
         if !error.recovery().is_retriable() {
             self.shared.fail(error.into());
             return Beat::Fine;

@@ -343,7 +343,7 @@ impl Producer {
                 Err(_) => return Err(self.no_metadata(record, self.shared.accumulator().partitions_of(record.topic), None)),
             };
             // The topic may have got more partitions since the metadata was fetched.
-            self.cluster.forget_topic(record.topic);
+            self.cluster.expire_topic(record.topic);
             let pause = self.cluster.backoff().pause(failures);
             failures += 1;
             if Instant::now() + pause >= deadline {
