@@ -28,6 +28,7 @@ mod offsets;
 mod places;
 mod positions;
 mod protocol;
+mod seen_epochs;
 mod settings;
 mod state;
 

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use tokio::time::timeout;
+
 use super::{ConsumerError, OffsetAndMetadata, Shared};
 use crate::cluster::CoordinatorKind;
 use crate::common::topic_partition::TopicPartition;
@@ -15,6 +17,8 @@ use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, O
 
 /// The last version that identifies topics by name.
 const LAST_BY_NAME: i16 = 9;
+/// The first version with which a member of a KIP-848 group names itself.
+const FIRST_WITH_MEMBER: i16 = 9;
 
 /// Returns the group's committed offsets of some partitions; those without one are left out.
 pub(super) async fn committed(
@@ -24,9 +28,10 @@ pub(super) async fn committed(
     let group = shared.settings.group_id.as_deref().ok_or(ConsumerError::NoGroup)?;
     let mut attempts = shared.cluster.attempts("committed");
     loop {
-        let error = match committed_once(shared, group, partitions).await {
-            Ok(found) => return Ok(found),
-            Err(error) => error,
+        let error = match timeout(attempts.remaining(), committed_once(shared, group, partitions)).await {
+            Ok(Ok(found)) => return Ok(found),
+            Ok(Err(error)) => error,
+            Err(_) => ErrorCode::RequestTimedOut.into(),
         };
         attempts.pause(error.clone()).await?;
         shared.cluster.recover(&error, None, Some((CoordinatorKind::Group, group))).await;
@@ -55,7 +60,13 @@ pub(super) async fn committed_once(
             ..Default::default()
         });
         let topics = Some(topics.collect());
-        request.groups = vec![OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() }];
+        let mut asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
+        let member = shared.state().member.clone();
+        // With the member's epoch, a former coordinator refuses instead of telling old offsets.
+        if shared.settings.by_consumer_protocol && version >= FIRST_WITH_MEMBER && member.generation >= 0 {
+            (asked.member_id, asked.member_epoch) = (Some(member.id), member.generation);
+        }
+        request.groups = vec![asked];
     } else {
         let topics = topics.into_iter().map(|(name, partition_indexes)| OffsetFetchRequestTopic {
             name: name.to_owned(),
@@ -81,6 +92,10 @@ pub(super) async fn committed_once(
     };
     if version >= 8 {
         for answer in response.groups.into_iter().filter(|answer| answer.group_id == group) {
+            if let code @ (ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId) = ErrorCode::from_code(answer.error_code) {
+                // Either the coordinator or the member is behind. The next heartbeat shows which.
+                return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, Some(code.message().to_owned())).into());
+            }
             ApiError::check(answer.error_code, None)?;
             for topic in answer.topics {
                 for it in topic.partitions {
@@ -95,6 +110,12 @@ pub(super) async fn committed_once(
                 take(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)?;
             }
         }
+    }
+    let metadata = shared.cluster.metadata();
+    let mut state = shared.state();
+    for (partition, offset) in &found {
+        let topic_id = metadata.topic(&partition.topic).map(|topic| topic.id).unwrap_or_default();
+        state.seen_epochs.note(partition, topic_id, offset.leader_epoch);
     }
     Ok(found)
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::commits::{Position, Positions};
 use super::fetched::{Fetched, Visit};
 use super::places::Place;
+use super::seen_epochs::SeenEpochs;
 use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata};
 use crate::common::pattern::Pattern;
 use crate::common::topic_partition::TopicPartition;
@@ -81,6 +82,8 @@ pub(super) struct Assigned {
     pub(super) fetch_offset: i64,
     /// The leader epoch in which the position was last validated.
     pub(super) checked_epoch: Option<i32>,
+    /// The last leader and its epoch under `topic_id`, until a request to it fails.
+    pub(super) leader: Option<(i32, i32)>,
     pub(super) waiting: u32,
     pub(super) paused: bool,
     /// Set while a rebalance revokes the partition: it is neither fetched nor returned to the
@@ -108,6 +111,7 @@ impl Assigned {
             offset_epoch: None,
             fetch_offset: -1,
             checked_epoch: None,
+            leader: None,
             waiting: 0,
             paused: false,
             revoking: false,
@@ -146,6 +150,7 @@ impl Assigned {
 
     /// Delays the next request about this partition.
     pub(super) fn back_off(&mut self, pause: Duration) {
+        self.leader = None;
         self.retry_at = Some(Instant::now() + pause);
         self.failures = self.failures.saturating_add(1);
     }
@@ -199,6 +204,7 @@ pub(super) struct State {
     pub(super) auto_committing: bool,
     /// How often partitions were removed. Another member may have got them since.
     pub(super) losses: u64,
+    pub(super) seen_epochs: SeenEpochs,
 }
 
 impl State {
@@ -206,8 +212,8 @@ impl State {
         &self.assigned
     }
 
-    pub(super) fn assigned_mut(&mut self) -> impl Iterator<Item = (&TopicPartition, &mut Assigned)> {
-        self.assigned.iter_mut()
+    pub(super) fn assigned_with_epochs(&mut self) -> (impl Iterator<Item = (&TopicPartition, &mut Assigned)>, &mut SeenEpochs) {
+        (self.assigned.iter_mut(), &mut self.seen_epochs)
     }
 
     pub(super) fn partition_mut(&mut self, partition: &TopicPartition) -> Option<&mut Assigned> {
@@ -236,12 +242,17 @@ impl State {
         }
         // The partitions that are left in the old assignment are not in the new one.
         self.losses += u64::from(!self.assigned.is_empty());
-        self.assigned = next;
+        for partition in std::mem::replace(&mut self.assigned, next).keys() {
+            self.seen_epochs.forget(partition);
+        }
         self.drop_stale();
     }
 
     /// Returns the partitions whose position belongs to a topic that was deleted and created again.
     /// A position without a known topic now belongs to the topic in `metadata`.
+    ///
+    /// Another id alone does not prove this, because a broker that is cut off from the controller
+    /// may name a former one. So the position stays for as long as its leader serves it.
     pub(super) fn of_replaced_topics(&mut self, metadata: &Metadata) -> Vec<TopicPartition> {
         let mut replaced = Vec::new();
         for (partition, assigned) in &mut self.assigned {
@@ -249,7 +260,8 @@ impl State {
             let Some(id) = id else { continue };
             if assigned.topic_id.is_zero() || assigned.position().is_none() {
                 assigned.topic_id = id;
-            } else if assigned.waiting == 0 {
+                assigned.leader = None;
+            } else if assigned.waiting == 0 && assigned.leader.is_none_or(|(leader, _)| !metadata.brokers.contains_key(&leader)) {
                 // The waiting records are returned first.
                 replaced.push(partition.clone());
             }
@@ -264,7 +276,9 @@ impl State {
 
     /// Sets a partition's position. Returns false if the partition is not assigned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64, epoch: Option<i32>) -> bool {
-        self.restart(partition, Need::Nothing, offset, epoch)
+        let is_assigned = self.restart(partition, Need::Nothing, offset, epoch);
+        self.seen_epochs.note(partition, Uuid::ZERO, epoch.filter(|_| is_assigned));
+        is_assigned
     }
 
     /// Removes a partition's position until `need` is met. Returns false if the partition is not

@@ -109,6 +109,9 @@ fn take_answer(shared: &Shared, asked: &Asked, data: PartitionData) -> Result<()
     let mut guard = shared.state();
     let state = &mut *guard;
     let Some(assigned) = state.current(&asked.partition, asked.serial).filter(|it| it.fetch_offset == asked.offset) else { return Ok(()) };
+    if asked.is_overtaken(assigned) {
+        return Ok(());
+    }
     let pause = shared.cluster.backoff().pause(assigned.failures);
     let code = ErrorCode::from_code(data.error_code);
     match code {

@@ -30,6 +30,9 @@ impl Driver {
         for asked in asked {
             let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
             assigned.asked = false;
+            if asked.is_overtaken(assigned) {
+                continue;
+            }
             match &result {
                 Ok(found) => {
                     assigned.succeeded();
@@ -67,6 +70,9 @@ impl Driver {
         for asked in asked {
             let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
             assigned.asked = false;
+            if asked.is_overtaken(assigned) {
+                continue;
+            }
             let found = match &result {
                 Ok(found) => found.get(&asked.partition).copied().unwrap_or(Err(ErrorCode::UnknownServerError)).map_err(ClientError::from),
                 Err(error) => Err(error.clone()),
@@ -125,6 +131,9 @@ impl Driver {
         for asked in asked {
             let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
             assigned.asked = false;
+            if asked.is_overtaken(assigned) {
+                continue;
+            }
             if let Some(error) = &error {
                 if error.recovery() == Recovery::RefreshMetadata {
                     forget.insert(asked.partition.topic.clone());

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use super::fetch_session::FetchSession;
 use super::places::{self, Place, Sought};
+use super::seen_epochs::SeenEpochs;
 use super::state::{Assigned, MAX_WAITING, Need, Subscription};
 use super::{ConsumerError, OffsetAndMetadata, Shared, offsets};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
@@ -66,6 +67,13 @@ impl Asked {
             topic_id: assigned.topic_id,
         }
     }
+
+    /// Returns whether the request went to a leader, or was about a topic, that has a successor by
+    /// now.
+    fn is_overtaken(&self, assigned: &Assigned) -> bool {
+        let by_leader = self.leader_epoch >= 0 && assigned.leader.is_some_and(|(_, epoch)| epoch > self.leader_epoch);
+        by_leader || (!self.topic_id.is_zero() && self.topic_id != assigned.topic_id)
+    }
 }
 
 /// What the assigned partitions need next, by the broker that has it.
@@ -73,6 +81,8 @@ impl Asked {
 struct Plan {
     /// Topics whose metadata is missing, too old or without a leader.
     unknown: BTreeSet<String>,
+    /// Whether the metadata of some partition does not fit its position.
+    is_outdated: bool,
     committed: Vec<Asked>,
     places: BTreeMap<i32, Vec<(Asked, Place)>>,
     validations: BTreeMap<i32, Vec<Asked>>,
@@ -94,6 +104,8 @@ struct Driver {
     metadata_asked: bool,
     metadata_retry_at: Option<Instant>,
     metadata_failures: u32,
+    /// See [`Plan::is_outdated`].
+    metadata_is_outdated: bool,
     /// When the client last requested the topics of a subscription, and which topics these were.
     subscribed_at: Option<Instant>,
     subscribed: Option<BTreeSet<String>>,
@@ -109,6 +121,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         metadata_asked: false,
         metadata_retry_at: None,
         metadata_failures: 0,
+        metadata_is_outdated: false,
         subscribed_at: None,
         subscribed: None,
     };
@@ -165,11 +178,14 @@ impl Driver {
                 state.look_for(&partition, Need::Policy);
             }
             let mut plan = Plan::default();
-            for (partition, assigned) in state.assigned_mut() {
+            let (partitions, epochs) = state.assigned_with_epochs();
+            for (partition, assigned) in partitions {
+                plan.choose_leader(&shared, &metadata, epochs, partition, assigned);
                 plan.add(&shared, &metadata, partition, assigned, now);
             }
             (plan, state.subscription.clone())
         };
+        self.metadata_is_outdated = plan.is_outdated;
         if !plan.without_offset.is_empty() {
             shared.fail(ConsumerError::NoOffsetForPartition(plan.without_offset));
         }
@@ -274,13 +290,13 @@ impl Driver {
 
     fn finish_metadata(&mut self, names: Option<BTreeSet<String>>, result: Result<MetadataResponse, ClientError>) {
         self.metadata_asked = false;
-        let mut failed = None;
+        let mut failed = self.metadata_is_outdated;
         match result {
             Err(error) => {
                 if !error.recovery().is_retriable() {
-                    self.shared.fail(error.clone().into());
+                    self.shared.fail(error.into());
                 }
-                failed = Some(error);
+                failed = true;
             }
             Ok(response) => {
                 for topic in &response.topics {
@@ -288,16 +304,15 @@ impl Driver {
                     let code = ErrorCode::from_code(topic.error_code);
                     if code.is_error() {
                         tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
-                        let error = ClientError::from(code);
                         // Other errors may be temporary, for example a policy that does not allow
                         // the broker to create the topic yet.
                         let is_final = matches!(code, ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed);
                         if is_final && names.is_some() {
-                            self.shared.fail(error.clone().into());
+                            self.shared.fail(ClientError::from(code).into());
                         }
-                        failed = Some(error);
+                        failed = true;
                     } else if topic.partitions.iter().any(|partition| partition.leader_id < 0) {
-                        failed = Some(ErrorCode::LeaderNotAvailable.into());
+                        failed = true;
                     }
                 }
                 let subscription = self.shared.state().subscription.clone();
@@ -316,8 +331,8 @@ impl Driver {
         }
         // The pause also applies after a success, because what is still missing was missing a
         // moment ago.
-        let pause = self.pause(if failed.is_some() { self.metadata_failures } else { 0 });
-        self.metadata_failures = if failed.is_some() { self.metadata_failures.saturating_add(1) } else { 0 };
+        let pause = self.pause(if failed { self.metadata_failures } else { 0 });
+        self.metadata_failures = if failed { self.metadata_failures.saturating_add(1) } else { 0 };
         self.metadata_retry_at = Some(Instant::now() + pause);
         self.shared.group_wake.notify_one();
     }
@@ -336,14 +351,35 @@ impl Driver {
 }
 
 impl Plan {
+    /// Decides which broker counts as a partition's leader, and whether that needs newer metadata.
+    fn choose_leader(
+        &mut self,
+        shared: &Shared,
+        metadata: &Metadata,
+        epochs: &mut SeenEpochs,
+        partition: &TopicPartition,
+        assigned: &mut Assigned,
+    ) {
+        let topic = metadata.topic(&partition.topic);
+        // See `State::of_replaced_topics`.
+        let is_another_topic = topic.is_some_and(|topic| !topic.id.is_zero() && topic.id != assigned.topic_id);
+        if !is_another_topic {
+            assigned.leader = metadata.leader(partition);
+        }
+        if assigned.leader.is_some_and(|(_, epoch)| epochs.is_outdated(partition, assigned.topic_id, epoch)) {
+            assigned.leader = None;
+            self.is_outdated = true;
+        }
+        self.is_outdated |= is_another_topic;
+        let is_old = topic.is_none_or(|topic| topic.fetched.elapsed() >= shared.settings.metadata_max_age);
+        if is_old || is_another_topic || assigned.leader.is_none() {
+            self.unknown.insert(partition.topic.clone());
+        }
+    }
+
     /// Adds what one partition needs, and marks it as requested.
     fn add(&mut self, shared: &Shared, metadata: &Metadata, partition: &TopicPartition, assigned: &mut Assigned, now: Instant) {
         let settings = &shared.settings;
-        let stale = metadata.topic(&partition.topic).is_none_or(|topic| topic.fetched.elapsed() >= settings.metadata_max_age);
-        let leader = metadata.leader(partition);
-        if stale || leader.is_none() {
-            self.unknown.insert(partition.topic.clone());
-        }
         if let Some(at) = assigned.retry_at.filter(|at| *at > now) {
             self.next = Some(self.next.map_or(at, |next| next.min(at)));
         }
@@ -367,15 +403,15 @@ impl Plan {
             };
             assigned.need = Need::Find(place);
         }
-        let Some((leader, epoch)) = leader else { return };
+        let Some((leader, epoch)) = assigned.leader else { return };
         if let Need::Find(place) = assigned.need {
             self.places.entry(leader).or_default().push((Asked::new(partition, assigned, epoch), place));
             assigned.asked = true;
             return;
         }
         let unchecked = assigned.offset_epoch.is_some() && epoch >= 0 && assigned.checked_epoch != Some(epoch);
-        // Only records that the caller has got can be validated by their epoch. Waiting ones are
-        // dropped and fetched again.
+        // Only records that the caller has got can be validated by their epoch, so the waiting
+        // ones come first.
         if unchecked && assigned.waiting == 0 {
             assigned.need = Need::Validation;
             self.validations.entry(leader).or_default().push(Asked::new(partition, assigned, epoch));

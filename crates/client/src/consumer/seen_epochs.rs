@@ -1,0 +1,71 @@
+//! The leader epochs that came with committed offsets and seeks. Metadata with an older epoch names
+//! a former leader, whose log may end before the offset; its answer would reset the position.
+//!
+//! Source: `Metadata.updateLastSeenEpochIfNewer`; KIP-320.
+
+use std::collections::BTreeMap;
+
+use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+
+struct Seen {
+    epoch: i32,
+    /// Zero if it was unknown, until the epoch is compared with metadata.
+    topic_id: Uuid,
+    has_warned: bool,
+}
+
+#[derive(Default)]
+pub(super) struct SeenEpochs(BTreeMap<TopicPartition, Seen>);
+
+impl SeenEpochs {
+    pub(super) fn note(&mut self, partition: &TopicPartition, topic_id: Uuid, epoch: Option<i32>) {
+        if let Some(epoch) = epoch
+            && self.0.get(partition).is_none_or(|seen| seen.epoch < epoch)
+        {
+            self.0.insert(partition.clone(), Seen { epoch, topic_id, has_warned: false });
+        }
+    }
+
+    pub(super) fn forget(&mut self, partition: &TopicPartition) {
+        self.0.remove(partition);
+    }
+
+    /// Returns whether a later leader than that of `leader_epoch` is known to exist. The epoch is
+    /// negative if the brokers are too old to tell it.
+    pub(super) fn is_outdated(&mut self, partition: &TopicPartition, topic_id: Uuid, leader_epoch: i32) -> bool {
+        let Some(seen) = self.0.get_mut(partition) else { return false };
+        if leader_epoch < 0 {
+            return false;
+        }
+        // The cached metadata never goes back, and the epochs of another topic begin again.
+        if leader_epoch >= seen.epoch || (!seen.topic_id.is_zero() && seen.topic_id != topic_id) {
+            self.forget(partition);
+            return false;
+        }
+        seen.topic_id = topic_id;
+        if !std::mem::replace(&mut seen.has_warned, true) {
+            tracing::warn!(
+                "an offset of {partition} has the leader epoch {}, but the brokers name {leader_epoch}: waiting for newer metadata; if the \
+                 offset comes from another cluster, commit it without its epoch",
+                seen.epoch
+            );
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_epoch_of_a_deleted_topic_does_not_hold_up_its_successor() {
+        let (partition, mut epochs) = (TopicPartition::new("t", 0), SeenEpochs::default());
+        epochs.note(&partition, Uuid::ZERO, Some(5));
+        epochs.note(&partition, Uuid::ZERO, Some(2));
+        assert!(epochs.is_outdated(&partition, Uuid::from_u128(7), 4));
+        assert!(!epochs.is_outdated(&partition, Uuid::from_u128(7), -1));
+        assert!(!epochs.is_outdated(&partition, Uuid::from_u128(8), 0));
+    }
+}

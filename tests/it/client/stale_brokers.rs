@@ -1,0 +1,190 @@
+//! Brokers that are cut off from the controller: they answer, but with what was true before.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use ottla::client::cluster::{AutoCreate, Cluster, Topics};
+use ottla::client::config::{ClientConfig, ClientKind};
+use ottla::client::pool::Use;
+use ottla::common::uuid::Uuid;
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::fetch_response::PartitionData;
+use ottla::protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+};
+use ottla::protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
+use ottla::protocol::messages::{
+    FetchRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
+
+use super::consumer::{batch, consumer, coordinator, fetched, from_log, partition, read, with_log};
+use super::fake_broker::{Action, Bound, FakeBroker, Gate, metadata, metadata_for};
+
+async fn connect(broker: &FakeBroker) -> Cluster {
+    let config = ClientConfig::with_servers(ClientKind::Consumer, &broker.servers()).expect("valid");
+    Cluster::connect(&config, "test").await.expect("connects")
+}
+
+async fn refresh(cluster: &Cluster) {
+    cluster.refresh(Topics::Named(&["t".to_owned()]), AutoCreate::Never).await.expect("answered");
+}
+
+#[tokio::test]
+async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() {
+    let (stale, healthy) = (Bound::new().await, Bound::new().await);
+    let brokers = [(1, stale.port()), (2, healthy.port())];
+    let stale = stale.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers, &[("t", &[1])], 0))).start();
+    let _healthy =
+        healthy.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers[1..], &[("t", &[2])], 1))).start();
+    let cluster = connect(&stale).await;
+    cluster.connection(2, Use::Fetch).await.expect("connects");
+    // Each request goes to the healthy broker with a chance of one half.
+    for _ in 0..64 {
+        refresh(&cluster).await;
+    }
+    assert_eq!(cluster.metadata().leader(&partition()), Some((2, 1)));
+    let asked = stale.requests::<MetadataRequest>().len();
+    for _ in 0..20 {
+        refresh(&cluster).await;
+    }
+    assert_eq!(stale.requests::<MetadataRequest>().len(), asked);
+}
+
+#[tokio::test]
+async fn an_error_does_not_make_the_client_believe_older_metadata() {
+    let bound = Bound::new().await;
+    let brokers = [(1, bound.port())];
+    let mut asked = 0;
+    let bound = bound.on::<MetadataRequest>(move |request, _| {
+        asked += 1;
+        let (leaders, epoch): (&[i32], i32) = if asked == 2 { (&[1, 1], 5) } else { (&[1], 4) };
+        metadata_for(&request, metadata(&brokers, &[("t", leaders)], epoch))
+    });
+    let broker = bound.start();
+    let cluster = connect(&broker).await;
+    assert_eq!(cluster.leader(&partition()).await, Ok((1, 5)));
+    cluster.recover(&ErrorCode::NotLeaderOrFollower.into(), Some("t"), None).await;
+    assert_eq!(cluster.leader(&partition()).await, Ok((1, 5)));
+    assert_eq!(broker.requests::<MetadataRequest>().len(), 3);
+}
+
+/// The group has committed offset 3 in leader epoch 1. The broker believes in epoch 0, in which its log ends before that offset, until
+/// it has been asked for metadata five times after it told the offset.
+async fn behind_the_commit() -> FakeBroker {
+    let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
+    let port = bound.port();
+    let since_told = Arc::new(AtomicUsize::new(0));
+    let told = Arc::clone(&since_told);
+    let bound = bound.on::<OffsetFetchRequest>(move |_, _| {
+        told.fetch_max(1, Ordering::SeqCst);
+        let partitions = vec![OffsetFetchResponsePartitions { committed_offset: 3, committed_leader_epoch: 1, ..Default::default() }];
+        let topics = vec![OffsetFetchResponseTopics { name: "t".to_owned(), partitions, ..Default::default() }];
+        let groups = vec![OffsetFetchResponseGroup { group_id: "g".to_owned(), topics, ..Default::default() }];
+        Action::Answer(OffsetFetchResponse { groups, ..Default::default() })
+    });
+    let bound = bound.on::<MetadataRequest>(move |request, _| {
+        let asked = since_told.load(Ordering::SeqCst);
+        since_told.store(asked + usize::from(asked > 0), Ordering::SeqCst);
+        metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], i32::from(asked > 5)))
+    });
+    let bound = bound.on::<OffsetForLeaderEpochRequest>(|request, _| {
+        let (leader_epoch, end_offset) = if request.topics[0].partitions[0].current_leader_epoch == 0 { (-1, -1) } else { (1, 5) };
+        let partitions = vec![EpochEndOffset { leader_epoch, end_offset, ..Default::default() }];
+        let topics = vec![OffsetForLeaderTopicResult { topic: "t".to_owned(), partitions, ..Default::default() }];
+        Action::Answer(OffsetForLeaderEpochResponse { topics, ..Default::default() })
+    });
+    let log = [(0, 2, batch(0, &["a", "b"])), (2, 5, batch(2, &["c", "d", "e"]))];
+    let bound = bound.on::<FetchRequest>(move |request, _| {
+        let asked = &request.topics[0].partitions[0];
+        match (asked.current_leader_epoch, asked.fetch_offset) {
+            (0, 3..) => fetched(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }),
+            (0, 2) | (_, 5) => Action::Silence,
+            _ => fetched(&request, |offset| from_log(&log, offset)),
+        }
+    });
+    bound.start()
+}
+
+#[tokio::test]
+async fn a_committed_offset_waits_for_metadata_that_is_as_new_as_its_epoch() {
+    for policy in ["earliest", "none"] {
+        let broker = behind_the_commit().await;
+        let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", policy)]).await;
+        consumer.subscribe(["t"]).expect("a group");
+        assert_eq!(read(&consumer, 1).await[0].0, 3, "{policy}");
+    }
+}
+
+#[tokio::test]
+async fn a_seek_without_an_epoch_waits_for_the_epoch_of_an_offset_that_the_caller_has_read() {
+    let broker = behind_the_commit().await;
+    let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "earliest")]).await;
+    let committed = consumer.committed(&[partition()]).await.expect("answered");
+    consumer.assign([partition()]);
+    consumer.seek(&partition(), committed[&partition()].offset).expect("assigned");
+    assert_eq!(read(&consumer, 1).await[0].0, 3);
+}
+
+#[tokio::test]
+async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_known_one() {
+    let (present, former) = (Uuid::from_u128(8), Uuid::from_u128(7));
+    let bound = with_log().await;
+    let port = bound.port();
+    let stale_answers = Arc::new(AtomicUsize::new(0));
+    let is_stale = Arc::new(AtomicBool::new(false));
+    let (counted, stale) = (Arc::clone(&stale_answers), Arc::clone(&is_stale));
+    let bound = bound.on::<MetadataRequest>(move |request, _| {
+        let mut all = metadata(&[(1, port)], &[("t", &[1])], 0);
+        let is_stale = stale.load(Ordering::SeqCst) && counted.fetch_add(1, Ordering::SeqCst) < 3;
+        all.topics[0].topic_id = if is_stale { former } else { present };
+        metadata_for(&request, all)
+    });
+    let log = [(0, 3, batch(0, &["a", "b", "c"])), (3, 5, batch(3, &["d", "e"]))];
+    let bound = bound.on::<FetchRequest>(move |request, _| {
+        let end = if stale_answers.load(Ordering::SeqCst) > 3 { 2 } else { 1 };
+        fetched(&request, |offset| from_log(&log[..end], offset))
+    });
+    let broker = bound.start();
+    let consumer = consumer(&broker, &[("auto.offset.reset", "earliest"), ("metadata.max.age.ms", "20")]).await;
+    consumer.assign([partition()]);
+    read(&consumer, 3).await;
+    is_stale.store(true, Ordering::SeqCst);
+    assert_eq!(read(&consumer, 1).await[0].0, 3);
+}
+
+#[tokio::test]
+async fn the_late_answer_of_a_former_leader_resets_nothing() {
+    let (old, new) = (with_log().await, with_log().await);
+    let brokers = [(1, old.port()), (2, new.port())];
+    let moved = Arc::new(AtomicBool::new(false));
+    let script = |bound: Bound| {
+        let moved = Arc::clone(&moved);
+        bound.on::<MetadataRequest>(move |request, _| {
+            let epoch = i32::from(moved.load(Ordering::SeqCst));
+            metadata_for(&request, metadata(&brokers, &[("t", &[1 + epoch])], epoch))
+        })
+    };
+    let after = |gate: &Gate, data: PartitionData| {
+        let gate = gate.clone();
+        move |request: FetchRequest, _| match fetched(&request, |_| data.clone()) {
+            Action::Answer(response) => Action::AnswerAfter(gate.clone(), response),
+            other => other,
+        }
+    };
+    let (late, later) = (Gate::new(), Gate::new());
+    let out_of_range = PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() };
+    let old = script(old).on::<FetchRequest>(after(&late, out_of_range)).start();
+    let new = script(new).on::<FetchRequest>(after(&later, from_log(&[(0, 4, batch(0, &["a", "b", "c", "d"]))], 0))).start();
+    let consumer = consumer(&old, &[("auto.offset.reset", "earliest"), ("metadata.max.age.ms", "20")]).await;
+    consumer.assign([partition()]);
+    consumer.seek(&partition(), 3).expect("assigned");
+    old.wait_for::<FetchRequest>(1).await;
+    moved.store(true, Ordering::SeqCst);
+    new.wait_for::<FetchRequest>(1).await;
+    late.open();
+    // The answer of the former leader has the time to arrive first.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    later.open();
+    assert_eq!(read(&consumer, 1).await[0].0, 3);
+}
