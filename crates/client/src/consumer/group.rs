@@ -24,6 +24,7 @@ use crate::cluster::{Cluster, CoordinatorKind, Topics};
 use crate::common::topic_partition::TopicPartition;
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
+use crate::metadata::Metadata;
 use crate::pool::Use;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -64,8 +65,9 @@ struct Group {
     cooperative: bool,
     /// The topics of the last join.
     joined: BTreeSet<String>,
-    /// Only in a leader: the number of partitions of each topic at the last assignment.
-    counted: Option<BTreeMap<String, usize>>,
+    /// Only in a leader: the topics of all members, each with its number of partitions at the last
+    /// assignment, which is 0 if it did not exist.
+    counted: BTreeMap<String, usize>,
     /// The last assignment, which the sticky assignor gets.
     last_assigned: Option<(Vec<TopicPartition>, i32)>,
     last_beat: Instant,
@@ -80,7 +82,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         id,
         cooperative,
         joined: BTreeSet::new(),
-        counted: None,
+        counted: BTreeMap::new(),
         last_assigned: None,
         last_beat: Instant::now(),
         reason: "",
@@ -171,7 +173,7 @@ impl Group {
     /// member that never returns.
     fn lose(&mut self) {
         let lost = self.shared.lose_partitions();
-        self.counted = None;
+        self.watch(BTreeMap::new());
         self.shared.tell(RebalanceEvent::Lost(lost));
     }
 
@@ -280,10 +282,13 @@ impl Group {
             state.member = state::Member { id: response.member_id.clone(), generation: response.generation_id };
         }
         self.joined = topics;
-        self.counted = None;
+        self.watch(BTreeMap::new());
         let name = response.protocol_name.clone().unwrap_or_default();
-        let assignments = match response.leader == response.member_id && !response.skip_assignment {
-            true => self.assign(&name, &response).await?,
+        let assignments = match response.leader == response.member_id {
+            true => match self.assign(&name, &response).await? {
+                Ok(assignments) => assignments,
+                Err(next) => return Ok(Some(next)),
+            },
             false => Vec::new(),
         };
         let request = SyncGroupRequest {
@@ -398,8 +403,13 @@ impl Group {
         }
     }
 
-    /// Assigns the partitions to the members. Only the leader does this.
-    async fn assign(&mut self, name: &str, response: &JoinGroupResponse) -> Result<Vec<SyncGroupRequestAssignment>, ClientError> {
+    /// Assigns the partitions to the members, and watches their topics from now on. Only the leader
+    /// does this.
+    async fn assign(
+        &mut self,
+        name: &str,
+        response: &JoinGroupResponse,
+    ) -> Result<Result<Vec<SyncGroupRequestAssignment>, Next>, ClientError> {
         let refuse = |what: String| ClientError::Api(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(what)));
         let assignor = Assignor::parse(name).ok_or_else(|| refuse(format!("the coordinator chose the unknown protocol {name}")))?;
         let mut members = Vec::new();
@@ -411,7 +421,12 @@ impl Group {
         wanted.sort();
         wanted.dedup();
         if !wanted.is_empty() {
-            self.shared.cluster.refresh(Topics::Named(&wanted), self.shared.settings.auto_create).await?;
+            let cluster = self.shared.cluster.clone();
+            let refreshing = cluster.refresh(Topics::Named(&wanted), self.shared.settings.auto_create);
+            match self.beating_until(Use::Coordinator, refreshing).await {
+                Ok(refreshed) => drop(refreshed?),
+                Err(next) => return Ok(Err(next)),
+            }
         }
         let metadata = self.shared.cluster.metadata();
         let mut topics = TopicRacks::new();
@@ -420,19 +435,23 @@ impl Group {
             let racks = topic.partitions.iter().map(|partition| partition.replicas.iter().filter_map(rack).collect());
             topics.insert(topic.name.clone(), racks.collect());
         }
-        self.counted = Some(self.count(&self.joined));
+        self.watch(wanted.iter().map(|name| (name.clone(), partition_count(&metadata, name))).collect());
+        if response.skip_assignment {
+            return Ok(Ok(Vec::new()));
+        }
         let assignment = assignor.assign(&topics, &members);
         let written = assignment.into_iter().map(|(member_id, partitions)| {
             let assignment = protocol::write_assignment(&partitions).map_err(|error| refuse(error.to_string()))?;
             Ok(SyncGroupRequestAssignment { member_id, assignment, ..Default::default() })
         });
-        written.collect()
+        written.collect::<Result<_, _>>().map(Ok)
     }
 
-    fn count(&self, topics: &BTreeSet<String>) -> BTreeMap<String, usize> {
-        let metadata = self.shared.cluster.metadata();
-        let counted = topics.iter().filter_map(|name| Some((name.clone(), metadata.topic(name)?.partitions.len())));
-        counted.collect()
+    /// Makes the driver keep the metadata of these topics up to date.
+    fn watch(&mut self, counted: BTreeMap<String, usize>) {
+        self.shared.state().group_topics = counted.keys().cloned().collect();
+        self.shared.wake.notify_one();
+        self.counted = counted;
     }
 
     /// Applies the assignment from the leader. Returns `Ok(Some)` if a cooperative member has given
@@ -491,7 +510,8 @@ impl Group {
                 self.reason = "the subscription has changed";
                 return Next::Join;
             }
-            if self.counted.as_ref().is_some_and(|counted| *counted != self.count(&topics)) {
+            let metadata = self.shared.cluster.metadata();
+            if self.counted.iter().any(|(name, count)| partition_count(&metadata, name) != *count) {
                 self.reason = "the topics' partitions have changed";
                 return Next::Join;
             }
@@ -592,4 +612,8 @@ impl Group {
             Err(_) => tracing::warn!(group = self.id, "leaving the group took too long: it may wait until the session times out"),
         }
     }
+}
+
+fn partition_count(metadata: &Metadata, topic: &str) -> usize {
+    metadata.topic(topic).map_or(0, |topic| topic.partitions.len())
 }

@@ -205,6 +205,8 @@ pub(super) struct State {
     /// How often partitions were removed. Another member may have got them since.
     pub(super) losses: u64,
     pub(super) seen_epochs: SeenEpochs,
+    /// Only in the leader of a classic group: the topics of all members.
+    pub(super) group_topics: BTreeSet<String>,
 }
 
 impl State {
@@ -223,6 +225,14 @@ impl State {
     /// Returns the partition, if a request with this `serial` still applies to it.
     pub(super) fn current(&mut self, partition: &TopicPartition, serial: u64) -> Option<&mut Assigned> {
         self.assigned.get_mut(partition).filter(|assigned| assigned.serial == serial)
+    }
+
+    /// Returns the subscription whose metadata the consumer has to keep up to date.
+    pub(super) fn watched(&self) -> Subscription {
+        match &self.subscription {
+            Subscription::Topics(topics) => Subscription::Topics(topics | &self.group_topics),
+            other => other.clone(),
+        }
     }
 
     fn serial(&mut self) -> u64 {

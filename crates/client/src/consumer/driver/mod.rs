@@ -183,7 +183,7 @@ impl Driver {
                 plan.choose_leader(&shared, &metadata, epochs, partition, assigned);
                 plan.add(&shared, &metadata, partition, assigned, now);
             }
-            (plan, state.subscription.clone())
+            (plan, state.watched())
         };
         self.metadata_is_outdated = plan.is_outdated;
         if !plan.without_offset.is_empty() {
@@ -302,7 +302,9 @@ impl Driver {
                 for topic in &response.topics {
                     let Some(name) = &topic.name else { continue };
                     let code = ErrorCode::from_code(topic.error_code);
-                    if code.is_error() {
+                    if code.is_error() && self.is_only_watched(name) {
+                        failed = true;
+                    } else if code.is_error() {
                         tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
                         // Other errors may be temporary, for example a policy that does not allow
                         // the broker to create the topic yet.
@@ -315,7 +317,7 @@ impl Driver {
                         failed = true;
                     }
                 }
-                let subscription = self.shared.state().subscription.clone();
+                let subscription = self.shared.state().watched();
                 self.subscribed = match subscription {
                     Subscription::Topics(topics) if names.as_ref().is_some_and(|names| names.is_superset(&topics)) => {
                         self.subscribed_at = Some(Instant::now());
@@ -335,6 +337,12 @@ impl Driver {
         self.metadata_failures = if failed { self.metadata_failures.saturating_add(1) } else { 0 };
         self.metadata_retry_at = Some(Instant::now() + pause);
         self.shared.group_wake.notify_one();
+    }
+
+    /// Returns whether only other members read a topic, so that its errors are theirs to report.
+    fn is_only_watched(&self, topic: &str) -> bool {
+        let state = self.shared.state();
+        state.group_topics.contains(topic) && !state.subscription.covers(topic)
     }
 
     /// Forgets the cached data that an error shows to be wrong.
