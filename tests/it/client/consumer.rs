@@ -235,7 +235,7 @@ async fn aborted_transactions_and_markers_are_left_out_of_what_is_read_committed
     }
 }
 
-fn assignment(partitions: &[i32]) -> Bytes {
+pub(super) fn assignment(partitions: &[i32]) -> Bytes {
     let mut writer = Writer::new();
     writer.i16(0);
     let topic = AssignedTopic { topic: "t".to_owned(), partitions: partitions.to_vec(), ..Default::default() };
@@ -305,9 +305,9 @@ pub(super) fn committed(request: &OffsetCommitRequest, code: ErrorCode) -> Actio
     Action::Answer(OffsetCommitResponse { topics: topics.collect(), ..Default::default() })
 }
 
-type Events = Arc<Mutex<Vec<RebalanceEvent>>>;
+pub(super) type Events = Arc<Mutex<Vec<RebalanceEvent>>>;
 
-async fn member(broker: &FakeBroker, assignor: &str) -> (Consumer, Events) {
+pub(super) async fn member(broker: &FakeBroker, assignor: &str) -> (Consumer, Events) {
     let properties =
         [("group.id", "g"), ("auto.offset.reset", "earliest"), ("heartbeat.interval.ms", "5"), ("partition.assignment.strategy", assignor)];
     let consumer = consumer(broker, &properties).await;
@@ -318,12 +318,12 @@ async fn member(broker: &FakeBroker, assignor: &str) -> (Consumer, Events) {
     (consumer, events)
 }
 
-fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
+pub(super) fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
     numbers.iter().map(|number| TopicPartition::new("t", *number)).collect()
 }
 
 /// Polls until the listener has heard of as many events.
-async fn hear(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
+pub(super) async fn hear(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
     while events.lock().expect("no panic").len() < count {
         consumer.poll(Duration::from_millis(5)).await.expect("no error");
     }

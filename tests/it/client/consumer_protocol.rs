@@ -183,6 +183,59 @@ async fn a_fenced_member_loses_its_partitions_and_joins_again_under_its_id() {
 }
 
 #[tokio::test]
+async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
+    let fences = Arc::new(AtomicBool::new(false));
+    let is_fenced = Arc::clone(&fences);
+    let mut last = 3;
+    let broker = coordinator(move |request| match request.member_epoch {
+        0 => {
+            last += 1;
+            fine(last, Some(&[0]))
+        }
+        4 if is_fenced.load(Ordering::SeqCst) => refused(ErrorCode::FencedMemberEpoch),
+        epoch => fine(epoch, None),
+    });
+    let broker = broker.await;
+    let (consumer, events) = consumer(&broker, &[("enable.auto.commit", "false")]).await;
+    consumer.subscribe(["t"]).expect("a group");
+    hear(&consumer, &events, 1).await;
+    let before = consumer.group_metadata().expect("a group");
+    fences.store(true, Ordering::SeqCst);
+    while events.lock().expect("no panic").len() < 2 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    // A member that does not wait has the time to join.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(consumer.group_metadata(), Ok(before));
+    assert_eq!(consumer.commit_sync().await, Err(ConsumerError::CommitFailed));
+    hear(&consumer, &events, 3).await;
+    assert_eq!(consumer.group_metadata().map(|group| group.generation_id), Ok(5));
+}
+
+#[tokio::test]
+async fn a_member_asks_for_committed_offsets_with_its_epoch() {
+    let broker = coordinator(|request| fine(4, (request.member_epoch == 0).then_some(&[0]))).await;
+    let (consumer, events) = consumer(&broker, &[]).await;
+    consumer.subscribe(["t"]).expect("a group");
+    hear(&consumer, &events, 1).await;
+    broker.wait_for::<OffsetFetchRequest>(1).await;
+    let asked = broker.requests::<OffsetFetchRequest>().remove(0).1.groups.remove(0);
+    assert_eq!(asked.member_id.map(|id| (id, asked.member_epoch)), consumer.group_member());
+}
+
+#[tokio::test]
+async fn subscribing_right_after_unsubscribing_joins_again() {
+    let broker = coordinator(|request| fine(1, (request.member_epoch == 0).then_some(&[0]))).await;
+    let (consumer, events) = consumer(&broker, &[]).await;
+    consumer.subscribe(["t"]).expect("a group");
+    hear(&consumer, &events, 1).await;
+    consumer.unsubscribe();
+    consumer.subscribe(["t"]).expect("a group");
+    tokio::time::timeout(LONG, hear(&consumer, &events, 2)).await.expect("another assignment");
+    assert_eq!(consumer.assignment(), partitions(&[0]));
+}
+
+#[tokio::test]
 async fn a_regular_expression_is_the_coordinators_to_resolve() {
     let broker = coordinator(|request| match request.member_epoch {
         0 => fine(1, Some(&[2])),

@@ -140,8 +140,12 @@ fn timed_out(limit: Duration, last: Option<ClientError>) -> ConsumerError {
 }
 
 impl Consumer {
-    /// Commits the positions, and retries until `default.api.timeout.ms` is over.
+    /// Commits the positions, and retries until `default.api.timeout.ms` is over. Fails if the
+    /// partitions were lost since the last poll.
     pub async fn commit_sync(&self) -> Result<(), ConsumerError> {
+        if self.shared.state().has_lost {
+            return Err(ConsumerError::CommitFailed);
+        }
         self.shared.commit(State::positions, self.shared.cluster.call_timeout()).await
     }
 
@@ -164,7 +168,10 @@ impl Consumer {
         let (done, outcome) = oneshot::channel();
         {
             let state = self.shared.state();
-            self.shared.queue_commit(&state, state.positions(), None, Some(done));
+            match state.has_lost {
+                true => drop(done.send(Err(ConsumerError::CommitFailed))),
+                false => self.shared.queue_commit(&state, state.positions(), None, Some(done)),
+            }
         }
         tokio::spawn(async move {
             let outcome = received(outcome).await;

@@ -5,8 +5,8 @@
 //! the coordinator asks for it or the topics change.
 //!
 //! Invariants: partitions are only revoked with the [`Permission`] of a poll. Without it they are
-//! lost, when the coordinator no longer knows the member. Heartbeats continue while the task waits
-//! for permission.
+//! lost, when the coordinator no longer knows the member, and the next join waits for a poll.
+//! Heartbeats continue while the task waits for permission.
 //!
 //! Source: `AbstractCoordinator`, `ConsumerCoordinator`; KIP-62, KIP-345, KIP-394, KIP-429.
 
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::assignors::{Assignor, Member, TopicRacks};
 use super::commits::Positions;
+use super::rebalance::Woken;
 use super::state::{self, Permission};
 use super::{RebalanceEvent, Shared, protocol};
 use crate::cluster::{Cluster, CoordinatorKind, Topics};
@@ -100,20 +101,13 @@ impl Group {
     async fn work(&mut self) {
         let mut failures = 0;
         let mut next = Next::Wait;
-        let mut seen_poll = None;
         loop {
             match next {
                 Next::End => return,
                 Next::Wait => {
-                    // Only a poll counts that is in progress or began after the last one seen.
-                    loop {
-                        {
-                            let state = self.shared.state();
-                            if state.subscription.is_by_group() && (state.polls > 0 || state.last_poll > seen_poll) {
-                                break;
-                            }
-                        }
-                        self.shared.group_wake.notified().await;
+                    while self.shared.wait_outside().await == Woken::Leave {
+                        self.leave("the consumer unsubscribed from all topics").await;
+                        self.forget_member();
                     }
                 }
                 Next::Join => {}
@@ -137,6 +131,7 @@ impl Group {
                         let fatal = !error.recovery().is_retriable();
                         tracing::debug!(%error, "joining the group failed");
                         if fatal {
+                            self.shared.state().require_poll();
                             self.shared.fail(error.into());
                         }
                         sleep(self.shared.cluster.backoff().pause(failures)).await;
@@ -145,7 +140,6 @@ impl Group {
                     }
                 }
             };
-            seen_poll = self.shared.state().last_poll;
         }
     }
 
@@ -172,9 +166,8 @@ impl Group {
     /// generation. The member id stays valid, so the next generation does not have to wait for a
     /// member that never returns.
     fn lose(&mut self) {
-        let lost = self.shared.lose_partitions();
         self.watch(BTreeMap::new());
-        self.shared.tell(RebalanceEvent::Lost(lost));
+        self.shared.lose_partitions();
     }
 
     /// As [`Group::lose`], but the next join is that of a new member.
@@ -196,11 +189,7 @@ impl Group {
     /// Waits until a poll permits to revoke partitions, and returns all positions at that moment.
     /// Returns `Err` if the task has to do something else instead.
     async fn permission(&mut self, taken: BTreeSet<TopicPartition>) -> Result<Positions, Next> {
-        {
-            let mut state = self.shared.state();
-            state.permission = Permission::Requested(taken);
-            state.grant();
-        }
+        self.shared.request_permission(taken);
         loop {
             {
                 let mut state = self.shared.state();
@@ -209,7 +198,7 @@ impl Group {
                 {
                     return Ok(positions);
                 }
-                if !state.subscription.is_by_group() {
+                if !state.is_subscribed() {
                     state.permission = Permission::NotNeeded;
                     return Err(Next::Wait);
                 }
@@ -221,7 +210,7 @@ impl Group {
                 () = self.shared.group_wake.notified() => {}
                 () = sleep_until(self.last_beat + self.shared.settings.heartbeat_interval) => match self.beat(Use::Coordinator).await {
                     Beat::Fine | Beat::Rebalancing => {}
-                    Beat::Lost => return Err(Next::Join),
+                    Beat::Lost => return Err(Next::Wait),
                     Beat::Fenced => return Err(Next::End),
                 },
             }
@@ -311,11 +300,11 @@ impl Group {
             ErrorCode::RebalanceInProgress => Ok(Some(Next::Join)),
             ErrorCode::UnknownMemberId => {
                 self.forget_member();
-                Ok(Some(Next::Join))
+                Ok(Some(Next::Wait))
             }
             ErrorCode::IllegalGeneration => {
                 self.lose();
-                Ok(Some(Next::Join))
+                Ok(Some(Next::Wait))
             }
             code => Err(code.into()),
         }
@@ -337,7 +326,7 @@ impl Group {
                 () = sleep_until(self.last_beat + self.shared.settings.heartbeat_interval) => match self.beat(beats).await {
                     // The response also tells this, if it is still true.
                     Beat::Fine | Beat::Rebalancing => {}
-                    Beat::Lost => return Err(Next::Join),
+                    Beat::Lost => return Err(Next::Wait),
                     Beat::Fenced => return Err(Next::End),
                 },
             }
@@ -389,11 +378,11 @@ impl Group {
             }
             ErrorCode::UnknownMemberId => {
                 self.forget_member();
-                Ok(Err(Next::Join))
+                Ok(Err(Next::Wait))
             }
             ErrorCode::IllegalGeneration => {
                 self.lose();
-                Ok(Err(Next::Join))
+                Ok(Err(Next::Wait))
             }
             ErrorCode::RebalanceInProgress => {
                 sleep(self.shared.cluster.backoff().pause(0)).await;
@@ -464,7 +453,8 @@ impl Group {
         self.last_assigned = Some((partitions.clone(), generation));
         let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect();
         {
-            let state = self.shared.state();
+            let mut state = self.shared.state();
+            state.last_member = state.member.clone();
             if state.subscription.is_by_group() && !assigned.iter().all(|partition| state.subscription.covers(&partition.topic)) {
                 self.reason = "the subscription has changed since the member joined";
                 return Ok(Some(Next::Join));
@@ -484,7 +474,7 @@ impl Group {
         }
         {
             let mut state = self.shared.state();
-            if !state.subscription.is_by_group() {
+            if !state.is_subscribed() {
                 return Ok(Some(Next::Wait));
             }
             state.assign(assigned.iter().cloned());
@@ -501,11 +491,7 @@ impl Group {
     /// Stays a member until there is a reason to join again.
     async fn stay(&mut self) -> Next {
         loop {
-            let Some(topics) = self.shared.subscribed_topics() else {
-                self.leave("the consumer unsubscribed from all topics").await;
-                self.forget_member();
-                return Next::Wait;
-            };
+            let Some(topics) = self.shared.subscribed_topics() else { return Next::Wait };
             if topics != self.joined {
                 self.reason = "the subscription has changed";
                 return Next::Join;
@@ -526,7 +512,7 @@ impl Group {
                         self.reason = "group is already rebalancing";
                         return Next::Join;
                     }
-                    Beat::Lost => return Next::Join,
+                    Beat::Lost => return Next::Wait,
                     Beat::Fenced => return Next::End,
                 },
             }

@@ -11,7 +11,7 @@
 //!
 //! Invariant: a rebalance revokes partitions only during a poll, when the caller has processed
 //! everything it got before. So positions that are committed at that point, or by the timer, are
-//! never ahead of the caller.
+//! never ahead of the caller. [`rebalance`] has these rules.
 //!
 //! Source: `ClassicKafkaConsumer`, `AsyncKafkaConsumer`; KIP-227, KIP-320, KIP-345, KIP-429,
 //! KIP-848.
@@ -28,6 +28,7 @@ mod offsets;
 mod places;
 mod positions;
 mod protocol;
+mod rebalance;
 mod seen_epochs;
 mod settings;
 mod state;
@@ -163,7 +164,9 @@ impl Shared {
 
     /// Returns the names of the subscribed topics; `None` without a subscription.
     fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
-        match &self.state().subscription {
+        let state = self.state();
+        match &state.subscription {
+            _ if state.must_leave => None,
             Subscription::Topics(topics) => Some(topics.clone()),
             Subscription::Pattern(pattern) => {
                 let metadata = self.cluster.metadata();
@@ -181,49 +184,34 @@ impl Shared {
         }
     }
 
-    /// Returns whether there was no poll for longer than `max.poll.interval.ms`.
-    fn is_idle(&self) -> bool {
-        let state = self.state();
-        state.polls == 0 && state.last_poll.is_some_and(|at| at.elapsed() > self.settings.max_poll_interval)
-    }
-
-    /// Removes this consumer from its generation and drops its partitions, which it returns.
-    fn lose_partitions(&self) -> Vec<TopicPartition> {
-        let mut state = self.state();
-        state.member.generation = -1;
-        state.permission = state::Permission::NotNeeded;
-        let lost: Vec<_> = state.assigned().keys().cloned().collect();
-        if state.subscription.is_by_group() {
-            state.assign([]);
-        }
-        lost
-    }
-
     async fn closed(&self) {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 }
 
 /// Counts a poll until it ends or its future is dropped.
-struct Polling<'a>(&'a Shared);
+struct Polling<'a>(Option<&'a Shared>);
 
 impl<'a> Polling<'a> {
     fn start(shared: &'a Shared) -> Polling<'a> {
-        let mut state = shared.state();
-        state.polls += 1;
-        state.last_poll = Some(Instant::now());
-        state.grant();
-        drop(state);
+        shared.state().begin_poll();
         shared.group_wake.notify_one();
-        Polling(shared)
+        Polling(Some(shared))
+    }
+
+    /// Ends the poll under the lock under which it took its records. Otherwise a rebalance could
+    /// be permitted in between, and commit positions that the caller has not reached.
+    fn end(mut self, state: &mut State) {
+        self.0 = None;
+        state.end_poll();
     }
 }
 
 impl Drop for Polling<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.state();
-        state.polls -= 1;
-        state.last_poll = Some(Instant::now());
+        if let Some(shared) = self.0 {
+            shared.state().end_poll();
+        }
     }
 }
 
@@ -330,7 +318,7 @@ impl Consumer {
     /// Stops reading and leaves the group.
     pub fn unsubscribe(&self) {
         let mut state = self.shared.state();
-        state.subscription = Subscription::None;
+        state.end_subscription(Subscription::None);
         state.assign([]);
         drop(state);
         self.shared.group_wake.notify_one();
@@ -340,10 +328,7 @@ impl Consumer {
     /// subscription or assignment.
     pub fn assign(&self, partitions: impl IntoIterator<Item = TopicPartition>) {
         let mut state = self.shared.state();
-        if state.subscription.is_by_group() {
-            state.assign([]);
-        }
-        state.subscription = Subscription::Manual;
+        state.end_subscription(Subscription::Manual);
         state.assign(partitions);
         drop(state);
         self.shared.group_wake.notify_one();
@@ -363,10 +348,12 @@ impl Consumer {
     }
 
     /// Returns what a transactional producer needs to commit this consumer's offsets. Fails without
-    /// a group.
+    /// a group. A member that was thrown out gets its old generation until it has polled and joined
+    /// again, so that the coordinator refuses the offsets of partitions that it has lost.
     pub fn group_metadata(&self) -> Result<ConsumerGroupMetadata, ConsumerError> {
         let group_id = self.shared.settings.group_id.clone().ok_or(ConsumerError::NoGroup)?;
-        let member = self.shared.state().member.clone();
+        let state = self.shared.state();
+        let member = if matches!(state.subscription, Subscription::Manual) { state::Member::default() } else { state.last_member.clone() };
         Ok(ConsumerGroupMetadata {
             group_id,
             generation_id: member.generation,
@@ -399,7 +386,7 @@ impl Consumer {
     ) -> Result<T, ConsumerError> {
         let deadline = Instant::now().checked_add(timeout);
         self.shared.auto_commit_if_due();
-        let _polling = Polling::start(&self.shared);
+        let polling = Polling::start(&self.shared);
         loop {
             let mut ready = std::pin::pin!(self.shared.ready.notified());
             ready.as_mut().enable();
@@ -410,6 +397,7 @@ impl Consumer {
                 }
                 let records = take(&mut state, self.shared.settings.max_poll_records)?;
                 if !is_nothing(&records) {
+                    polling.end(&mut state);
                     drop(state);
                     self.shared.wake.notify_one();
                     return Ok(records);

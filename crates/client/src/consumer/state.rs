@@ -197,8 +197,17 @@ pub(super) struct State {
     pub(super) errors: VecDeque<ConsumerError>,
     pub(super) polls: u32,
     pub(super) last_poll: Option<Instant>,
+    /// Whether a poll has run since the member lost its partitions or failed to join.
+    pub(super) has_polled: bool,
+    /// Whether partitions were lost since the last poll.
+    pub(super) has_lost: bool,
+    /// Whether the caller has ended a subscription, and the group's task has yet to leave.
+    pub(super) must_leave: bool,
     pub(super) permission: Permission,
     pub(super) member: Member,
+    /// The member in the last generation that it completed. This stays when the member is thrown
+    /// out, so that the coordinator refuses its offsets; it accepts those without a generation.
+    pub(super) last_member: Member,
     pub(super) next_auto_commit: Option<Instant>,
     /// Whether an automatic commit is in flight.
     pub(super) auto_committing: bool,
@@ -413,49 +422,5 @@ impl State {
             Some((partition.clone(), Position { offset: assigned.position()?, topic_id: assigned.topic_id }))
         });
         known.collect()
-    }
-
-    /// Cancels a rebalance that was requested or permitted, before any partition was revoked.
-    pub(super) fn call_off(&mut self) {
-        self.permission = Permission::NotNeeded;
-        for assigned in self.assigned.values_mut() {
-            assigned.revoking = false;
-        }
-    }
-
-    /// Permits a requested rebalance if there is a poll. Returns whether that changed anything.
-    pub(super) fn grant(&mut self) -> bool {
-        if self.polls == 0 {
-            return false;
-        }
-        let Permission::Requested(partitions) = &mut self.permission else { return false };
-        let partitions = std::mem::take(partitions);
-        for partition in &partitions {
-            if let Some(assigned) = self.assigned.get_mut(partition) {
-                assigned.revoking = true;
-            }
-        }
-        self.permission = Permission::Granted(self.positions());
-        true
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_rebalance_that_is_called_off_after_it_was_granted_leaves_the_partitions_as_they_were() {
-        let partition = TopicPartition::new("t", 0);
-        let mut state = State { polls: 1, ..State::default() };
-        state.assign([partition.clone()]);
-        state.seek(&partition, 7, None);
-        state.permission = Permission::Requested(BTreeSet::from([partition.clone()]));
-        assert!(state.grant());
-        assert!(!state.assigned()[&partition].is_due(Instant::now()));
-        state.call_off();
-        assert!(state.assigned()[&partition].is_due(Instant::now()));
-        state.assign([partition.clone()]);
-        assert_eq!(state.assigned()[&partition].offset, 7);
     }
 }

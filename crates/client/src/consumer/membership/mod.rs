@@ -7,8 +7,8 @@
 //!
 //! Invariants: partitions are only revoked with the [`Permission`] of a poll, after their positions
 //! were committed (if commits are automatic) and before the coordinator is told. If the coordinator
-//! no longer knows the member, they are lost without any of these steps. Heartbeats continue all
-//! the time.
+//! no longer knows the member, they are lost without any of these steps, and the next join waits
+//! for a poll. Heartbeats continue while the consumer is a member.
 //!
 //! Source: `ConsumerMembershipManager`, `AbstractHeartbeatRequestManager`; KIP-848, KIP-345.
 
@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use self::member::{Assignment, Heard, Member, Partitions, Profile, Wanted};
 use super::commits::Positions;
+use super::rebalance::Woken;
 use super::state::{self, Permission, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
@@ -39,7 +40,6 @@ pub(crate) const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// What the task does next.
 enum Next {
-    Join,
     /// Wait for a poll or a subscription.
     Wait,
     /// Stop, because the consumer cannot be a member.
@@ -115,46 +115,37 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 impl Membership {
     async fn work(&mut self) {
-        let mut seen_poll = None;
         loop {
-            self.wait_for_poll(seen_poll).await;
-            loop {
-                self.member.join();
-                self.publish();
-                self.next_beat = Instant::now();
-                match self.stay().await {
-                    Next::Join => {}
-                    Next::Wait => break,
-                    Next::End => return,
-                }
+            while self.shared.wait_outside().await == Woken::Leave {
+                self.leave().await;
+                self.lose();
             }
-            seen_poll = self.shared.state().last_poll;
-        }
-    }
-
-    /// Waits until the consumer has a subscription and there is a poll that is in progress or began
-    /// after `seen`.
-    async fn wait_for_poll(&self, seen: Option<Instant>) {
-        loop {
-            {
-                let state = self.shared.state();
-                if state.subscription.is_by_group() && (state.polls > 0 || state.last_poll > seen) {
-                    return;
-                }
+            self.member.join();
+            self.publish();
+            self.next_beat = Instant::now();
+            match self.stay().await {
+                Next::Wait => {}
+                Next::End => return,
             }
-            self.shared.group_wake.notified().await;
         }
     }
 
     /// Copies the member's id and epoch to the shared state, for commits and callers.
     fn publish(&self) {
         let member = state::Member { id: self.member.id().to_owned(), generation: self.member.epoch().unwrap_or(-1) };
-        self.shared.state().member = member;
+        let mut state = self.shared.state();
+        if member.generation >= 0 {
+            state.last_member = member.clone();
+        }
+        state.member = member;
     }
 
     fn wanted(&self) -> Option<Wanted> {
-        if let Subscription::ServerPattern(pattern) = &self.shared.state().subscription {
-            return Some(Wanted { topics: BTreeSet::new(), regex: Some(pattern.clone()) });
+        {
+            let state = self.shared.state();
+            if let Subscription::ServerPattern(pattern) = &state.subscription {
+                return state.is_subscribed().then(|| Wanted { topics: BTreeSet::new(), regex: Some(pattern.clone()) });
+            }
         }
         Some(Wanted { topics: self.shared.subscribed_topics()?, regex: None })
     }
@@ -167,9 +158,7 @@ impl Membership {
         self.reconciliation = None;
         self.names.clear();
         self.member.join();
-        let lost = self.shared.lose_partitions();
-        self.publish();
-        self.shared.tell(RebalanceEvent::Lost(lost));
+        self.shared.lose_partitions();
     }
 
     /// Leaves the group, if the coordinator may know the member. Does this once.
@@ -189,11 +178,7 @@ impl Membership {
     /// Joins, and stays a member until there is a reason to leave.
     async fn stay(&mut self) -> Next {
         loop {
-            let Some(wanted) = self.wanted() else {
-                self.leave().await;
-                self.lose();
-                return Next::Wait;
-            };
+            let Some(wanted) = self.wanted() else { return Next::Wait };
             if self.shared.is_idle() {
                 tracing::warn!(
                     "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the \
@@ -264,10 +249,10 @@ impl Membership {
                 return None;
             }
             Heard::Fenced => {
-                tracing::info!("the group no longer knows this member: it joins again");
+                tracing::info!("the group no longer knows this member: it joins again with the next poll");
                 self.failures = 0;
                 self.lose();
-                return Some(Next::Join);
+                return Some(Next::Wait);
             }
             Heard::Fatal(error) => {
                 tracing::error!(%error, "this consumer cannot be a member of the group");
@@ -351,9 +336,7 @@ impl Membership {
             let stage = if taken.is_empty() && self.shared.settings.auto_commit_interval.is_none() {
                 Stage::Done
             } else {
-                let mut state = self.shared.state();
-                state.permission = Permission::Requested(taken.clone());
-                state.grant();
+                self.shared.request_permission(taken.clone());
                 Stage::Waiting
             };
             self.reconciliation = Some(Reconciliation { target, resolved, assigned, taken, stage });
@@ -396,7 +379,7 @@ impl Membership {
         let Reconciliation { target, resolved, assigned, taken, .. } = reconciliation;
         let added: Vec<TopicPartition> = {
             let mut state = self.shared.state();
-            if !state.subscription.is_by_group() {
+            if !state.is_subscribed() {
                 return;
             }
             let added = assigned.iter().filter(|partition| !state.assigned().contains_key(partition)).cloned().collect();

@@ -1,0 +1,155 @@
+//! The points at which the group's task waits for the caller, with both protocols.
+//!
+//! Between two polls the caller works on records. So partitions are only revoked during a poll, and
+//! a member that has lost its partitions only joins again after one. If it joined earlier, the
+//! caller would commit the work on the lost partitions with the new generation, which the
+//! coordinator accepts.
+//!
+//! Source: `AbstractCoordinator.ensureActiveGroup`, `AbstractMembershipManager`; KIP-447.
+
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+
+use super::state::{Permission, State, Subscription};
+use super::{RebalanceEvent, Shared};
+use crate::common::topic_partition::TopicPartition;
+
+/// Why the group's task stops waiting outside the group.
+#[derive(PartialEq, Eq)]
+pub(super) enum Woken {
+    Join,
+    Leave,
+}
+
+impl State {
+    pub(super) fn begin_poll(&mut self) {
+        self.polls += 1;
+        self.last_poll = Some(Instant::now());
+        self.has_polled = true;
+        self.has_lost = false;
+        self.grant();
+    }
+
+    pub(super) fn end_poll(&mut self) {
+        self.polls -= 1;
+        self.last_poll = Some(Instant::now());
+    }
+
+    /// Makes the next join wait for a poll, unless one is running.
+    pub(super) fn require_poll(&mut self) {
+        self.has_polled = self.polls > 0;
+    }
+
+    /// Replaces a subscription with one for which the consumer is not in a group.
+    pub(super) fn end_subscription(&mut self, next: Subscription) {
+        if self.subscription.is_by_group() {
+            self.must_leave = true;
+            self.assign([]);
+        }
+        self.subscription = next;
+    }
+
+    /// Returns whether the group's task may assign partitions.
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.subscription.is_by_group() && !self.must_leave
+    }
+
+    /// Cancels a rebalance that was requested or permitted, before any partition was revoked.
+    pub(super) fn call_off(&mut self) {
+        self.permission = Permission::NotNeeded;
+        for (_, assigned) in self.assigned_with_epochs().0 {
+            assigned.revoking = false;
+        }
+    }
+
+    /// Permits a requested rebalance if there is a poll. Returns whether that changed anything.
+    pub(super) fn grant(&mut self) -> bool {
+        if self.polls == 0 {
+            return false;
+        }
+        let Permission::Requested(partitions) = &mut self.permission else { return false };
+        let partitions = std::mem::take(partitions);
+        self.stop_reading(&partitions);
+        self.permission = Permission::Granted(self.positions());
+        true
+    }
+
+    fn stop_reading(&mut self, partitions: &BTreeSet<TopicPartition>) {
+        for partition in partitions {
+            if let Some(assigned) = self.partition_mut(partition) {
+                assigned.revoking = true;
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// Waits until the consumer may join its group, or has to leave it.
+    pub(super) async fn wait_outside(&self) -> Woken {
+        loop {
+            {
+                let mut state = self.state();
+                if std::mem::take(&mut state.must_leave) {
+                    return Woken::Leave;
+                }
+                if state.is_subscribed() && state.has_polled {
+                    return Woken::Join;
+                }
+            }
+            self.group_wake.notified().await;
+        }
+    }
+
+    /// Asks for the permission to revoke partitions.
+    pub(super) fn request_permission(&self, taken: BTreeSet<TopicPartition>) {
+        let mut state = self.state();
+        state.permission = Permission::Requested(taken);
+        state.grant();
+    }
+
+    /// Removes this consumer from its generation and drops its partitions, because the group may
+    /// have given them away.
+    pub(super) fn lose_partitions(&self) {
+        let mut lost = Vec::new();
+        {
+            let mut state = self.state();
+            state.member.generation = -1;
+            state.permission = Permission::NotNeeded;
+            state.require_poll();
+            if state.subscription.is_by_group() {
+                lost.extend(state.assigned().keys().cloned());
+                state.has_lost |= state.polls == 0 && !lost.is_empty();
+                state.assign([]);
+            }
+        }
+        self.tell(RebalanceEvent::Lost(lost));
+    }
+
+    /// Returns whether there was no poll for longer than `max.poll.interval.ms`.
+    pub(super) fn is_idle(&self) -> bool {
+        let state = self.state();
+        state.polls == 0 && state.last_poll.is_some_and(|at| at.elapsed() > self.settings.max_poll_interval)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rebalance_that_is_called_off_after_it_was_granted_leaves_the_partitions_as_they_were() {
+        let partition = TopicPartition::new("t", 0);
+        let mut state = State::default();
+        state.begin_poll();
+        state.assign([partition.clone()]);
+        state.seek(&partition, 7, None);
+        state.permission = Permission::Requested(BTreeSet::from([partition.clone()]));
+        assert!(state.grant());
+        assert!(!state.assigned()[&partition].is_due(Instant::now()));
+        state.call_off();
+        assert!(state.assigned()[&partition].is_due(Instant::now()));
+        state.assign([partition.clone()]);
+        assert_eq!(state.assigned()[&partition].offset, 7);
+    }
+}
