@@ -11,6 +11,7 @@ pub(crate) mod fake_broker;
 mod fetch_sessions;
 mod producer;
 pub(crate) mod proxy;
+mod rebalance_hook;
 mod rebalances;
 mod restarts;
 pub(crate) mod share_consumer;

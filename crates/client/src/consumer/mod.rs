@@ -23,6 +23,7 @@ mod error;
 mod fetch_session;
 pub(crate) mod fetched;
 mod group;
+mod hook;
 pub(crate) mod membership;
 mod offsets;
 mod places;
@@ -42,6 +43,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 pub use self::error::ConsumerError;
+pub use self::hook::RebalanceHook;
 pub use self::settings::OffsetReset;
 use self::settings::Settings;
 use self::state::{State, Subscription};
@@ -108,7 +110,8 @@ pub enum RebalanceEvent {
     Lost(Vec<TopicPartition>),
 }
 
-/// Called for each rebalance. It runs on a background task, so it must not block.
+/// Called after each rebalance. It runs on a background task, so it must not block. A
+/// [`RebalanceHook`] runs early enough to commit and to seek.
 pub type RebalanceListener = Box<dyn Fn(&RebalanceEvent) + Send + Sync>;
 
 /// The state that the handle and the tasks share.
@@ -193,8 +196,8 @@ impl Shared {
 struct Polling<'a>(Option<&'a Shared>);
 
 impl<'a> Polling<'a> {
-    fn start(shared: &'a Shared) -> Polling<'a> {
-        shared.state().begin_poll();
+    fn start(shared: &'a Shared, has_hook: bool) -> Polling<'a> {
+        shared.state().begin_poll(has_hook);
         shared.group_wake.notify_one();
         Polling(Some(shared))
     }
@@ -366,7 +369,7 @@ impl Consumer {
     /// none if there are none within `timeout`. This moves the positions past them. It also returns
     /// errors in a partition's data. The call may be repeated after any error.
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ConsumerError> {
-        self.poll_with(timeout, |state, max| state.take(max), Vec::is_empty).await
+        self.poll_until(Instant::now().checked_add(timeout), false, State::take, Vec::is_empty).await
     }
 
     /// As [`Consumer::poll`], but `visit` gets borrowed records, which needs no allocation, and
@@ -374,27 +377,24 @@ impl Consumer {
     /// number. `visit` must be quick and must not call this consumer. If a batch turns out to be
     /// corrupt after `visit` has got some of its records, this or the next poll returns an error.
     pub async fn poll_visit(&self, timeout: Duration, mut visit: impl FnMut(&LentRecord<'_>)) -> Result<usize, ConsumerError> {
-        self.poll_with(timeout, |state, max| state.visit(max, &mut visit), |count| *count == 0).await
+        self.poll_until(Instant::now().checked_add(timeout), false, |state, max| state.visit(max, &mut visit), |count| *count == 0).await
     }
 
     /// Waits until `take` returns something.
-    async fn poll_with<T: Default>(
+    async fn poll_until<T: Default>(
         &self,
-        timeout: Duration,
+        deadline: Option<Instant>,
+        has_hook: bool,
         mut take: impl FnMut(&mut State, usize) -> Result<T, ConsumerError>,
         is_nothing: impl Fn(&T) -> bool,
     ) -> Result<T, ConsumerError> {
-        let deadline = Instant::now().checked_add(timeout);
         self.shared.auto_commit_if_due();
-        let polling = Polling::start(&self.shared);
+        let polling = Polling::start(&self.shared, has_hook);
         loop {
             let mut ready = std::pin::pin!(self.shared.ready.notified());
             ready.as_mut().enable();
             {
                 let mut state = self.shared.state();
-                if let Some(error) = state.errors.pop_front() {
-                    return Err(error);
-                }
                 let records = take(&mut state, self.shared.settings.max_poll_records)?;
                 if !is_nothing(&records) {
                     polling.end(&mut state);

@@ -90,9 +90,12 @@ impl Consumer {
                 ready.as_mut().enable();
                 {
                     let mut state = self.shared.state();
-                    let assigned = state.assigned().get(partition).ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
+                    let assigned = state.partition_mut(partition).ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
                     if let Some(position) = assigned.position() {
                         return Ok(position.offset);
+                    }
+                    if !std::mem::replace(&mut assigned.position_wanted, true) {
+                        self.shared.wake.notify_one();
                     }
                     if let Some(error) = state.errors.pop_front() {
                         return Err(error);

@@ -5,13 +5,16 @@
 //! caller would commit the work on the lost partitions with the new generation, which the
 //! coordinator accepts.
 //!
+//! If the caller polls with a hook, each change waits in the state until the hook has handled it
+//! ([`State::next_for_hook`], [`State::hook_succeeded`]).
+//!
 //! Source: `AbstractCoordinator.ensureActiveGroup`, `AbstractMembershipManager`; KIP-447.
 
 use std::collections::BTreeSet;
 
 use tokio::time::Instant;
 
-use super::state::{Permission, State, Subscription};
+use super::state::{Handover, Permission, State, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::common::topic_partition::TopicPartition;
 
@@ -23,7 +26,13 @@ pub(super) enum Woken {
 }
 
 impl State {
-    pub(super) fn begin_poll(&mut self) {
+    pub(super) fn begin_poll(&mut self, has_hook: bool) {
+        if std::mem::replace(&mut self.has_hook, has_hook) && !has_hook {
+            // This poll stands for a hook that does nothing.
+            while let Some(event) = self.next_for_hook() {
+                self.hook_succeeded(&event);
+            }
+        }
         self.polls += 1;
         self.last_poll = Some(Instant::now());
         self.has_polled = true;
@@ -56,23 +65,79 @@ impl State {
     }
 
     /// Cancels a rebalance that was requested or permitted, before any partition was revoked.
-    pub(super) fn call_off(&mut self) {
+    /// Returns false if that is too late, because the hook was told of it.
+    pub(super) fn call_off(&mut self) -> bool {
+        let is_told = self.assigned().values().any(|assigned| assigned.revoking && assigned.handover == Handover::Untold);
+        if is_told || matches!(self.permission, Permission::Announced(_)) {
+            return false;
+        }
         self.permission = Permission::NotNeeded;
         for (_, assigned) in self.assigned_with_epochs().0 {
             assigned.revoking = false;
         }
+        true
     }
 
-    /// Permits a requested rebalance if there is a poll. Returns whether that changed anything.
+    /// Permits a requested rebalance if there is a poll and no hook has to come first. Returns
+    /// whether that changed anything.
     pub(super) fn grant(&mut self) -> bool {
         if self.polls == 0 {
             return false;
         }
         let Permission::Requested(partitions) = &mut self.permission else { return false };
+        if self.has_hook && !partitions.is_empty() {
+            return false;
+        }
         let partitions = std::mem::take(partitions);
         self.stop_reading(&partitions);
         self.permission = Permission::Granted(self.positions());
         true
+    }
+
+    /// Returns the next change for the hook. It is returned again until the hook has succeeded.
+    pub(super) fn next_for_hook(&mut self) -> Option<RebalanceEvent> {
+        if !self.lost.is_empty() {
+            return Some(RebalanceEvent::Lost(self.lost.clone()));
+        }
+        let mut added = Vec::new();
+        for (partition, assigned) in self.assigned_with_epochs().0.filter(|(_, it)| it.handover != Handover::Done && !it.revoking) {
+            assigned.handover = Handover::Begun;
+            added.push(partition.clone());
+        }
+        if !added.is_empty() {
+            return Some(RebalanceEvent::Assigned(added));
+        }
+        let (Permission::Requested(taken) | Permission::Announced(taken)) = &self.permission else { return None };
+        // The list is empty if the caller has unsubscribed meanwhile.
+        let taken: BTreeSet<TopicPartition> = taken.iter().filter(|it| self.assigned().contains_key(it)).cloned().collect();
+        if taken.is_empty() || !self.is_subscribed() {
+            return None;
+        }
+        self.stop_reading(&taken);
+        self.permission = Permission::Announced(taken.clone());
+        Some(RebalanceEvent::Revoked(taken.into_iter().collect()))
+    }
+
+    /// Lets the rebalance continue after the hook has handled a result of [`State::next_for_hook`].
+    pub(super) fn hook_succeeded(&mut self, event: &RebalanceEvent) {
+        match event {
+            RebalanceEvent::Lost(_) => self.lost.clear(),
+            RebalanceEvent::Assigned(partitions) => self.hand_over(partitions, Handover::Begun, Handover::Done),
+            RebalanceEvent::Revoked(partitions) if matches!(self.permission, Permission::Announced(_)) => {
+                self.hand_over(partitions, Handover::Done, Handover::Untold);
+                self.permission = Permission::Granted(self.positions());
+            }
+            // The partitions were lost while the hook ran, which it is told next.
+            RebalanceEvent::Revoked(_) => {}
+        }
+    }
+
+    fn hand_over(&mut self, partitions: &[TopicPartition], from: Handover, to: Handover) {
+        for partition in partitions {
+            if let Some(assigned) = self.partition_mut(partition).filter(|assigned| assigned.handover == from) {
+                assigned.handover = to;
+            }
+        }
     }
 
     fn stop_reading(&mut self, partitions: &BTreeSet<TopicPartition>) {
@@ -93,7 +158,7 @@ impl Shared {
                 if std::mem::take(&mut state.must_leave) {
                     return Woken::Leave;
                 }
-                if state.is_subscribed() && state.has_polled {
+                if state.is_subscribed() && state.has_polled && state.lost.is_empty() {
                     return Woken::Join;
                 }
             }
@@ -106,6 +171,8 @@ impl Shared {
         let mut state = self.state();
         state.permission = Permission::Requested(taken);
         state.grant();
+        drop(state);
+        self.ready.notify_waiters();
     }
 
     /// Removes this consumer from its generation and drops its partitions, because the group may
@@ -120,9 +187,15 @@ impl Shared {
             if state.subscription.is_by_group() {
                 lost.extend(state.assigned().keys().cloned());
                 state.has_lost |= state.polls == 0 && !lost.is_empty();
+                if state.has_hook {
+                    let told = state.assigned().iter().filter(|(_, assigned)| assigned.handover != Handover::Untold);
+                    let told: Vec<TopicPartition> = told.map(|(partition, _)| partition.clone()).collect();
+                    state.lost.extend(told);
+                }
                 state.assign([]);
             }
         }
+        self.ready.notify_waiters();
         self.tell(RebalanceEvent::Lost(lost));
     }
 
@@ -138,16 +211,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_rebalance_that_the_hook_was_told_of_is_not_called_off() {
+        let partition = TopicPartition::new("t", 0);
+        let mut state = State::default();
+        state.subscription = Subscription::Topics(BTreeSet::from(["t".to_owned()]));
+        state.assign([partition.clone()]);
+        state.begin_poll(true);
+        state.permission = Permission::Requested(BTreeSet::from([partition.clone()]));
+        assert!(!state.grant(), "the hook comes first");
+        let event = state.next_for_hook().expect("a change");
+        assert_eq!(event, RebalanceEvent::Revoked(vec![partition]));
+        assert!(!state.call_off());
+        state.hook_succeeded(&event);
+        assert!(!state.call_off());
+        assert!(matches!(state.permission, Permission::Granted(_)));
+        assert_eq!(state.next_for_hook(), None);
+    }
+
+    #[test]
     fn a_rebalance_that_is_called_off_after_it_was_granted_leaves_the_partitions_as_they_were() {
         let partition = TopicPartition::new("t", 0);
         let mut state = State::default();
-        state.begin_poll();
+        state.begin_poll(false);
         state.assign([partition.clone()]);
         state.seek(&partition, 7, None);
         state.permission = Permission::Requested(BTreeSet::from([partition.clone()]));
         assert!(state.grant());
         assert!(!state.assigned()[&partition].is_due(Instant::now()));
-        state.call_off();
+        assert!(state.call_off());
         assert!(state.assigned()[&partition].is_due(Instant::now()));
         state.assign([partition.clone()]);
         assert_eq!(state.assigned()[&partition].offset, 7);

@@ -70,6 +70,17 @@ pub(super) enum Need {
     Nothing,
 }
 
+/// What the caller's rebalance hook knows about a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Handover {
+    /// Nothing yet, or that the partition is revoked.
+    Untold,
+    /// The hook was called for the assignment and has not succeeded yet.
+    Begun,
+    /// The partition may be read. Without a hook this is so from the start.
+    Done,
+}
+
 /// The state of one assigned partition.
 #[derive(Debug)]
 pub(super) struct Assigned {
@@ -89,6 +100,9 @@ pub(super) struct Assigned {
     /// Set while a rebalance revokes the partition: it is neither fetched nor returned to the
     /// caller.
     pub(super) revoking: bool,
+    pub(super) handover: Handover,
+    /// Whether a caller has asked for the position, which is otherwise only looked up for reading.
+    pub(super) position_wanted: bool,
     /// Whether a request about its position is in flight.
     pub(super) asked: bool,
     pub(super) retry_at: Option<Instant>,
@@ -115,6 +129,8 @@ impl Assigned {
             waiting: 0,
             paused: false,
             revoking: false,
+            handover: Handover::Done,
+            position_wanted: false,
             asked: false,
             retry_at: None,
             failures: 0,
@@ -144,8 +160,13 @@ impl Assigned {
         }
     }
 
+    /// Returns whether no rebalance keeps the partition from being fetched.
+    pub(super) fn is_readable(&self) -> bool {
+        !self.revoking && self.handover == Handover::Done
+    }
+
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        !self.asked && !self.revoking && self.retry_at.is_none_or(|at| at <= now)
+        !self.asked && (self.is_readable() || self.position_wanted) && self.retry_at.is_none_or(|at| at <= now)
     }
 
     /// Delays the next request about this partition.
@@ -169,6 +190,8 @@ pub(super) enum Permission {
     NotNeeded,
     /// The task waits for permission to revoke these partitions.
     Requested(BTreeSet<TopicPartition>),
+    /// The caller's hook was called for these partitions and has not succeeded yet.
+    Announced(BTreeSet<TopicPartition>),
     /// A poll has given permission. These are all positions at that moment.
     Granted(Positions),
 }
@@ -197,6 +220,10 @@ pub(super) struct State {
     pub(super) errors: VecDeque<ConsumerError>,
     pub(super) polls: u32,
     pub(super) last_poll: Option<Instant>,
+    /// Whether the last poll had a rebalance hook.
+    pub(super) has_hook: bool,
+    /// The partitions whose loss the hook has yet to handle.
+    pub(super) lost: Vec<TopicPartition>,
     /// Whether a poll has run since the member lost its partitions or failed to join.
     pub(super) has_polled: bool,
     /// Whether partitions were lost since the last poll.
@@ -252,10 +279,11 @@ impl State {
     /// Replaces the assignment. Partitions that stay keep their positions.
     pub(super) fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
         let mut next = BTreeMap::new();
+        let handover = if self.has_hook && self.subscription.is_by_group() { Handover::Untold } else { Handover::Done };
         for partition in partitions {
             let assigned = match self.assigned.remove(&partition) {
                 Some(assigned) if !assigned.revoking => assigned,
-                _ => Assigned::new(self.serial()),
+                _ => Assigned { handover, ..Assigned::new(self.serial()) },
             };
             next.insert(partition, assigned);
         }
@@ -316,6 +344,8 @@ impl State {
             fetch_offset: offset,
             paused: assigned.paused,
             revoking: assigned.revoking,
+            handover: assigned.handover,
+            position_wanted: assigned.position_wanted,
             high_watermark: assigned.high_watermark,
             log_start_offset: assigned.log_start_offset,
             ..Assigned::new(serial)
@@ -334,8 +364,8 @@ impl State {
         }
     }
 
-    /// Returns up to `max` records and moves the positions past them. Returns an error only if
-    /// there are no records before it.
+    /// Returns up to `max` records and moves the positions past them. Returns a stored error
+    /// first, and an error in the data only if there are no records before it.
     pub(super) fn take(&mut self, max: usize) -> Result<Vec<ConsumerRecord>, ConsumerError> {
         let mut records = Vec::new();
         self.take_each(max, |fetched| {
@@ -361,6 +391,9 @@ impl State {
         enough: usize,
         mut step: impl FnMut(&mut Fetched) -> Result<Option<usize>, BatchError>,
     ) -> Result<usize, ConsumerError> {
+        if let Some(error) = self.errors.pop_front() {
+            return Err(error);
+        }
         let mut count = 0;
         let mut put_aside = VecDeque::new();
         let mut failure = None;

@@ -424,9 +424,9 @@ impl Plan {
             assigned.need = Need::Validation;
             self.validations.entry(leader).or_default().push(Asked::new(partition, assigned, epoch));
             assigned.asked = true;
-        } else if assigned.paused || unchecked {
-            // There is nothing to request until the partition is resumed or the caller has got the
-            // waiting records.
+        } else if assigned.paused || unchecked || !assigned.is_readable() {
+            // There is nothing to request until the partition is resumed, the caller has got the
+            // waiting records, or the rebalance is over.
         } else {
             let broker = match assigned.read_replica(now) {
                 Some(replica) if metadata.is_online(partition, replica) => replica,

@@ -313,8 +313,9 @@ impl Membership {
     fn reconcile(&mut self) {
         let Some(target) = self.member.to_reconcile().cloned() else { return };
         // If the old assignment still waits for a poll, the newer one replaces it.
-        if self.reconciliation.as_ref().is_some_and(|it| it.stage == Stage::Waiting && it.target != target) {
-            self.shared.state().call_off();
+        if self.reconciliation.as_ref().is_some_and(|it| it.stage == Stage::Waiting && it.target != target)
+            && self.shared.state().call_off()
+        {
             self.shared.wake.notify_one();
             self.shared.ready.notify_waiters();
             self.reconciliation = None;

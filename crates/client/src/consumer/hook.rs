@@ -1,0 +1,159 @@
+//! The caller's part in a rebalance: work that has to happen before partitions go, and before new
+//! ones are read.
+//!
+//! Source: `ConsumerRebalanceListener`.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::state::State;
+use super::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
+use crate::common::topic_partition::TopicPartition;
+
+/// Handles rebalances inside [`Consumer::poll_with_hook`], with both group protocols.
+///
+/// The methods run on the caller's task and may use the consumer, except to poll. The rebalance
+/// waits for them while heartbeats continue; like the work on records, they have to finish within
+/// `max.poll.interval.ms`. The list of partitions is never empty.
+///
+/// If a method fails or the poll's future is dropped, the next poll calls the method again, unless
+/// the partitions are lost by then. So a hook that wants the rebalance to continue after an error
+/// handles the error itself.
+///
+/// [`Consumer::close`] and [`Consumer::unsubscribe`] call no hook: flush and commit before them.
+///
+/// # Example
+/// A program whose transactions span several polls commits the open one before it gives partitions
+/// up. Its consumer has `enable.auto.commit=false`.
+///
+/// ```no_run
+/// # use ottla_client as client;
+/// # use ottla_wire::common;
+/// use std::collections::BTreeMap;
+/// use std::time::Duration;
+///
+/// use client::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceHook};
+/// use client::{Producer, ProducerRecord};
+/// use common::topic_partition::TopicPartition;
+///
+/// struct Copier {
+///     producer: Producer,
+///     /// The offsets of the open transaction; empty if there is none.
+///     offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
+/// }
+///
+/// impl Copier {
+///     async fn commit(&mut self, consumer: &Consumer) -> Result<(), ConsumerError> {
+///         if !self.offsets.is_empty() {
+///             let group = consumer.group_metadata()?;
+///             self.producer.send_offsets_to_transaction(&self.offsets, &group).await?;
+///             self.producer.commit_transaction().await?;
+///             self.offsets.clear();
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// impl RebalanceHook for Copier {
+///     type Error = ConsumerError;
+///
+///     async fn on_partitions_revoked(
+///         &mut self,
+///         consumer: &Consumer,
+///         _: &[TopicPartition],
+///     ) -> Result<(), ConsumerError> {
+///         self.commit(consumer).await
+///     }
+///
+///     async fn on_partitions_lost(
+///         &mut self,
+///         _: &Consumer,
+///         _: &[TopicPartition],
+///     ) -> Result<(), ConsumerError> {
+///         if !self.offsets.is_empty() {
+///             self.producer.abort_transaction().await?;
+///             self.offsets.clear();
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// async fn copy(consumer: &Consumer, copier: &mut Copier) -> Result<(), ConsumerError> {
+///     loop {
+///         for _ in 0..10 {
+///             let records = consumer.poll_with_hook(Duration::from_millis(100), copier).await?;
+///             for record in records {
+///                 if copier.offsets.is_empty() {
+///                     copier.producer.begin_transaction()?;
+///                 }
+///                 let value = record.value.as_deref();
+///                 let copy = ProducerRecord { topic: "copy", value, ..Default::default() };
+///                 copier.producer.send(copy).await?;
+///                 let partition = TopicPartition::new(&*record.topic, record.partition);
+///                 copier.offsets.insert(partition, (record.offset + 1).into());
+///             }
+///         }
+///         copier.commit(consumer).await?;
+///     }
+/// }
+/// ```
+pub trait RebalanceHook {
+    /// The error of the methods, and of a poll with this hook.
+    type Error: From<ConsumerError>;
+
+    /// Called before these partitions go to other members. They are still assigned and return no
+    /// more records. The member's generation is still valid, so commits succeed, also in a
+    /// transaction. An automatic commit follows this call.
+    fn on_partitions_revoked(
+        &mut self,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// Called after the member has dropped out of its group, and before it joins again. These are
+    /// all its partitions. Other members may have them already, so work on them that is not
+    /// committed has to be discarded.
+    fn on_partitions_lost(
+        &mut self,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// Called with newly assigned partitions, before anything is fetched from them. A partition for
+    /// which this does not seek starts at its committed offset. By default this does nothing.
+    fn on_partitions_assigned(
+        &mut self,
+        _consumer: &Consumer,
+        _partitions: &[TopicPartition],
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
+}
+
+impl Consumer {
+    /// As [`Consumer::poll`], and lets `hook` handle the rebalances that are due. `timeout` does not
+    /// interrupt the hook.
+    ///
+    /// Pass the hook to every poll, from the first one on: a poll without it lets rebalances
+    /// continue unhandled.
+    pub async fn poll_with_hook<H: RebalanceHook>(&self, timeout: Duration, hook: &mut H) -> Result<Vec<ConsumerRecord>, H::Error> {
+        let deadline = Instant::now().checked_add(timeout);
+        let take = |state: &mut State, max| match state.next_for_hook() {
+            Some(event) => Ok((Some(event), Vec::new())),
+            None => state.take(max).map(|records| (None, records)),
+        };
+        loop {
+            // The hook runs outside the poll, so that its time counts towards the poll interval.
+            let (event, records) = self.poll_until(deadline, true, take, |found| found.0.is_none() && found.1.is_empty()).await?;
+            let Some(event) = event else { return Ok(records) };
+            match &event {
+                RebalanceEvent::Revoked(partitions) => hook.on_partitions_revoked(self, partitions).await?,
+                RebalanceEvent::Lost(partitions) => hook.on_partitions_lost(self, partitions).await?,
+                RebalanceEvent::Assigned(partitions) => hook.on_partitions_assigned(self, partitions).await?,
+            }
+            // The next turn wakes both tasks.
+            self.shared.state().hook_succeeded(&event);
+        }
+    }
+}

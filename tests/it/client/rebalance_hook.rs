@@ -1,0 +1,193 @@
+//! The hook that takes part in rebalances: when it runs, and what it can do then.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ottla::client::config::{ClientConfig, ClientKind};
+use ottla::client::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceEvent, RebalanceHook};
+use ottla::client::{Producer, ProducerRecord};
+use ottla::common::topic_partition::TopicPartition;
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::{FetchRequest, HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest};
+use tokio::time::timeout;
+
+use super::consumer::{LONG, consumer, coordinator, partition, rebalancing};
+use super::fake_broker::FakeBroker;
+use crate::broker::Broker;
+use crate::exactly_once::{committed, create_topics, write};
+
+const MOMENT: Duration = Duration::from_millis(5);
+
+/// Fails the first time it is told of each change, after some heartbeats' time. It seeks to offset 3.
+struct Hesitant<'a> {
+    broker: &'a FakeBroker,
+    /// Each call, with the number of joins and the assignment at its end.
+    calls: Vec<(RebalanceEvent, usize, Vec<TopicPartition>)>,
+}
+
+impl Hesitant<'_> {
+    async fn handle(&mut self, consumer: &Consumer, event: RebalanceEvent) -> Result<(), ConsumerError> {
+        match event {
+            RebalanceEvent::Lost(_) => tokio::time::sleep(10 * MOMENT).await,
+            _ => self.broker.wait_for::<HeartbeatRequest>(self.broker.requests::<HeartbeatRequest>().len() + 3).await,
+        }
+        let is_repeated = self.calls.last().is_some_and(|(last, ..)| *last == event);
+        self.calls.push((event, self.broker.requests::<JoinGroupRequest>().len(), consumer.assignment()));
+        if is_repeated { Ok(()) } else { Err(ConsumerError::NoGroup) }
+    }
+
+    /// Polls until the hook has had as many calls, and returns the offset of the first record on the way.
+    async fn until(&mut self, consumer: &Consumer, calls: usize) -> Option<i64> {
+        let mut first = None;
+        while self.calls.len() < calls {
+            match consumer.poll_with_hook(MOMENT, self).await {
+                Ok(records) => first = first.or(records.first().map(|record| record.offset)),
+                Err(error) => assert_eq!(error, ConsumerError::NoGroup),
+            }
+        }
+        first
+    }
+}
+
+impl RebalanceHook for Hesitant<'_> {
+    type Error = ConsumerError;
+
+    async fn on_partitions_revoked(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
+        self.handle(consumer, RebalanceEvent::Revoked(partitions.to_vec())).await
+    }
+
+    async fn on_partitions_lost(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
+        self.handle(consumer, RebalanceEvent::Lost(partitions.to_vec())).await
+    }
+
+    async fn on_partitions_assigned(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
+        self.handle(consumer, RebalanceEvent::Assigned(partitions.to_vec())).await?;
+        consumer.seek(&partitions[0], 3)
+    }
+}
+
+#[tokio::test]
+async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
+    for is_thrown_out in [false, true] {
+        let changes = Arc::new(AtomicBool::new(false));
+        let (has_changed, mut told) = (Arc::clone(&changes), rebalancing(1));
+        let bound = coordinator(vec![vec![0]], move |request| match has_changed.load(Ordering::SeqCst) {
+            true if is_thrown_out && request.generation_id == 1 => ErrorCode::IllegalGeneration,
+            true => told(request),
+            false => ErrorCode::None,
+        });
+        let broker = bound.await.start();
+        let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "none"), ("heartbeat.interval.ms", "5")]).await;
+        consumer.subscribe(["t"]).expect("a group");
+        let mut hook = Hesitant { broker: &broker, calls: Vec::new() };
+        let mut first = hook.until(&consumer, 2).await;
+        if first.is_none() {
+            first = consumer.poll_with_hook(LONG, &mut hook).await.expect("records").first().map(|record| record.offset);
+        }
+        assert_eq!(first, Some(3));
+        assert_eq!(broker.requests::<FetchRequest>()[0].1.topics[0].partitions[0].fetch_offset, 3);
+        assert!(broker.requests::<OffsetFetchRequest>().is_empty());
+
+        changes.store(true, Ordering::SeqCst);
+        hook.until(&consumer, 6).await;
+        let own = || vec![partition()];
+        // The first join only brought the member's id.
+        let gone = if is_thrown_out { (RebalanceEvent::Lost(own()), 2, Vec::new()) } else { (RebalanceEvent::Revoked(own()), 2, own()) };
+        let expected = [(RebalanceEvent::Assigned(own()), 2, own()), gone, (RebalanceEvent::Assigned(own()), 3, own())];
+        assert_eq!(hook.calls, expected.map(|call| [call.clone(), call]).concat());
+    }
+}
+
+/// Copies `in` to `out` in one transaction, which only a rebalance commits.
+struct Copier {
+    producer: Producer,
+    offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
+    /// The positions of the partitions when they were assigned.
+    starts: Vec<i64>,
+    has_committed: bool,
+}
+
+impl RebalanceHook for Copier {
+    type Error = ConsumerError;
+
+    async fn on_partitions_revoked(&mut self, consumer: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        if !std::mem::replace(&mut self.has_committed, true) {
+            self.producer.send_offsets_to_transaction(&self.offsets, &consumer.group_metadata()?).await?;
+            self.producer.commit_transaction().await?;
+        }
+        Ok(())
+    }
+
+    async fn on_partitions_lost(&mut self, _: &Consumer, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
+        panic!("{partitions:?} were lost");
+    }
+
+    async fn on_partitions_assigned(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
+        for partition in partitions {
+            self.starts.push(consumer.position(partition).await?);
+        }
+        Ok(())
+    }
+}
+
+async fn copier(servers: &str, protocol: (&str, &str), transactional_id: &str) -> (Consumer, Copier) {
+    let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", servers).flag("transactional.id", transactional_id);
+    let producer = Producer::connect(&config.build().expect("valid")).await.expect("connects");
+    producer.init_transactions().await.expect("initialized");
+    producer.begin_transaction().expect("begins");
+    let mut config = ClientConfig::builder(ClientKind::Consumer).flag("bootstrap.servers", servers).property(protocol.0, protocol.1);
+    config = config.file([("group.id", "g"), ("enable.auto.commit", "false"), ("auto.offset.reset", "earliest")]);
+    if protocol.0 != "group.protocol" {
+        config = config.property("heartbeat.interval.ms", "100");
+    }
+    let consumer = Consumer::new(&config.build().expect("valid")).await.expect("connects");
+    consumer.subscribe(["in"]).expect("a group");
+    (consumer, Copier { producer, offsets: BTreeMap::new(), starts: Vec::new(), has_committed: false })
+}
+
+async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
+    let overrides =
+        ["group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=100", "group.initial.rebalance.delay.ms=0"];
+    let options: Vec<&str> = ["--ephemeral"].into_iter().chain(overrides.iter().flat_map(|it| ["--override", it])).collect();
+    let broker = Broker::start_with(&options);
+    let servers = broker.address.to_string();
+    create_topics(&servers).await;
+    write(&servers, 1..=30).await;
+    let (first, mut first_hook) = copier(&servers, protocol, "first").await;
+    let mut copied = 0;
+    while copied < 30 {
+        for record in first.poll_with_hook(LONG, &mut first_hook).await.expect("records") {
+            let copy = ProducerRecord { topic: "out", value: record.value.as_deref(), ..Default::default() };
+            first_hook.producer.send(copy).await.expect("accepted");
+            first_hook.offsets.insert(TopicPartition::new("in", record.partition), (record.offset + 1).into());
+            copied += 1;
+        }
+    }
+    assert_eq!(first_hook.starts, [0, 0, 0]);
+    let offsets = first_hook.offsets.clone();
+    let polling = tokio::spawn(async move { first.poll_with_hook(LONG, &mut first_hook).await });
+
+    let (second, mut second_hook) = copier(&servers, protocol, "second").await;
+    while second_hook.starts.is_empty() {
+        assert_eq!(second.poll_with_hook(MOMENT, &mut second_hook).await, Ok(Vec::new()));
+    }
+    let ends: Vec<i64> = second.assignment().iter().map(|partition| offsets[partition].offset).collect();
+    assert_eq!(second_hook.starts, ends);
+    assert!(!polling.is_finished(), "the first member has read something again, or has failed");
+    polling.abort();
+    // The markers of the transaction reach the partitions one by one.
+    while committed(&servers).await.len() < 30 {
+        tokio::time::sleep(MOMENT).await;
+    }
+    assert_eq!(committed(&servers).await, (1..=30).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_the_hook_commits_is_where_the_next_member_starts() {
+    let strategy = "partition.assignment.strategy";
+    for protocol in [(strategy, "range"), (strategy, "cooperative-sticky"), ("group.protocol", "consumer")] {
+        timeout(LONG, hand_over_in_a_transaction(protocol)).await.unwrap_or_else(|_| panic!("{protocol:?} did not finish"));
+    }
+}
