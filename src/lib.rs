@@ -15,8 +15,8 @@
 //! 5. [`storage::log`]
 //! 6. `storage::segment`
 //!
-//! On this way the broker checks and stamps a record batch, but decodes it only if the header is
-//! not enough to accept it. For a fetch, the kernel sends the batch from the file to the socket.
+//! On this way the broker checks each record of a batch, and stamps the batch's header. It stores
+//! the records as they came. For a fetch, the kernel sends the batch from the file to the socket.
 //!
 //! The cluster's topics, configs and brokers are also stored in a log: `__cluster_metadata`,
 //! Kafka's own KRaft log, which even a single node has. [`controller`] decides about a change

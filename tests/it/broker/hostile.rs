@@ -145,11 +145,33 @@ fn a_corrupt_batch_is_refused_and_nothing_of_it_is_stored() {
 }
 
 #[test]
+fn a_compressed_batch_with_wrong_offsets_is_refused_unless_producers_are_trusted() {
+    let trusting = ["--ephemeral", "--override", "log.trust.compressed.batches=true"];
+    for (options, expected) in [(&trusting[..1], ErrorCode::InvalidRecord), (&trusting[..], ErrorCode::None)] {
+        let broker = Broker::start_with(options);
+        let mut connection = broker.connect();
+        connection.create_topic("t", 1);
+        for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+            // The larger one is streamed.
+            for value in [vec![7; 10], vec![7; 2 << 20]] {
+                let mut produce = |second_offset| {
+                    let mut builder = BatchBuilder::new(codec);
+                    builder.append(0, None, Some(&value), &[]).expect("appended");
+                    builder.append_with_offset(second_offset, 0, None, None, &[]).expect("appended");
+                    builder.override_last_offset(1);
+                    ErrorCode::from_code(connection.produce("t", 0, builder.finish().expect("finished"), -1).error_code)
+                };
+                assert_eq!((produce(1), produce(50)), (ErrorCode::None, expected), "{codec}, {} bytes", value.len());
+            }
+        }
+    }
+}
+
+#[test]
 fn a_decompression_bomb_is_refused_and_others_are_served_meanwhile() {
     let broker = Broker::start();
     let mut other = broker.connect();
-    // What has another codec has to be inflated.
-    other.create_topic_with("bombed", 1, &[("compression.type", "gzip")]);
+    other.create_topic("bombed", 1);
     let mut builder = BatchBuilder::new(Compression::Zstd);
     builder.append(0, None, Some(&vec![0; 300_000_000]), &[]).expect("appended");
     let bomb = builder.finish().expect("finished");

@@ -19,6 +19,8 @@ mod epochs;
 pub mod errors;
 pub mod fs;
 mod index;
+#[doc(hidden)]
+pub mod inflate;
 pub mod inspect;
 pub mod load_progress;
 mod loader;

@@ -2,26 +2,23 @@
 //! `UnifiedLog.analyzeAndValidateRecords`.
 //!
 //! A client must send exactly one batch, of magic 2, with offsets from 0, a valid checksum and the
-//! record count that it claims, keys if the topic is compacted, and timestamps within bounds. Only
-//! its header changes, unless the topic wants another codec or the records' offsets have gaps; then
-//! the batch is rewritten.
+//! records that it claims, keys if the topic is compacted, and timestamps within bounds. Only its
+//! header changes, unless the topic wants another codec; then the batch is rewritten.
 //!
-//! A compressed batch whose checksum and header are plausible ([`Validator::is_believed`]) is not
-//! decompressed, because that would be most of a produce request's cost. It is decompressed only
-//! where the header cannot tell: the topic is compacted or has another codec, or the header's
-//! timestamps are out of bounds or contradict each other.
+//! The records of a compressed batch are checked like any others. The caller may have inflated and
+//! surveyed them already ([`Content`]); otherwise they are streamed. Only if the operator trusts the
+//! producers may a plausible header stand for them ([`Validator::can_trust`]).
 //!
 //! Invariant: nothing here needs the log's lock. Offsets and epoch are stamped later
 //! ([`StampedBatch::set_offset_and_epoch`]).
 //! Invariant: the memory and time that a client's batch costs are bounded, whatever it decompresses
 //! to.
 //!
-//! Differs: the content of a compressed batch with a plausible header is not checked, so a client
-//! that compresses nonsense gets no error; consumers do. (Readers in this node report such a batch
-//! and continue.) A batch that decompresses to more than [`Validator::limits`] is too large. Only
-//! the first [`MAX_RECORD_ERRORS`] invalid records are named. Batches that this node writes itself
-//! (coordinators, the Raft leader) are checked as a whole, not record by record. A client's
-//! uncompressed batch with gaps between its offsets is renumbered, as a compressed one is.
+//! Differs: a batch that decompresses to more than [`Validator::limits`] is too large. Only the
+//! first [`MAX_RECORD_ERRORS`] invalid records are named. Batches that this node writes itself
+//! (coordinators, the Raft leader) are checked as a whole, not record by record. If the records'
+//! offsets do not count up from 0, an uncompressed batch is renumbered, where Kafka stores it as it
+//! is. A compressed one is refused with INVALID_RECORD, where Kafka says UNKNOWN_SERVER_ERROR.
 
 use std::borrow::Cow;
 
@@ -33,6 +30,7 @@ use crate::protocol::compression::Compression;
 
 use super::config::LogConfig;
 use super::errors::{AppendError, RecordError};
+use super::inflate::Content;
 use super::log::AppendOrigin;
 use super::segment::StampedBatch;
 
@@ -59,6 +57,8 @@ pub(super) struct Validator<'a> {
     pub(super) origin: AppendOrigin,
     pub(super) leader_epoch: i32,
     pub(super) now_ms: i64,
+    /// What is known about the records of a client's batch.
+    pub(super) content: Content,
 }
 
 impl Validator<'_> {
@@ -114,8 +114,8 @@ impl Validator<'_> {
         }
         let source = header.compression().map_err(|error| self.refused(error))?;
         let target = self.target(header, source);
-        let records = if from_client && !self.is_believed(header) {
-            self.validate_records(&batch, target)?
+        let records = if from_client && !(self.content == Content::Trusted && self.can_trust(header)) {
+            self.validate_records(&batch, source, target)?
         } else {
             RecordsFound { max_timestamp: header.max_timestamp, offsets_are_dense: true }
         };
@@ -139,9 +139,9 @@ impl Validator<'_> {
         if header.is_control() && source == Compression::None { None } else { self.config.compression_type.recompress(source) }
     }
 
-    /// Returns whether a client's compressed batch is accepted by its header, without being
-    /// decompressed.
-    pub(super) fn is_believed(&self, header: &BatchHeader) -> bool {
+    /// Returns whether a trusted client's compressed batch can be accepted by its header, without
+    /// being decompressed.
+    pub(super) fn can_trust(&self, header: &BatchHeader) -> bool {
         let Ok(source) = header.compression() else { return false };
         source != Compression::None && self.target(header, source).is_none() && self.header_suffices(header)
     }
@@ -190,14 +190,27 @@ impl Validator<'_> {
 
     /// Checks the records' structure, keys and timestamps. `target` is the codec to recompress the
     /// batch with.
-    fn validate_records(&self, batch: &BatchView<'_>, target: Option<(Compression, Option<i32>)>) -> Result<RecordsFound, AppendError> {
-        match batch.survey() {
+    fn validate_records(
+        &self,
+        batch: &BatchView<'_>,
+        source: Compression,
+        target: Option<(Compression, Option<i32>)>,
+    ) -> Result<RecordsFound, AppendError> {
+        // Renumbering would compress the batch again, at a cost that the client chooses.
+        let keeps_offsets = source != Compression::None && target.is_none();
+        let survey = match self.content {
+            Content::Inflated { survey, .. } => survey,
+            Content::Unknown | Content::Trusted => batch.survey(),
+        };
+        match survey {
             Some(Survey { max_timestamp, offsets_are_dense, has_null_key, min_timestamp })
-                if !(has_null_key && self.config.cleanup_policy.compact) && self.times_are_in_bounds(min_timestamp, max_timestamp) =>
+                if (offsets_are_dense || !keeps_offsets)
+                    && !(has_null_key && self.config.cleanup_policy.compact)
+                    && self.times_are_in_bounds(min_timestamp, max_timestamp) =>
             {
                 Ok(RecordsFound { max_timestamp: max_timestamp.max(NO_TIMESTAMP), offsets_are_dense })
             }
-            _ => self.validate_each_record(batch, target),
+            _ => self.validate_each_record(batch, self.limits(target.map(|(codec, _)| codec)), keeps_offsets),
         }
     }
 
@@ -209,7 +222,13 @@ impl Validator<'_> {
     }
 
     /// As [`Validator::validate_records`], record by record, to name the invalid ones.
-    fn validate_each_record(&self, batch: &BatchView<'_>, target: Option<(Compression, Option<i32>)>) -> Result<RecordsFound, AppendError> {
+    /// `keeps_offsets` says that the records will not be renumbered.
+    fn validate_each_record(
+        &self,
+        batch: &BatchView<'_>,
+        limits: DecompressionLimits,
+        keeps_offsets: bool,
+    ) -> Result<RecordsFound, AppendError> {
         let (header, config) = (batch.header(), self.config);
         let compacted = config.cleanup_policy.compact;
         let creates_time = config.message_timestamp_type == TimestampType::CreateTime;
@@ -218,7 +237,6 @@ impl Validator<'_> {
         let mut errors: Vec<RecordError> = Vec::new();
         let mut error_count: usize = 0;
         let mut timestamp_is_at_fault = false;
-        let limits = self.limits(target.map(|(codec, _)| codec));
         for (index, record) in (0..).zip(batch.summaries(limits)) {
             let record = record.map_err(|error| self.refused(error))?;
             let expected_offset = header.base_offset + i64::from(index);
@@ -227,10 +245,11 @@ impl Validator<'_> {
             let without_key = compacted && record.key_len.is_none();
             let out_of_range = creates_time && !self.time_is_in_bounds(record.timestamp);
             let wrong_type = (!creates_time || record.timestamp == -1) && header.timestamp_type() == TimestampType::LogAppendTime;
-            if !(without_key || out_of_range || wrong_type) {
+            let misplaced = keeps_offsets && record.offset != expected_offset;
+            if !(without_key || out_of_range || wrong_type || misplaced) {
                 continue;
             }
-            timestamp_is_at_fault |= !without_key;
+            timestamp_is_at_fault |= !without_key && (out_of_range || wrong_type);
             error_count += 1;
             if errors.len() == MAX_RECORD_ERRORS {
                 continue;
@@ -245,6 +264,8 @@ impl Validator<'_> {
                     self.now_ms.wrapping_sub(before),
                     self.now_ms.wrapping_add(after)
                 )
+            } else if !wrong_type {
+                format!("Record {index} of a compressed batch has the offset {}, but it must be {expected_offset}", record.offset)
             } else {
                 format!(
                     "Invalid timestamp type in message with offset {}. Producer should not set timestamp type to LogAppendTime.",
@@ -284,11 +305,13 @@ impl Validator<'_> {
         if self.config.message_timestamp_type == TimestampType::LogAppendTime {
             builder = builder.log_append_time(self.now_ms);
         }
-        for (offset, record) in (header.base_offset..).zip(batch.records_within(self.limits(Some(compression)))) {
-            let mut record = record.map_err(|error| self.refused(error))?;
+        let mut offset = header.base_offset;
+        let copied = batch.visit_records(self.limits(Some(compression)), |mut record| {
             record.offset = offset;
-            builder.append_record(&record).map_err(|error| self.refused(error))?;
-        }
+            offset += 1;
+            builder.append_record_ref(&record)
+        });
+        copied.map_err(|error| self.refused(error))?;
         let bytes = builder.finish_vec().map_err(|error| self.refused(error))?;
         let max_bytes = self.config.max_message_bytes.max(0) as usize;
         if self.origin != AppendOrigin::RaftLeader && bytes.len() > max_bytes {
@@ -364,253 +387,4 @@ pub(super) fn check_replicated<'a>(records: &'a [u8], topic_partition: &TopicPar
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::storage::config::{CleanupPolicy, CompressionType};
-
-    const NOW_MS: i64 = 1_000_000_000;
-
-    fn batch(compression: Compression, records: &[(i64, Option<&str>)]) -> Vec<u8> {
-        let mut builder = BatchBuilder::new(compression);
-        for (timestamp, key) in records {
-            builder.append(*timestamp, key.map(str::as_bytes), Some(b"value"), &[]).expect("appended");
-        }
-        builder.finish_vec().expect("finished")
-    }
-
-    fn validate<'a>(records: &'a [u8], config: &LogConfig) -> Result<Validated<'a>, AppendError> {
-        let topic_partition = TopicPartition::new("t", 0);
-        let validator =
-            Validator { topic_partition: &topic_partition, config, origin: AppendOrigin::Client, leader_epoch: 3, now_ms: NOW_MS };
-        validator.validate(records)
-    }
-
-    fn whole(batch: &StampedBatch<'_>) -> Vec<u8> {
-        [&batch.header_bytes[..], &batch.payload].concat()
-    }
-
-    #[test]
-    fn a_good_batch_is_borrowed_not_copied() {
-        for compression in Compression::ALL {
-            let bytes = batch(compression, &[(NOW_MS, None), (NOW_MS + 5, Some("k"))]);
-            let validated = validate(&bytes, &LogConfig::default()).expect("valid");
-            assert!(matches!(validated.batches[0].payload, Cow::Borrowed(_)));
-            assert_eq!(whole(&validated.batches[0]), bytes);
-            assert_eq!(validated.log_append_time_ms, -1);
-        }
-    }
-
-    #[test]
-    fn damaged_bytes_are_corrupt_messages() {
-        let bytes = batch(Compression::None, &[(NOW_MS, None)]);
-        for at in 17..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
-            let error = validate(&damaged, &LogConfig::default()).err();
-            assert!(matches!(error, Some(AppendError::CorruptMessage(_))), "{at}: {error:?}");
-        }
-        let error = validate(&bytes[..bytes.len() - 1], &LogConfig::default()).err();
-        assert!(matches!(error, Some(AppendError::CorruptMessage(_))), "{error:?}");
-    }
-
-    #[test]
-    fn two_batches_and_foreign_offsets_are_refused() {
-        let bytes = batch(Compression::None, &[(NOW_MS, None)]);
-        let error = validate(&[&bytes[..], &bytes[..]].concat(), &LogConfig::default()).err();
-        assert!(matches!(error, Some(AppendError::InvalidRecord { .. })), "{error:?}");
-        let mut shifted = bytes.clone();
-        shifted[7] = 1;
-        let error = validate(&shifted, &LogConfig::default()).err();
-        assert!(matches!(error, Some(AppendError::InvalidRecord { .. })), "{error:?}");
-        assert!(matches!(validate(&[], &LogConfig::default()).err(), Some(AppendError::InvalidRecord { .. })));
-    }
-
-    #[test]
-    fn large_batches_are_refused() {
-        let bytes = batch(Compression::None, &[(NOW_MS, None)]);
-        let config = LogConfig { max_message_bytes: bytes.len() as i32 - 1, ..LogConfig::default() };
-        assert!(matches!(validate(&bytes, &config).err(), Some(AppendError::MessageTooLarge(_))));
-        let config = LogConfig { max_message_bytes: bytes.len() as i32, ..LogConfig::default() };
-        assert!(validate(&bytes, &config).is_ok());
-    }
-
-    #[test]
-    fn timestamps_out_of_bounds_are_named_record_by_record() {
-        let hour = 3_600_000;
-        let config = LogConfig { message_timestamp_before_max_ms: 1000, ..LogConfig::default() };
-        for compression in [Compression::None, Compression::Zstd] {
-            let bytes =
-                batch(compression, &[(NOW_MS, None), (NOW_MS + hour + 1, None), (NOW_MS - 1001, None), (-1, None), (NOW_MS - 1000, None)]);
-            let Err(AppendError::InvalidTimestamp { record_errors, message }) = validate(&bytes, &config) else { panic!("accepted") };
-            assert_eq!(message, "One or more records have been rejected due to invalid timestamp");
-            assert_eq!(record_errors.iter().map(|error| error.batch_index).collect::<Vec<_>>(), [1, 2]);
-            assert_eq!(
-                record_errors[0].message,
-                "Timestamp 1003600001 of message with offset 1 is out of range. The timestamp should be within [999999000, 1003600000]"
-            );
-        }
-    }
-
-    #[test]
-    fn what_is_compressed_is_believed_unless_something_asks_for_a_look() {
-        let topic_partition = TopicPartition::new("t", 0);
-        let is_believed = |bytes: &[u8], config: &LogConfig| {
-            let header = BatchHeader::parse(bytes).expect("a header");
-            Validator { topic_partition: &topic_partition, config, origin: AppendOrigin::Client, leader_epoch: 3, now_ms: NOW_MS }
-                .is_believed(&header)
-        };
-        let lz4 = batch(Compression::Lz4, &[(NOW_MS, None), (NOW_MS + 5, None)]);
-        assert!(is_believed(&lz4, &LogConfig::default()));
-        assert!(!is_believed(&batch(Compression::None, &[(NOW_MS, None)]), &LogConfig::default()));
-        assert!(!is_believed(&lz4, &compacted()));
-        assert!(!is_believed(&lz4, &LogConfig { compression_type: CompressionType::Uncompressed, ..LogConfig::default() }));
-        assert!(!is_believed(&lz4, &LogConfig { message_timestamp_after_max_ms: 4, ..LogConfig::default() }));
-    }
-
-    #[test]
-    fn a_compacted_topic_needs_keys() {
-        let bytes = batch(Compression::Gzip, &[(NOW_MS, Some("k")), (NOW_MS, None)]);
-        let Err(AppendError::InvalidRecord { record_errors, message }) = validate(&bytes, &compacted()) else { panic!("accepted") };
-        assert_eq!(record_errors.len(), 1);
-        assert_eq!(
-            message,
-            "One or more records have been rejected due to 1 record errors in total, and only showing the first three errors at most: \
-             [RecordError(batchIndex=1, message='Compacted topic cannot accept message without key in topic partition t-0')]"
-        );
-    }
-
-    #[test]
-    fn the_time_of_the_append_is_stamped_with_a_new_checksum() {
-        let config = LogConfig { message_timestamp_type: TimestampType::LogAppendTime, ..LogConfig::default() };
-        let bytes = batch(Compression::Lz4, &[(5, None), (6, None)]);
-        let validated = validate(&bytes, &config).expect("valid");
-        assert_eq!(validated.log_append_time_ms, NOW_MS);
-        let stamped = whole(&validated.batches[0]);
-        let view = BatchView::parse(&stamped).expect("a batch");
-        view.verify_crc().expect("whole");
-        assert!(view.records().all(|record| record.expect("readable").timestamp == NOW_MS));
-    }
-
-    #[test]
-    fn a_wrong_maximum_timestamp_is_put_right() {
-        let view = crate::protocol::batch::BatchViewMut::parse;
-        let mut bytes = batch(Compression::None, &[(NOW_MS, None), (NOW_MS - 5, None)]);
-        view(&mut bytes).expect("a batch").set_max_timestamp(TimestampType::CreateTime, NOW_MS + 9);
-        let validated = validate(&bytes, &LogConfig::default()).expect("valid");
-        assert_eq!(validated.batches[0].header.max_timestamp, NOW_MS);
-        BatchView::parse(&whole(&validated.batches[0])).expect("a batch").verify_crc().expect("whole");
-    }
-
-    #[test]
-    fn another_codec_of_the_topic_is_applied() {
-        for source in Compression::ALL {
-            for (target, codec) in
-                [(CompressionType::Uncompressed, Compression::None), (CompressionType::Zstd { level: 3 }, Compression::Zstd)]
-            {
-                let config = LogConfig { compression_type: target, ..LogConfig::default() };
-                let bytes = batch(source, &[(NOW_MS, Some("a")), (NOW_MS + 1, None)]);
-                let validated = validate(&bytes, &config).expect("valid");
-                let stored = whole(&validated.batches[0]);
-                let view = BatchView::parse(&stored).expect("a batch");
-                view.verify_crc().expect("whole");
-                assert_eq!(view.header().compression().expect("known"), codec);
-                let original = BatchView::parse(&bytes).expect("a batch");
-                assert!(view.records().map(Result::unwrap).eq(original.records().map(Result::unwrap)));
-                assert_eq!(view.header().max_timestamp, NOW_MS + 1);
-            }
-        }
-    }
-
-    /// A batch whose payload is `records` as zstd, with a count and a whole checksum.
-    fn zstd_batch(records: &[u8], count: i32) -> Vec<u8> {
-        let mut bytes = batch(Compression::Zstd, &[(NOW_MS, None)]);
-        bytes.truncate(BATCH_OVERHEAD);
-        Compression::Zstd.compress_into(None, records, &mut bytes).expect("compressed");
-        let length = (bytes.len() - 12) as i32;
-        bytes[8..12].copy_from_slice(&length.to_be_bytes());
-        bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
-        bytes[57..61].copy_from_slice(&count.to_be_bytes());
-        let crc = crc32c::crc32c(&bytes[21..]);
-        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
-        bytes
-    }
-
-    /// A topic whose batches are looked into.
-    fn compacted() -> LogConfig {
-        LogConfig { cleanup_policy: CleanupPolicy { compact: true, delete: false }, ..LogConfig::default() }
-    }
-
-    #[test]
-    fn a_compressed_batch_is_inflated_only_where_its_header_cannot_tell() {
-        let nonsense = zstd_batch(b"nonsense", 3);
-        assert!(validate(&nonsense, &LogConfig::default()).is_ok());
-        let append_time = LogConfig { message_timestamp_type: TimestampType::LogAppendTime, ..LogConfig::default() };
-        assert!(validate(&nonsense, &append_time).is_ok());
-        let recompressed = LogConfig { compression_type: CompressionType::Uncompressed, ..LogConfig::default() };
-        let too_new = LogConfig { message_timestamp_after_max_ms: -1, ..LogConfig::default() };
-        for config in [compacted(), recompressed, too_new] {
-            assert!(matches!(validate(&nonsense, &config).err(), Some(AppendError::InvalidRecord { .. })));
-        }
-        let mut contradiction = nonsense;
-        contradiction[35..43].copy_from_slice(&(NOW_MS - 1).to_be_bytes());
-        let crc = crc32c::crc32c(&contradiction[21..]);
-        contradiction[17..21].copy_from_slice(&crc.to_be_bytes());
-        assert!(validate(&contradiction, &LogConfig::default()).is_err(), "the latest time is before the first");
-    }
-
-    #[test]
-    fn a_batch_that_inflates_beyond_all_measure_is_too_large() {
-        // One record of 300 MB, in some tens of kilobytes.
-        let mut records = Vec::new();
-        let body = 300_000_000_u32;
-        let mut zigzag = body * 2;
-        while zigzag >= 0x80 {
-            records.push(zigzag as u8 | 0x80);
-            zigzag >>= 7;
-        }
-        records.push(zigzag as u8);
-        // Attributes, timestamp, offset, an empty key; then a value that is almost all of the body.
-        records.extend_from_slice(&[0, 0, 0, 0]);
-        let mut zigzag = (body - 4 - 5 - 1) * 2;
-        while zigzag >= 0x80 {
-            records.push(zigzag as u8 | 0x80);
-            zigzag >>= 7;
-        }
-        records.push(zigzag as u8);
-        records.resize(records.len() + (body - 4 - 5) as usize, 0);
-        let bytes = zstd_batch(&records, 1);
-        drop(records);
-        assert!(bytes.len() < 100_000);
-        let error = validate(&bytes, &compacted()).err();
-        assert!(matches!(error, Some(AppendError::MessageTooLarge(_))), "{error:?}");
-        let config = LogConfig { max_message_bytes: 8 << 20, ..compacted() };
-        assert!(validate(&bytes, &config).is_ok(), "a larger max.message.bytes allows more");
-        let config = LogConfig { compression_type: CompressionType::Uncompressed, ..config };
-        let error = validate(&bytes, &config).err();
-        assert!(matches!(error, Some(AppendError::MessageTooLarge(_))), "{error:?}");
-    }
-
-    #[test]
-    fn of_very_many_records_at_fault_only_the_first_are_named() {
-        let count = 50_000;
-        let mut records = Vec::new();
-        for offset in 0..count {
-            // Length, attributes, timestamp, offset (three bytes), no key, no value, no headers.
-            let zigzag = offset * 2;
-            records.extend_from_slice(&[16, 0, 0, zigzag as u8 | 0x80, (zigzag >> 7) as u8 | 0x80, (zigzag >> 14) as u8, 1, 1, 0]);
-        }
-        let bytes = zstd_batch(&records, count);
-        let Err(AppendError::InvalidRecord { record_errors, message }) = validate(&bytes, &compacted()) else { panic!("accepted") };
-        assert_eq!(record_errors.len(), MAX_RECORD_ERRORS);
-        assert!(message.contains("due to 50000 record errors in total"), "{message}");
-    }
-
-    #[test]
-    fn control_batches_of_clients_are_refused() {
-        let mut bytes = batch(Compression::None, &[(NOW_MS, None)]);
-        bytes[22] |= 1 << 5;
-        let crc = crc32c::crc32c(&bytes[21..]);
-        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
-        assert!(matches!(validate(&bytes, &LogConfig::default()).err(), Some(AppendError::InvalidRecord { .. })));
-    }
-}
+mod tests;

@@ -1,8 +1,9 @@
 //! Decides when a client's batch may be appended, so that no append delays other requests for long.
 //!
 //! An append runs on the thread of its request, and there are only as many of these threads as
-//! processors. A compressed batch can inflate to some thousand times its size. So a batch that must
-//! be inflated waits for its turn, and during the append the runtime moves other requests off the
+//! processors. A compressed batch can inflate to many thousand times its size. So the queue first
+//! inflates a limited amount, on the request's own thread, and that is all that a usual batch needs.
+//! A larger one waits for its turn, and during its append the runtime moves other requests off the
 //! thread.
 
 use std::sync::Arc;
@@ -12,9 +13,11 @@ use tokio::sync::Semaphore;
 use super::partition::Partition;
 use crate::common::clock::Clock;
 use crate::protocol::batch::BatchView;
+use crate::protocol::compression::Compression;
+use crate::storage::inflate::{Content, Inflaters};
 
-/// A compressed batch above this size can take long to inflate if it was crafted for that.
-const HEAVY_BATCH_BYTES: usize = 16 * 1024;
+/// Records above this size take long to compress with another codec.
+const HEAVY_RECOMPRESSION_BYTES: usize = 64 * 1024;
 /// After an append that took this long, other requests have their turn.
 const LONG_APPEND_MS: u64 = 2;
 
@@ -22,6 +25,9 @@ const LONG_APPEND_MS: u64 = 2;
 pub struct AppendQueue {
     clock: Arc<dyn Clock>,
     heavy: Semaphore,
+    inflaters: Inflaters,
+    /// `log.trust.compressed.batches`.
+    trusts_compressed_batches: bool,
 }
 
 impl AppendQueue {
@@ -31,30 +37,63 @@ impl AppendQueue {
     }
 
     fn with_turns(clock: Arc<dyn Clock>, turns: usize) -> AppendQueue {
-        AppendQueue { clock, heavy: Semaphore::new(turns) }
+        AppendQueue { clock, heavy: Semaphore::new(turns), inflaters: Inflaters::default(), trusts_compressed_batches: false }
+    }
+
+    /// Sets whether the header of a compressed batch may stand for its records.
+    pub(crate) fn trusting(self, trusts_compressed_batches: bool) -> AppendQueue {
+        AppendQueue { trusts_compressed_batches, ..self }
+    }
+
+    /// Frees the decoders that are not in use. Called about once a second.
+    pub(crate) fn release_decoders(&self) {
+        self.inflaters.release();
     }
 
     /// Waits for the turn of `batch`, then runs `append`, which appends it to `partition`. Returns
     /// the result of `append`.
     pub async fn run<T>(&self, partition: &Partition, batch: &BatchView<'_>, append: impl FnOnce() -> T) -> T {
-        let is_heavy = batch.bytes().len() > HEAVY_BATCH_BYTES && partition.log().is_ok_and(|log| log.inflates(batch.header()));
-        if is_heavy { self.run_heavy(append).await } else { self.run_light(append).await }
+        self.run_inspected(partition, batch, |_| append()).await
+    }
+
+    /// As [`AppendQueue::run`], and tells `append` what is known about the batch's records.
+    pub(crate) async fn run_inspected<T>(&self, partition: &Partition, batch: &BatchView<'_>, append: impl FnOnce(Content) -> T) -> T {
+        let started_ms = self.clock.monotonic_ms();
+        let (content, is_heavy) = self.inspect(partition, batch);
+        if is_heavy {
+            return self.run_heavy(|| append(content)).await;
+        }
+        let appended = append(content);
+        // A request may contain a thousand batches, which each inflate in less than a millisecond.
+        // The clock then moves during some of them.
+        let long_ms = if matches!(content, Content::Inflated { .. }) { 1 } else { LONG_APPEND_MS };
+        if self.clock.monotonic_ms().saturating_sub(started_ms) >= long_ms {
+            tokio::task::yield_now().await;
+        }
+        appended
+    }
+
+    /// Returns what a limited effort shows of a batch's records, and whether its append may take
+    /// long.
+    fn inspect(&self, partition: &Partition, batch: &BatchView<'_>) -> (Content, bool) {
+        let Some(codec) = batch.header().compression().ok().filter(|&codec| codec != Compression::None) else {
+            return (Content::Unknown, false);
+        };
+        if self.trusts_compressed_batches && partition.log().is_ok_and(|log| log.can_trust(batch.header())) {
+            return (Content::Trusted, false);
+        }
+        let content = self.inflaters.inspect(batch);
+        let is_recompressed = || partition.log().is_ok_and(|log| log.config().compression_type.recompress(codec).is_some());
+        match content {
+            Content::Inflated { size_bytes, .. } => (content, size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed()),
+            Content::Unknown | Content::Trusted => (content, true),
+        }
     }
 
     async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
         // This only fails if the semaphore is closed, which never happens.
         let _turn = self.heavy.acquire().await;
         tokio::task::block_in_place(append)
-    }
-
-    async fn run_light<T>(&self, append: impl FnOnce() -> T) -> T {
-        let started_ms = self.clock.monotonic_ms();
-        let appended = append();
-        if self.clock.monotonic_ms().saturating_sub(started_ms) >= LONG_APPEND_MS {
-            // A request may contain a thousand batches.
-            tokio::task::yield_now().await;
-        }
-        appended
     }
 }
 

@@ -35,6 +35,7 @@ use crate::common::uuid::Uuid;
 use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::protocol::error_code::ErrorCode;
 use crate::storage::errors::{AppendError, StorageError};
+use crate::storage::inflate::Content;
 use crate::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard};
 
 pub use following::FetchedRecords;
@@ -177,7 +178,7 @@ impl<L: ReplicaLog> Partition<L> {
         append: impl Into<LeaderAppend>,
         required_acks: i16,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append(records, append.into(), required_acks, i32::MAX)
+        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_as_leader(records, leader_epoch, append.into()))
     }
 
     /// As [`Partition::append_as_leader`] with `acks=all`, for a coordinator that has loaded the
@@ -189,15 +190,14 @@ impl<L: ReplicaLog> Partition<L> {
         append: impl Into<LeaderAppend>,
         since_epoch: i32,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append(records, append.into(), -1, since_epoch)
+        self.append(-1, since_epoch, |log, leader_epoch| log.append_as_leader(records, leader_epoch, append.into()))
     }
 
     fn append(
         &self,
-        records: &[u8],
-        append: LeaderAppend,
         required_acks: i16,
         since_epoch: i32,
+        append: impl FnOnce(&L, i32) -> Result<AppendInfo, AppendError>,
     ) -> Result<AppendInfo, PartitionAppendError> {
         // Held over the append, so that a new leader epoch begins either before or after it.
         // Appends do not exclude each other here.
@@ -207,7 +207,7 @@ impl<L: ReplicaLog> Partition<L> {
         if required_acks == -1 && (isr.len() as i64) < state.effective_min_insync_replicas(log) {
             return Err(PartitionAppendError::Refused(ErrorCode::NotEnoughReplicas));
         }
-        let appended = log.append_as_leader(records, state.registration.leader_epoch, append);
+        let appended = append(log, state.registration.leader_epoch);
         let advanced = appended.is_ok() && isr.as_slice() == [self.host.broker_id] && state.advance_high_watermark(&self.host);
         let has_followers = state.followers.is_some();
         drop(state);
@@ -382,6 +382,17 @@ impl<L: ReplicaLog> Partition<L> {
 }
 
 impl Partition {
+    /// As [`Partition::append_as_leader`], for a client's batch whose content the caller knows.
+    pub(crate) fn append_inspected(
+        &self,
+        records: &[u8],
+        content: Content,
+        append: LeaderAppend,
+        required_acks: i16,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_inspected(records, content, leader_epoch, append))
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use append_as_leader with a LeaderAppend")]
     pub fn append_in_transaction(

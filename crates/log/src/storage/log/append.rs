@@ -12,6 +12,7 @@ use crate::protocol::batch::BatchHeader;
 use crate::protocol::compression::Compression;
 use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
+use crate::storage::inflate::Content;
 use crate::storage::producer_state::{BatchKind, CompletedTxn, ProducerAppend};
 use crate::storage::segment::{RollParams, StampedBatch, end_txn_marker_of, producer_batch};
 use crate::storage::validator::{Validator, check_replicated};
@@ -77,23 +78,40 @@ pub struct AppendInfo {
 }
 
 impl Log {
-    fn validator<'a>(&'a self, config: &'a LogConfig, origin: AppendOrigin, leader_epoch: i32) -> Validator<'a> {
-        Validator { topic_partition: &self.topic_partition, config, origin, leader_epoch, now_ms: self.clock.now_ms() }
+    fn validator<'a>(&'a self, config: &'a LogConfig, origin: AppendOrigin, leader_epoch: i32, content: Content) -> Validator<'a> {
+        Validator { topic_partition: &self.topic_partition, config, origin, leader_epoch, now_ms: self.clock.now_ms(), content }
     }
 
     /// Returns whether an append of a client's batch with this header decompresses it, which may
     /// take long even for a small batch.
     pub fn inflates(&self, header: &BatchHeader) -> bool {
-        let is_compressed = header.compression().is_ok_and(|codec| codec != Compression::None);
-        is_compressed && !self.validator(&self.config(), AppendOrigin::Client, -1).is_believed(header)
+        header.compression().is_ok_and(|codec| codec != Compression::None)
+    }
+
+    /// Returns whether [`Content::Trusted`] saves decompressing a batch with this header.
+    #[doc(hidden)]
+    pub fn can_trust(&self, header: &BatchHeader) -> bool {
+        self.validator(&self.config(), AppendOrigin::Client, -1, Content::Trusted).can_trust(header)
     }
 
     /// Validates `records` (magic 2 batches), assigns offsets and `leader_epoch`, and appends.
     /// `records` itself does not change and is copied only if it must be rewritten (recompression).
     pub fn append_as_leader(&self, records: &[u8], leader_epoch: i32, append: impl Into<LeaderAppend>) -> Result<AppendInfo, AppendError> {
-        let LeaderAppend { origin, transaction } = append.into();
+        self.append_inspected(records, Content::Unknown, leader_epoch, append.into())
+    }
+
+    /// As [`Log::append_as_leader`], for a client's batch whose content the caller knows.
+    #[doc(hidden)]
+    pub fn append_inspected(
+        &self,
+        records: &[u8],
+        content: Content,
+        leader_epoch: i32,
+        append: LeaderAppend,
+    ) -> Result<AppendInfo, AppendError> {
+        let LeaderAppend { origin, transaction } = append;
         let config = self.config();
-        let mut validated = self.validator(&config, origin, leader_epoch).validate(records)?;
+        let mut validated = self.validator(&config, origin, leader_epoch, content).validate(records)?;
         let mut writer = self.open_writer()?;
         let mut next_offset = self.log_end_offset();
         for batch in &mut validated.batches {

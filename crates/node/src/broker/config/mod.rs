@@ -35,6 +35,9 @@ use crate::storage::config::LogConfig;
 /// The config that enables the endpoint for metrics, as `HOST:PORT`. Kafka does not have this
 /// config, and treats it as one of a plug-in.
 pub(crate) const METRICS_LISTENER: &str = "metrics.listener";
+/// The config that lets the header of a compressed batch stand for its records. Kafka does not have
+/// this one either.
+const TRUST_COMPRESSED_BATCHES: &str = "log.trust.compressed.batches";
 
 /// The role of a node in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,10 +206,16 @@ impl BrokerConfig {
             config.warnings.push(unresolved.join("; "));
         }
         config.warnings.extend(listeners::unknown_prefixes(&config));
+        parse_trust(&config.originals)?;
         // Only the properties are checked for this, because Kafka accepts any lags in a change at
         // runtime.
         config::rules::compaction_lags(&config.topic_values)?;
         Ok(config)
+    }
+
+    /// Returns `log.trust.compressed.batches`.
+    pub(crate) fn trusts_compressed_batches(&self) -> bool {
+        parse_trust(&self.originals).unwrap_or(false)
     }
 
     /// Parses other properties for the same node. [`BrokerConfig::from_properties`] has already
@@ -521,6 +530,12 @@ impl BrokerConfig {
     }
 }
 
+fn parse_trust(originals: &BTreeMap<String, String>) -> Result<bool, ConfigError> {
+    let Some(text) = originals.get(TRUST_COMPRESSED_BATCHES) else { return Ok(false) };
+    let parsed = text.trim().to_ascii_lowercase().parse();
+    parsed.map_err(|_| ConfigError::Config(format!("{TRUST_COMPRESSED_BATCHES}={text}: expected true or false")))
+}
+
 /// Returns the definition of a config. The name may have the prefix of a listener.
 fn definition(name: &str) -> Option<&'static Definition> {
     let known = |name: &str| config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
@@ -539,7 +554,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 /// elsewhere.
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
-    name == METRICS_LISTENER
+    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES].contains(&name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()
         || prefixes.iter().any(|prefix| name.starts_with(prefix))
@@ -700,6 +715,14 @@ mod tests {
         let advertised: Vec<_> = config.advertised_listeners.iter().map(|it| (it.listener.as_str(), it.host.as_deref(), it.port)).collect();
         assert_eq!(advertised, [("EXT", Some("example.org"), 19092), ("INT", Some("127.0.0.1"), 9093)]);
         assert_eq!(config.inter_broker_listener_name, "INT");
+    }
+
+    #[test]
+    fn compressed_batches_are_trusted_only_on_a_clear_word() {
+        assert!(!parse(&[]).expect("valid").trusts_compressed_batches());
+        let config = parse(&[(TRUST_COMPRESSED_BATCHES, "True")]).expect("valid");
+        assert!(config.trusts_compressed_batches() && config.warnings().is_empty());
+        assert!(parse(&[(TRUST_COMPRESSED_BATCHES, "yes")]).is_err());
     }
 
     #[test]

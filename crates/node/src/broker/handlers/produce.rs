@@ -330,17 +330,17 @@ async fn append_partition(
     }
     let transaction = shared.transaction.of_partition(topic, data.index)?;
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
-    let append = || {
-        let info = partition.append_as_leader(batch.bytes(), append, acks).map_err(|error| {
+    let append = |content| {
+        let info = partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| {
             let log_start_offset = if tells_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
             Refusal { log_start_offset, ..error.into() }
         })?;
         let replicated = acks != -1 || partition.is_replicated(info.last_offset, info.last_leader_epoch)?;
         Ok::<_, Refusal>((info, replicated))
     };
-    let mut appended = broker.append_queue.run(&partition, &batch, &append).await;
+    let mut appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
     if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower) && partition.is_about_to_lead().await {
-        appended = broker.append_queue.run(&partition, &batch, &append).await;
+        appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
     }
     let (info, replicated) = appended?;
     let response = PartitionProduceResponse {

@@ -140,7 +140,7 @@ impl BrokerParts {
             streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
             fetch_sessions: FetchSessions::new(slots, self.random),
             replica_moves: Notify::new(),
-            append_queue: AppendQueue::new(Arc::clone(&node.clock)),
+            append_queue: AppendQueue::new(Arc::clone(&node.clock)).trusting(config.trusts_compressed_batches()),
             node,
             replicas: self.replicas,
             producer_ids: self.producer_ids,

@@ -38,7 +38,10 @@ pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> 
             tasks.spawn(repeat(first, Duration::from_millis(interval), Arc::clone(broker), work));
         }
     };
-    every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |_| return_freed_memory());
+    every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
+        broker.append_queue.release_decoders();
+        return_freed_memory();
+    });
     let initial = config.log_initial_task_delay_ms;
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         if broker.has_successors() {

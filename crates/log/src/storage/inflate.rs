@@ -1,0 +1,250 @@
+//! Inflates a client's compressed batch in one piece and surveys its records, which is the fast way
+//! to validate it. Nearly every batch is small and regular enough for that.
+//!
+//! Nothing here refuses a batch. If one is large, broken or framed in an unusual way, its content
+//! stays [`Content::Unknown`], and the validator streams it record by record.
+//!
+//! Invariant: this way yields a survey only of records that the streaming way reads too.
+//! Invariant: the work for a batch ends after about [`MAX_INFLATED_BYTES`].
+
+use std::io::Cursor;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use flate2::{FlushDecompress, Status};
+use zstd::zstd_safe::{self, DCtx};
+
+use crate::protocol::batch::{BATCH_OVERHEAD, BatchView, LOG_OVERHEAD, Survey};
+use crate::protocol::compression::Compression;
+
+/// The most that is inflated in one piece, which takes a millisecond or two. Clients send at most
+/// this much unless they are configured otherwise.
+const MAX_INFLATED_BYTES: usize = 1 << 20;
+/// The place of the length in a batch's header.
+const LENGTH: std::ops::Range<usize> = 8..12;
+/// The byte of a batch's header that holds the codec, and the codec's bits in it.
+const CODEC: (usize, u8) = (22, 0x07);
+
+/// What is known about the records of a client's batch before it is validated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    Unknown,
+    /// The operator trusts the producers, so the header may stand for the records.
+    Trusted,
+    /// The records were inflated to this size. They have no survey if something about them is wrong
+    /// or unusual.
+    Inflated {
+        size_bytes: usize,
+        survey: Option<Survey>,
+    },
+}
+
+/// The decoders and buffers that are not in use. Creating them costs more than inflating a small
+/// batch. There are at most as many as threads have inflated at the same time.
+#[derive(Default)]
+pub struct Inflaters {
+    idle: Mutex<Vec<Inflater>>,
+}
+
+impl Inflaters {
+    /// Inflates and surveys a compressed batch.
+    pub fn inspect(&self, batch: &BatchView<'_>) -> Content {
+        if batch.payload().len() > MAX_INFLATED_BYTES {
+            return Content::Unknown;
+        }
+        let mut inflater = self.idle().pop().unwrap_or_default();
+        let content = inflater.inspect(batch).unwrap_or(Content::Unknown);
+        // One block of lz4 or snappy can be several times as large as the limit.
+        if inflater.batch.capacity() <= 4 * MAX_INFLATED_BYTES {
+            self.idle().push(inflater);
+        }
+        content
+    }
+
+    /// Frees the memory of those that are not in use. Called about once a second.
+    pub fn release(&self) {
+        let idle = std::mem::take(&mut *self.idle());
+        drop(idle);
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Inflater>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[derive(Default)]
+struct Inflater {
+    /// The batch as it would be without compression.
+    batch: Vec<u8>,
+    gzip: Option<flate2::Decompress>,
+    zstd: Option<DCtx<'static>>,
+}
+
+impl Inflater {
+    fn inspect(&mut self, batch: &BatchView<'_>) -> Option<Content> {
+        self.batch.clear();
+        self.batch.extend_from_slice(&batch.bytes()[..BATCH_OVERHEAD]);
+        match batch.header().compression().ok()? {
+            Compression::Gzip => self.gzip(batch.payload())?,
+            Compression::Zstd => self.zstd(batch.payload())?,
+            codec => codec.decompress_into(batch.payload(), MAX_INFLATED_BYTES, &mut self.batch).ok()?,
+        }
+        let length = i32::try_from(self.batch.len() - LOG_OVERHEAD).ok()?;
+        self.batch[LENGTH].copy_from_slice(&length.to_be_bytes());
+        self.batch[CODEC.0] &= !CODEC.1;
+        let survey = BatchView::parse(&self.batch).ok()?.survey();
+        Some(Content::Inflated { size_bytes: self.batch.len() - BATCH_OVERHEAD, survey })
+    }
+
+    /// Appends the content of exactly one gzip member without optional fields (RFC 1952).
+    ///
+    /// libdeflate would be a little faster, but it accepts streams that the zlib of a Java consumer
+    /// refuses.
+    fn gzip(&mut self, member: &[u8]) -> Option<()> {
+        /// The magic, the method deflate, and no flags.
+        const BEGIN: [u8; 4] = [0x1f, 0x8b, 8, 0];
+        /// The decoder's fast loop needs this much room after its output.
+        const SLACK_BYTES: usize = 512;
+        let (header, rest) = member.split_first_chunk::<10>()?;
+        let (rest, size) = rest.split_last_chunk::<4>()?;
+        let (deflated, checksum) = rest.split_last_chunk::<4>()?;
+        let size = usize::try_from(u32::from_le_bytes(*size)).ok()?;
+        if !header.starts_with(&BEGIN) || size > MAX_INFLATED_BYTES {
+            return None;
+        }
+        let decoder = self.gzip.get_or_insert_with(|| flate2::Decompress::new(false));
+        decoder.reset(false);
+        self.batch.resize(BATCH_OVERHEAD + size + SLACK_BYTES, 0);
+        let status = decoder.decompress(deflated, &mut self.batch[BATCH_OVERHEAD..], FlushDecompress::Finish).ok()?;
+        self.batch.truncate(BATCH_OVERHEAD + size);
+        let mut crc = flate2::Crc::new();
+        crc.update(&self.batch[BATCH_OVERHEAD..]);
+        let is_whole = status == Status::StreamEnd && (decoder.total_in(), decoder.total_out()) == (deflated.len() as u64, size as u64);
+        (is_whole && crc.sum() == u32::from_le_bytes(*checksum)).then_some(())
+    }
+
+    /// Appends the content of exactly one zstd frame (RFC 8878).
+    ///
+    /// Decoding in one piece ignores the frame's window, but consumers stream. They refuse a window
+    /// above 128 MiB, and cannot refer further back than it reaches.
+    fn zstd(&mut self, frame: &[u8]) -> Option<()> {
+        const SINGLE_SEGMENT: u8 = 0x20;
+        const MAX_WINDOW_BYTES: u64 = 128 << 20;
+        let &[0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] = frame else { return None };
+        let window_bytes = match flags & SINGLE_SEGMENT {
+            0 => (8 + u64::from(window & 7)) << (7 + (window >> 3)),
+            // The window is as large as the content.
+            _ => MAX_WINDOW_BYTES,
+        };
+        if window_bytes > MAX_WINDOW_BYTES || zstd_safe::find_frame_compressed_size(frame) != Ok(frame.len()) {
+            return None;
+        }
+        if self.zstd.is_none() {
+            self.zstd = DCtx::try_create();
+        }
+        // Memory that is reserved but never written costs nothing.
+        self.batch.reserve_exact(MAX_INFLATED_BYTES);
+        let mut end = Cursor::new(&mut self.batch);
+        end.set_position(BATCH_OVERHEAD as u64);
+        let size = self.zstd.as_mut()?.decompress(&mut end, frame).ok()?;
+        (size <= MAX_INFLATED_BYTES && size as u64 <= window_bytes).then_some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+    use crate::common::random::Random;
+    use crate::protocol::batch::{BatchBuilder, DecompressionLimits};
+
+    const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+
+    fn batch(compression: Compression, records: i64, value_bytes: usize) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(compression);
+        for number in 0..records {
+            builder.append(1000 + number, None, Some(&vec![number as u8; value_bytes]), &[]).expect("appended");
+        }
+        builder.finish_vec().expect("finished")
+    }
+
+    fn with_payload(batch: &[u8], payload: &[u8]) -> Vec<u8> {
+        let mut bytes = [&batch[..BATCH_OVERHEAD], payload].concat();
+        let length = (bytes.len() - LOG_OVERHEAD) as i32;
+        bytes[LENGTH].copy_from_slice(&length.to_be_bytes());
+        bytes
+    }
+
+    fn inspect(inflaters: &Inflaters, bytes: &[u8]) -> Content {
+        inflaters.inspect(&BatchView::parse(bytes).expect("a batch"))
+    }
+
+    #[test]
+    fn every_codec_is_surveyed_by_one_inflater_until_it_is_released() {
+        let inflaters = Inflaters::default();
+        for (records, value_bytes) in [(1, 0), (900, 1000), (10, 100)] {
+            let plain = batch(Compression::None, records, value_bytes);
+            let survey = BatchView::parse(&plain).expect("a batch").survey();
+            assert!(survey.is_some());
+            for codec in CODECS {
+                let content = inspect(&inflaters, &batch(codec, records, value_bytes));
+                assert_eq!(content, Content::Inflated { size_bytes: plain.len() - BATCH_OVERHEAD, survey }, "{codec}");
+            }
+        }
+        assert_eq!(inflaters.idle().len(), 1);
+        inflaters.release();
+        assert_eq!(inflaters.idle().capacity(), 0);
+    }
+
+    #[test]
+    fn a_large_batch_is_left_to_the_stream() {
+        for codec in CODECS {
+            assert_eq!(inspect(&Inflaters::default(), &batch(codec, 1, MAX_INFLATED_BYTES)), Content::Unknown, "{codec}");
+        }
+    }
+
+    #[test]
+    fn a_zstd_stream_is_surveyed_unless_consumers_refuse_its_window() {
+        let plain = batch(Compression::None, 10, 100);
+        // Java's producer streams, so its frames have a window and no size.
+        let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).expect("an encoder");
+        encoder.write_all(&plain[BATCH_OVERHEAD..]).and_then(|()| encoder.flush()).expect("written");
+        let mut bytes = with_payload(&batch(Compression::Zstd, 10, 100), &encoder.finish().expect("finished"));
+        for (window, is_surveyed) in [(17 << 3, true), (17 << 3 | 1, false), (0xff, false), (0, false)] {
+            bytes[BATCH_OVERHEAD + 5] = window;
+            let content = inspect(&Inflaters::default(), &bytes);
+            assert_eq!(matches!(content, Content::Inflated { survey: Some(_), .. }), is_surveyed, "{window}");
+        }
+    }
+
+    #[test]
+    fn only_what_the_stream_reads_too_is_surveyed() {
+        let (inflaters, mut random) = (Inflaters::default(), Random::new(23));
+        for codec in CODECS {
+            let whole = batch(codec, 5, 20);
+            let (mut surveyed, mut refused) = (0, 0);
+            for _ in 0..2000 {
+                let mut payload = whole[BATCH_OVERHEAD..].to_vec();
+                let at = random.below(payload.len() as u64) as usize;
+                match random.below(8) {
+                    0 => payload.truncate(at),
+                    1 => payload.extend_from_within(..),
+                    2 => payload.extend_from_within(at..),
+                    3 => {}
+                    _ => payload[at] ^= 1 << random.below(8),
+                }
+                let bytes = with_payload(&whole, &payload);
+                let view = BatchView::parse(&bytes).expect("a batch");
+                let streamed: Result<Vec<_>, _> = view.summaries(DecompressionLimits::default()).collect();
+                refused += u32::from(streamed.is_err());
+                if let Content::Inflated { survey: Some(survey), .. } = inflaters.inspect(&view) {
+                    let records = streamed.unwrap_or_else(|error| panic!("{codec}: {error}: {payload:?}"));
+                    assert_eq!(records.iter().map(|record| record.timestamp).max(), Some(survey.max_timestamp));
+                    assert_eq!(records.iter().map(|record| record.offset).eq(0..5), survey.offsets_are_dense);
+                    surveyed += 1;
+                }
+            }
+            assert!(surveyed > 200 && refused > 500, "{codec}: {surveyed} {refused}");
+        }
+    }
+}
