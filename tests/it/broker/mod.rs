@@ -7,6 +7,7 @@ pub(crate) mod controller_listener;
 mod damage;
 mod dynamic_listeners;
 mod exposition;
+mod flush;
 mod hostile;
 mod log_dirs;
 mod log_format;

@@ -22,7 +22,8 @@
 //! Invariant: there is always an active segment, and it is never deleted or compacted.
 //!
 //! This file defines the log, its locks and how it is opened and rolled. Each other concern has its
-//! own file: `append`, `read`, `offsets`, `truncation`, `retention`, `flush`, `swap`.
+//! own file: `append`, `read`, `offsets`, `truncation`, `retention`, `flush`, `flush_settings`,
+//! `swap`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,6 +48,7 @@ use super::segment::Segment;
 
 mod append;
 mod flush;
+mod flush_settings;
 mod offsets;
 mod read;
 mod retention;
@@ -54,6 +56,9 @@ mod swap;
 mod truncation;
 
 pub use append::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, VerificationGuard};
+#[doc(hidden)]
+pub use flush_settings::Syncer;
+use flush_settings::Syncs;
 use offsets::{OffsetMetadata, Offsets};
 pub use read::{
     AbortedTransaction, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, FetchIsolation,
@@ -153,6 +158,7 @@ pub struct Log {
     epochs: Mutex<LeaderEpochs>,
     offsets: Mutex<Offsets>,
     cleaning: Cleaning,
+    syncs: Syncs,
 }
 
 impl Log {
@@ -207,12 +213,17 @@ impl Log {
             segments: RwLock::new(loaded.segments),
             epochs: Mutex::new(loaded.epochs),
             cleaning: Cleaning::default(),
+            syncs: Syncs::new(&options.config, loaded.recovery_point),
         };
         // Until the owner reports otherwise, nothing counts as replicated.
         let high_watermark = log.resolve(loaded.log_start_offset)?;
         log.offsets().high_watermark = high_watermark;
         log.chores.note_high_watermark();
         log.update_first_unstable(&log.writer())?;
+        if !options.had_clean_shutdown && log.has_flush_settings() && log.size_bytes() > 0 {
+            // A killed process may have left its last records in the page cache only.
+            log.sync_records()?;
+        }
         // A node opens thousands of logs at its start and soon uses only a few of them.
         log.all_segments().iter().try_for_each(|segment| segment.release_files())?;
         Ok(log)
@@ -327,7 +338,8 @@ impl Log {
         if !config.cleanup_policy.compact {
             self.cleaning.abort();
         }
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = config;
+        *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&config);
+        self.update_flush_settings(&config);
     }
 
     pub fn recovery_point(&self) -> i64 {

@@ -40,6 +40,13 @@ pub(crate) struct Handled {
     pub(crate) throttle_ms: u32,
 }
 
+impl Handled {
+    /// Returns whether the connection serves another request right after this one.
+    pub(crate) fn lets_next_begin(&self) -> bool {
+        self.throttle_ms == 0 && !matches!(self.reply, Reply::Close(_))
+    }
+}
+
 type Outcome<'a> = Pin<Box<dyn Future<Output = Result<Reply, DispatchError>> + Send + 'a>>;
 
 /// One line of the table of served APIs.

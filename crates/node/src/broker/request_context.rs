@@ -2,7 +2,7 @@
 //! header.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -102,6 +102,14 @@ impl RequestContext {
     }
 }
 
+/// What a produce request waits for after it has appended all its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProduceWait {
+    Replicas = 1,
+    /// It may wait for the replicas too.
+    Sync = 2,
+}
+
 /// Facts about a connection that become known while it is open.
 #[derive(Debug, Default)]
 pub struct ConnectionFacts {
@@ -114,6 +122,8 @@ pub struct ConnectionFacts {
     /// The identifier under which the client sends its metrics.
     telemetry_instance: Mutex<Option<Uuid>>,
     pub(crate) rights: RememberedRights,
+    /// The [`ProduceWait`] of the newest request, or 0.
+    produce_wait: AtomicU8,
 }
 
 impl ConnectionFacts {
@@ -126,6 +136,16 @@ impl ConnectionFacts {
     /// Notes that a request has arrived.
     pub(crate) fn used(&self, at: Instant) {
         *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
+    }
+
+    pub(crate) fn set_produce_wait(&self, wait: Option<ProduceWait>) {
+        self.produce_wait.store(wait.map_or(0, |wait| wait as u8), Ordering::Relaxed);
+    }
+
+    /// Returns what the newest request waits for, if it is a produce request that has appended.
+    pub(crate) fn produce_wait(&self) -> Option<ProduceWait> {
+        let code = self.produce_wait.load(Ordering::Relaxed);
+        [ProduceWait::Replicas, ProduceWait::Sync].into_iter().find(|&wait| wait as u8 == code)
     }
 
     pub(crate) fn last_used(&self) -> Option<Instant> {

@@ -62,11 +62,21 @@ pub(crate) struct Copies<L = Log> {
     pub(crate) session: LeaderSession,
     /// The partitions that are not fetched before a moment, after a failure.
     retries: BTreeMap<PartitionKey, u64>,
+    /// The partitions whose position must not be reported before a sync.
+    syncing: Vec<PartitionKey>,
 }
 
 impl<L: ReplicaLog> Copies<L> {
     pub(crate) fn new(leader: i32, host: Arc<Host>, max_backoff_ms: u64) -> Copies<L> {
-        Copies { leader, host, max_backoff_ms, followed: BTreeMap::new(), session: LeaderSession::default(), retries: BTreeMap::new() }
+        Copies {
+            leader,
+            host,
+            max_backoff_ms,
+            followed: BTreeMap::new(),
+            session: LeaderSession::default(),
+            retries: BTreeMap::new(),
+            syncing: Vec::new(),
+        }
     }
 
     /// Copies a partition while it has this leader epoch.
@@ -104,6 +114,21 @@ impl<L: ReplicaLog> Copies<L> {
             self.begin(key);
         }
         self.retries.values().min().map(|&at_ms| at_ms.saturating_sub(now_ms))
+    }
+
+    /// Waits until the next request reports no record that `flush.messages` wants synced and that is
+    /// not. The syncs have begun with the appends, so they overlap.
+    pub(crate) async fn synced(&mut self) {
+        while let Some(key) = self.syncing.pop() {
+            let Some(followed) = self.followed.get(&key) else { continue };
+            followed.partition.synced_as_follower().await;
+            if followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch)) {
+                self.begin(key);
+            } else {
+                // The sync has failed, or the partition has another leader epoch.
+                self.leave(key);
+            }
+        }
     }
 
     /// Takes what the leader responds for one partition, and adds to `unsettled` what else has to
@@ -153,6 +178,9 @@ impl<L: ReplicaLog> Copies<L> {
                 if followed.is_throttled(host) && host.follower_throttle.is_exceeded(now_ms) {
                     self.retries.insert(key, now_ms + THROTTLE_PAUSE_MS);
                     return self.session.forget(key);
+                }
+                if followed.partition.awaits_sync() {
+                    self.syncing.push(key);
                 }
                 return self.session.want(key, followed.leader_epoch, position);
             }

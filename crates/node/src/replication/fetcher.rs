@@ -191,6 +191,7 @@ impl Fetcher {
         loop {
             self.take_changes();
             let until_retry = self.copies.retry().map(Duration::from_millis);
+            self.copies.synced().await;
             if self.copies.session.is_empty() {
                 self.copies.session.begin_again();
                 let pause = until_retry.unwrap_or(Duration::MAX);

@@ -1,7 +1,7 @@
 //! The partitions that have a replica on this broker, kept up to date with the metadata.
 //! [`replicas::Replicas`] owns them all, [`partition::Partition`] is one of them, and [`waiters`]
 //! holds the requests that wait for a change of a partition. [`append_queue`] keeps long appends
-//! from delaying other requests.
+//! from delaying other requests, and `group_commit` lets many appends share a sync.
 //!
 //! The leader's decisions are in [`leader`], the follower's in [`follower`] and [`leader_session`];
 //! they are pure. [`fetcher`] copies partitions from other brokers, by the decisions in `copies`, and
@@ -18,6 +18,7 @@ pub mod append_queue;
 pub(crate) mod copies;
 pub mod fetcher;
 pub mod follower;
+mod group_commit;
 pub mod host;
 pub mod isr_changes;
 pub mod leader;

@@ -17,12 +17,14 @@
 //!
 //! A record below the high watermark is *replicated*, and a client that waits for `acks=all` gets
 //! its response then. That does not mean that it is on disk: as with Kafka's defaults, a power cut
-//! on all in-sync replicas can lose records that were not synced yet.
+//! on all in-sync replicas can lose records that were not synced yet. With `flush.messages=1` it
+//! does, because then no replica counts a record before its sync.
 
 mod following;
 mod isr;
 mod reads;
 mod succession;
+mod syncs;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -41,6 +43,7 @@ use crate::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderApp
 pub use following::FetchedRecords;
 pub use isr::AcceptedIsr;
 pub use reads::{FetchOutcome, FetchParams};
+use syncs::SyncState;
 
 /// Why a partition refused an append.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -91,6 +94,7 @@ pub struct Partition<L = Log> {
     waiters: Arc<WaiterSet>,
     /// The fetches of followers, which read to the log's end.
     follower_waiters: Arc<WaiterSet>,
+    sync_state: SyncState,
     state: RwLock<State<L>>,
 }
 
@@ -127,6 +131,7 @@ impl<L: ReplicaLog> Partition<L> {
             topic_id,
             waiters: Arc::default(),
             follower_waiters: Arc::default(),
+            sync_state: SyncState::default(),
             state: RwLock::new(state),
         };
         let failed = partition.state_mut().take_role(&partition.host, true);
@@ -327,6 +332,7 @@ impl<L: ReplicaLog> Partition<L> {
                 return;
             }
             state.log = Some(log);
+            self.sync_state.forget_failure();
             state.take_role(&self.host, true)
         };
         self.note(failed);
@@ -340,6 +346,7 @@ impl<L: ReplicaLog> Partition<L> {
             let mut state = self.state_mut();
             let Some(log) = replace()? else { return Ok(false) };
             state.log = Some(log);
+            self.sync_state.forget_failure();
             // The other log may not know yet where the leader epoch begins.
             state.take_role(&self.host, false)
         };
@@ -459,12 +466,12 @@ impl<L: ReplicaLog> State<L> {
     fn advance_high_watermark(&self, host: &Host) -> bool {
         let Some(log) = &self.log else { return false };
         let Some(followers) = self.followers() else {
-            return log.maybe_increment_high_watermark(log.log_end_offset());
+            return log.maybe_commit(log.log_end_offset());
         };
         let image = host.image();
         // The followers stay locked, so that none joins the ISR without the records in between.
         let high_watermark = followers.high_watermark(&self.moment(host, log, &image.cluster));
-        high_watermark.is_some_and(|offset| log.maybe_increment_high_watermark(offset))
+        high_watermark.is_some_and(|offset| log.maybe_commit(offset))
     }
 
     fn followers(&self) -> Option<MutexGuard<'_, Followers>> {

@@ -23,6 +23,10 @@ pub trait ReplicaLog {
     fn append_as_follower(&self, records: &[u8]) -> Result<AppendInfo, AppendError>;
     fn read(&self, fetch_offset: i64, max_bytes: usize, min_one_message: bool, isolation: FetchIsolation) -> Result<ReadInfo, ReadError>;
     fn maybe_increment_high_watermark(&self, offset: i64) -> bool;
+    #[doc(hidden)]
+    fn maybe_commit(&self, offset: i64) -> bool {
+        self.maybe_increment_high_watermark(offset)
+    }
     fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError>;
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError>;
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError>;
@@ -79,6 +83,10 @@ impl ReplicaLog for Log {
 
     fn maybe_increment_high_watermark(&self, offset: i64) -> bool {
         self.maybe_increment_high_watermark(offset)
+    }
+
+    fn maybe_commit(&self, offset: i64) -> bool {
+        self.maybe_commit(offset)
     }
 
     fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError> {

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use tracing::{error, info, warn};
 
 use super::fetcher::Fetchers;
+use super::group_commit::GroupCommit;
 use super::host::Host;
 use super::partition::Partition;
 use crate::common::clock::SystemClock;
@@ -46,6 +47,7 @@ pub struct Replicas {
     loaded: AtomicBool,
     /// They copy the partitions that other brokers lead.
     fetchers: OnceLock<Fetchers>,
+    group_commit: GroupCommit,
 }
 
 struct HostedTopic {
@@ -63,6 +65,7 @@ impl Replicas {
     /// As [`Replicas::new`], for a broker with its own clock and limits.
     pub fn on(host: Arc<Host>, log_dirs: Arc<LogDirs>, log_configs: LogConfigs) -> Replicas {
         Replicas {
+            group_commit: GroupCommit::new(Arc::clone(&host.clock)),
             host,
             log_dirs,
             log_configs,
@@ -90,6 +93,11 @@ impl Replicas {
         if let Some(fetchers) = self.fetchers.get() {
             fetchers.assign(partitions);
         }
+    }
+
+    /// Has the appends of a partition share their syncs. Called when it has got another log.
+    pub(crate) fn share_syncs(&self, partition: &Arc<Partition>) {
+        self.group_commit.serve(partition);
     }
 
     pub fn host(&self) -> &Arc<Host> {
@@ -163,6 +171,7 @@ impl Replicas {
             if is_wanted {
                 info!("created the log of {topic_partition}");
                 partition.set_online(log);
+                self.share_syncs(partition);
                 self.assign_fetchers([partition]);
             } else if let Err(failure) = self.log_dirs.delete(topic_partition) {
                 error!("the log of {topic_partition} could not be deleted: {failure}");
@@ -193,6 +202,7 @@ impl Replicas {
         let topic_partition = TopicPartition::new(topic.name.clone(), index);
         let log = self.open_log(&topic_partition, topic, registration, image);
         let partition = Arc::new(Partition::new(&self.host, topic_partition, topic.id, Arc::clone(registration), log));
+        self.share_syncs(&partition);
         let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
         let hosted = topics.entry(topic.name.clone()).or_insert_with(|| HostedTopic { id: topic.id, partitions: HashMap::new() });
         if hosted.id != topic.id {
@@ -262,6 +272,7 @@ impl Replicas {
             let topic = &partition.topic_partition().topic;
             if let Some(log) = partition.log().ok().filter(|_| concerns(topic)) {
                 log.update_config((self.log_configs)(image, topic));
+                self.share_syncs(&partition);
             }
         }
     }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use super::flush_settings::asks_for_syncs;
 use super::{Log, OffsetMetadata, Writer};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::compression::Compression;
@@ -303,8 +304,8 @@ impl Log {
         }
         writer.producers.set_map_end_offset(next_offset);
         self.update_first_unstable(writer)?;
-        if next_offset - self.recovery_point() >= config.flush_messages {
-            self.flush_segments(writer)?;
+        if asks_for_syncs(config) {
+            self.follow_flush_settings(writer, config)?;
         }
         Ok(())
     }

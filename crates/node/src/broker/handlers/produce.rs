@@ -5,7 +5,8 @@
 //! - With `acks=0` the broker sends no response. After an error it closes the connection, because
 //!   this is the only way to tell the client. With `acks=1` it answers after the leader's append.
 //!   With `acks=-1` it answers when the high watermark has passed the records, or with
-//!   REQUEST_TIMED_OUT after the request's timeout.
+//!   REQUEST_TIMED_OUT after the request's timeout. Both also wait for a sync that `flush.messages`
+//!   asks for, and the connection appends its next produce requests meanwhile.
 //! - From version 8 on, the response to a refused batch names the records at fault (KIP-467). From
 //!   version 10 on, a response with NOT_LEADER_OR_FOLLOWER names the leader (KIP-951).
 //! - From version 13 on, requests name topics by id; an unknown id is UNKNOWN_TOPIC_ID.
@@ -24,7 +25,7 @@ use crate::broker::context::Broker;
 use crate::broker::coordinators::transaction_verification::{self, TransactionSupport, Verified};
 use crate::broker::leader_endpoints;
 use crate::broker::reply::Answer;
-use crate::broker::request_context::RequestContext;
+use crate::broker::request_context::{ProduceWait, RequestContext};
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
@@ -78,8 +79,8 @@ impl From<PartitionAppendError> for Refusal {
     }
 }
 
-/// A partition that still waits for its replicas because of `acks=-1`: the place of its response,
-/// and the last offset that must be replicated.
+/// A partition that still waits for its replicas or for a sync: the place of its response, and the
+/// last offset that it waits for.
 struct Pending {
     partition: Arc<Partition>,
     topic_at: usize,
@@ -108,7 +109,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if !pending.is_empty() {
         let started = Instant::now();
         let _waiting = broker.metrics.requests.waits(ctx.api_key);
-        wait_for_replicas(&mut responses, pending, request.timeout_ms).await;
+        let awaits_sync = pending.iter().any(|pending| pending.partition.awaits_sync());
+        ctx.connection.set_produce_wait(Some(if awaits_sync { ProduceWait::Sync } else { ProduceWait::Replicas }));
+        wait_for_partitions(&mut responses, pending, acks, request.timeout_ms).await;
         ctx.waited.add(started.elapsed());
     }
     let node_endpoints = name_leaders(broker, ctx, &mut responses);
@@ -303,8 +306,7 @@ struct Appended {
     response: PartitionProduceResponse,
     /// The number of records that were appended.
     records: usize,
-    /// The partition, its leader epoch and the last offset, if the request must wait for its
-    /// replicas.
+    /// The partition, its leader epoch and the last offset, if the request must wait for them.
     wait_for: Option<(Arc<Partition>, i32, i64)>,
 }
 
@@ -335,24 +337,33 @@ async fn append_partition(
             let log_start_offset = if tells_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
             Refusal { log_start_offset, ..error.into() }
         })?;
-        let replicated = acks != -1 || partition.is_replicated(info.last_offset, info.last_leader_epoch)?;
-        Ok::<_, Refusal>((info, replicated))
+        let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
+        Ok::<_, Refusal>((info, is_done))
     };
     let mut appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
     if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower) && partition.is_about_to_lead().await {
         appended = broker.append_queue.run_inspected(&partition, &batch, &append).await;
     }
-    let (info, replicated) = appended?;
+    let (info, is_done) = appended?;
     let response = PartitionProduceResponse {
         base_offset: info.first_offset,
         log_append_time_ms: info.log_append_time_ms,
         log_start_offset: info.log_start_offset,
         ..Default::default()
     };
-    let wait_for = (!replicated).then_some((partition, info.last_leader_epoch, info.last_offset));
+    let wait_for = (!is_done).then_some((partition, info.last_leader_epoch, info.last_offset));
     // Records that were in the log already must not be counted again.
     let records = if info.duplicate { 0 } else { usize::try_from(info.record_count).unwrap_or(0) };
     Ok(Appended { response, records, wait_for })
+}
+
+/// Returns whether the records up to and including `last_offset` are as safe as `acks` demands.
+fn is_acknowledged(partition: &Partition, acks: i16, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
+    match acks {
+        -1 => partition.is_replicated(last_offset, leader_epoch),
+        1 if partition.awaits_sync() => partition.is_settled(last_offset, leader_epoch),
+        _ => Ok(true),
+    }
 }
 
 /// Returns whether the response to this error says where the log starts. It does not for errors
@@ -410,14 +421,21 @@ fn refused(index: i32, refusal: Refusal) -> PartitionProduceResponse {
     }
 }
 
-/// Waits until every pending partition is replicated or has an error, or until the time is up.
-async fn wait_for_replicas(responses: &mut [TopicProduceResponse], mut pending: Vec<Pending>, timeout_ms: i32) {
+/// Waits until every pending partition is acknowledged or has an error, or until the time is up.
+async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending: Vec<Pending>, acks: i16, timeout_ms: i32) {
     let waiter = Waiter::new();
     let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
+    // The timeout is only for the replicas, as in Kafka.
+    let timeout_ms = if acks == -1 { timeout_ms } else { i32::MAX };
     let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     loop {
         pending.retain(|pending| {
-            let outcome = pending.partition.is_replicated(pending.last_offset, pending.leader_epoch);
+            let Pending { partition, last_offset, leader_epoch, .. } = pending;
+            let outcome = if acks == -1 {
+                partition.is_replicated(*last_offset, *leader_epoch)
+            } else {
+                partition.is_settled(*last_offset, *leader_epoch)
+            };
             if let Err(code) = outcome {
                 responses[pending.topic_at].partition_responses[pending.partition_at].error_code = code.code();
             }

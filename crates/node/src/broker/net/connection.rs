@@ -1,10 +1,15 @@
 //! Serves one client connection: reads a request, answers it, and reads the next one.
 //!
 //! Invariants: a connection has only one request in progress at a time, so that the responses have
-//! the order of the requests. Kafka does the same by muting the channel. An error here ends this
-//! connection and affects no other.
+//! the order of the requests. Kafka does the same by muting the channel. The exception is a produce
+//! request that waits for a sync; see [`pipeline`]. An error here ends this connection and affects no
+//! other.
+
+mod pipeline;
 
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,9 +21,10 @@ use super::login::{Failure, Session};
 use super::socket::{ReadError, Socket, api_key};
 use crate::broker::authentication::Gate;
 use crate::broker::context::{Node, Role};
-use crate::broker::dispatch::{self, Handled};
+use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::reply::Reply;
-use crate::broker::request_context::Peer;
+use crate::broker::request_context::{Peer, ProduceWait};
+use crate::protocol::api_key::ApiKey;
 use crate::security::transport::Transport;
 
 /// Removes what the rest of the broker remembers of a connection when it ends, even if its task is
@@ -104,31 +110,58 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
         let arrived = Instant::now();
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
-        let Handled { reply, throttle_ms } = match dispatch::handle(role, peer, frame).await {
-            Ok(handled) => handled,
-            Err(error) => return complain(node, address, &error),
-        };
-        match reply {
-            Reply::Frame(frame) => {
-                let handled = Instant::now();
-                // The future is boxed because it is larger than the rest of a connection's state,
-                // and most of the time a connection only waits for a request.
-                if let Err(error) = Box::pin(socket.write_frame(frame)).await {
-                    return debug!(%address, "writing a response failed: {error}");
-                }
-                if let Some(api_key) = api_key {
-                    let throttle = Duration::from_millis(u64::from(throttle_ms));
-                    node.metrics.requests.sent(api_key, handled.elapsed(), arrived.elapsed(), throttle);
-                }
+        let outcome = {
+            let mut work = pin!(dispatch::handle(role, peer, frame));
+            let outcome = pipeline::run_until(work.as_mut(), peer, |wait| wait == ProduceWait::Sync).await;
+            match outcome {
+                Some(outcome) => ControlFlow::Continue(outcome),
+                None => ControlFlow::Break(
+                    Box::pin(pipeline::serve(role, socket, peer, session.as_deref_mut(), (Box::pin(work), arrived))).await,
+                ),
             }
-            Reply::Nothing => {}
-            Reply::Close(reason) => return info!("closing the connection from {address}: {reason}"),
-        }
+        };
+        let throttle_ms = match outcome {
+            // The future is boxed because it is larger than the rest of a connection's state, and
+            // most of the time a connection only waits for a request.
+            ControlFlow::Continue(outcome) => Box::pin(respond(node, socket, peer, api_key, arrived, outcome)).await,
+            ControlFlow::Break(throttle_ms) => throttle_ms,
+        };
+        let Some(throttle_ms) = throttle_ms else { return };
         if throttle_ms > 0 {
             debug!(%address, throttle_ms, "over a quota: not reading");
             tokio::time::sleep(Duration::from_millis(u64::from(throttle_ms))).await;
         }
     }
+}
+
+/// Sends the reply to a request. Returns the throttle time in milliseconds, or `None` if the
+/// connection must end.
+async fn respond(
+    node: &Node,
+    socket: &mut Socket,
+    peer: &Peer,
+    api_key: Option<ApiKey>,
+    arrived: Instant,
+    outcome: Result<Handled, DispatchError>,
+) -> Option<u32> {
+    let address = &peer.address;
+    let Handled { reply, throttle_ms } = outcome.map_err(|error| complain(node, address, &error)).ok()?;
+    match reply {
+        Reply::Frame(frame) => {
+            let handled = Instant::now();
+            socket.write_frame(frame).await.map_err(|error| debug!(%address, "writing a response failed: {error}")).ok()?;
+            if let Some(api_key) = api_key {
+                let throttle = Duration::from_millis(u64::from(throttle_ms));
+                node.metrics.requests.sent(api_key, handled.elapsed(), arrived.elapsed(), throttle);
+            }
+        }
+        Reply::Nothing => {}
+        Reply::Close(reason) => {
+            info!("closing the connection from {address}: {reason}");
+            return None;
+        }
+    }
+    Some(throttle_ms)
 }
 
 fn turn_away(node: &Node, peer: &Peer, failure: Failure) {

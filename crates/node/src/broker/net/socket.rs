@@ -89,6 +89,16 @@ impl Socket {
         self.read_up_to(limit, false)
     }
 
+    /// Returns the next frame if it is a request of this API. Returns `None` if it is not, and after
+    /// an error; [`Socket::read_frame`] then finds the frame or the reason. No bytes are lost if the
+    /// future is dropped.
+    pub(super) async fn read_frame_of(&mut self, api_key: ApiKey) -> Option<Bytes> {
+        while self.buffer.len() < 6 {
+            self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
+        }
+        if self.buffer[4..6] == api_key.code().to_be_bytes() { self.read_frame().await.ok()? } else { None }
+    }
+
     async fn read_up_to(&mut self, limit: i32, reserves_memory: bool) -> Result<Option<Bytes>, ReadError> {
         while self.buffer.len() < 4 {
             if self.read_first().await? == 0 {

@@ -104,6 +104,9 @@ fn copy(broker: &Broker, topic_partition: &TopicPartition, offset_lag: i64, step
         while log_dirs.copy_to_future(topic_partition, STEP_BYTES)? > 0 {}
         log_dirs.promote_future(topic_partition)
     })?;
+    if moved {
+        broker.replicas.share_syncs(&partition);
+    }
     Ok(Copied { bytes, moved })
 }
 

@@ -115,7 +115,7 @@ impl<L: ReplicaLog> Partition<L> {
             let progressed = followers.note_fetch(follower, params.fetch_offset, &at_read)?;
             let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
             let high_watermark = if progressed.end { followers.high_watermark(&moment) } else { None };
-            let advanced = high_watermark.is_some_and(|offset| log.maybe_increment_high_watermark(offset));
+            let advanced = high_watermark.is_some_and(|offset| log.maybe_commit(offset));
             (advanced || progressed.start, wants_change)
         };
         if wants_change {

@@ -1,0 +1,211 @@
+//! Does what `flush.messages` and `flush.ms` ask for. Sources: `UnifiedLog.append`,
+//! `LogManager.flushDirtyLogs`.
+//!
+//! A sync is *due* while at least `flush.messages` records are not synced. A log without a
+//! [`Syncer`] then syncs inside the append, as Kafka does. A log with one only asks it, so that the
+//! appends that arrive during one sync share the next.
+//!
+//! Invariant: while a sync is due, no record after the last sync is acknowledged or committed
+//! ([`Log::settled_end_offset`]).
+//!
+//! Differs: such a sync leaves out the indexes and the producer state, and so does not move the
+//! recovery point. Recovery builds both again from the records.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::{Log, Writer};
+use crate::storage::config::LogConfig;
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::partition_metadata::PARTITION_METADATA;
+use crate::storage::segment::Segment;
+
+/// The value of `flush.messages` and `flush.ms` that stands for never.
+const NEVER: i64 = i64::MAX;
+
+/// Syncs a log on another thread. The log calls it while it holds locks, so it must not wait.
+pub trait Syncer: Send + Sync {
+    /// Has [`Log::sync_if_due`] called soon.
+    fn sync_soon(&self);
+
+    /// Has [`Log::flush`] called after at most this many milliseconds.
+    fn flush_within(&self, delay_ms: u64);
+}
+
+/// How far a log's records are synced, and who syncs the others.
+pub(super) struct Syncs {
+    /// A copy of the config, which every move of the high watermark reads.
+    flush_messages: AtomicI64,
+    state: Mutex<State>,
+}
+
+#[derive(Clone)]
+struct State {
+    syncer: Option<Arc<dyn Syncer>>,
+    /// The number of the log's truncations for which the following fields hold.
+    truncations: u64,
+    /// The records below this offset are synced.
+    end_offset: i64,
+    /// The names that lead to the segments up to this base offset are synced. None before the first
+    /// sync of this process, which cannot know what the last one left unsynced.
+    named_to: Option<i64>,
+}
+
+impl Syncs {
+    pub(super) fn new(config: &LogConfig, recovery_point: i64) -> Syncs {
+        let state = State { syncer: None, truncations: 0, end_offset: recovery_point, named_to: None };
+        Syncs { flush_messages: AtomicI64::new(config.flush_messages), state: Mutex::new(state) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn syncer(&self) -> Option<Arc<dyn Syncer>> {
+        self.state().syncer.clone()
+    }
+}
+
+/// Returns whether the config asks for syncs at all.
+pub(super) fn asks_for_syncs(config: &LogConfig) -> bool {
+    config.flush_messages != NEVER || config.flush_ms != NEVER
+}
+
+impl Log {
+    /// Returns whether `flush.messages` or `flush.ms` is set.
+    #[doc(hidden)]
+    pub fn has_flush_settings(&self) -> bool {
+        asks_for_syncs(&self.config())
+    }
+
+    /// Leaves the syncs that the flush settings ask for to `syncer`.
+    #[doc(hidden)]
+    pub fn sync_by(&self, syncer: Arc<dyn Syncer>) {
+        // No append is between its own sync and its end then.
+        let _writer = self.writer();
+        self.syncs.state().syncer = Some(Arc::clone(&syncer));
+        self.ask(&*syncer, &self.config());
+    }
+
+    /// Applies new settings to the records that are there already.
+    pub(super) fn update_flush_settings(&self, config: &LogConfig) {
+        self.syncs.flush_messages.store(config.flush_messages, Ordering::Release);
+        if let Some(syncer) = self.syncs.syncer() {
+            self.ask(&*syncer, config);
+        }
+    }
+
+    /// Called at the end of an append to a log with flush settings.
+    pub(super) fn follow_flush_settings(&self, writer: &mut Writer, config: &LogConfig) -> Result<(), StorageError> {
+        match self.syncs.syncer() {
+            Some(syncer) => self.ask(&*syncer, config),
+            None if self.log_end_offset() - self.recovery_point() >= config.flush_messages => self.flush_segments(writer)?,
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn ask(&self, syncer: &dyn Syncer, config: &LogConfig) {
+        if self.is_sync_due() {
+            syncer.sync_soon();
+        }
+        // With `flush.messages=1` no record waits for the time.
+        if config.flush_ms != NEVER && config.flush_messages > 1 && self.is_dirty() {
+            syncer.flush_within(config.flush_ms.max(0).cast_unsigned());
+        }
+    }
+
+    fn is_sync_due(&self) -> bool {
+        self.synced_end_if_due().is_some()
+    }
+
+    /// Returns where the synced records end, if a sync is due.
+    fn synced_end_if_due(&self) -> Option<i64> {
+        let offsets = *self.offsets();
+        let state = self.syncs.state();
+        // After a truncation, other records may have the offsets that were synced.
+        let end_offset = if state.truncations == offsets.truncations { state.end_offset } else { 0 };
+        (offsets.log_end.offset - end_offset >= self.syncs.flush_messages.load(Ordering::Acquire)).then_some(end_offset)
+    }
+
+    /// Returns the offset below which `flush.messages` lets the leader acknowledge records.
+    #[doc(hidden)]
+    pub fn settled_end_offset(&self) -> i64 {
+        // Read first, because it must not include an append that comes after the check.
+        let log_end_offset = self.log_end_offset();
+        self.synced_end_if_due().unwrap_or(log_end_offset)
+    }
+
+    /// As [`Log::maybe_increment_high_watermark`] for the leader, whose high watermark does not pass
+    /// records that wait for a sync.
+    #[doc(hidden)]
+    #[inline]
+    pub fn maybe_commit(&self, offset: i64) -> bool {
+        let waits = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER;
+        self.maybe_increment_high_watermark(if waits { self.committable(offset) } else { offset })
+    }
+
+    fn committable(&self, offset: i64) -> i64 {
+        match (self.synced_end_if_due(), self.syncs.syncer()) {
+            (Some(synced_end), Some(syncer)) if synced_end < offset => {
+                // Usually an append has asked already, but not after a truncation.
+                syncer.sync_soon();
+                synced_end
+            }
+            _ => offset,
+        }
+    }
+
+    /// Syncs the records if `flush.messages` asks for it now. Appends continue meanwhile. After an
+    /// error the log is closed or its directory is offline.
+    #[doc(hidden)]
+    pub fn sync_if_due(&self) -> Result<(), StorageError> {
+        if self.is_sync_due() { self.sync_records() } else { Ok(()) }
+    }
+
+    /// Makes the records durable, and all that a start needs to find them.
+    pub(super) fn sync_records(&self) -> Result<(), StorageError> {
+        let (known, segments, end_offset) = {
+            // Under this lock no truncation and no roll is half done.
+            let _writer = self.open_writer()?;
+            let offsets = *self.offsets();
+            let mut known = self.syncs.state().clone();
+            if known.truncations != offsets.truncations {
+                (known.truncations, known.end_offset, known.named_to) = (offsets.truncations, offsets.recovery_point, None);
+            }
+            let segments = self.segments();
+            let from = known.end_offset.max(offsets.recovery_point);
+            let from = segments.range(..=from).next_back().map_or(i64::MIN, |(base, _)| *base);
+            let filled = segments.range(from..).map(|(_, segment)| segment).filter(|segment| segment.size_bytes() > 0);
+            (known, filled.cloned().collect::<Vec<_>>(), offsets.log_end.offset)
+        };
+        let named_to = self.note(self.sync_files(&segments, known.named_to))?;
+        // Another thread may have been told of a write that the disk has lost.
+        self.dir_health.check()?;
+        let mut state = self.syncs.state();
+        (state.truncations, state.end_offset, state.named_to) = (known.truncations, end_offset, Some(named_to));
+        Ok(())
+    }
+
+    /// Returns the base offset up to which the names of segments are synced now.
+    fn sync_files(&self, segments: &[Arc<Segment>], named_to: Option<i64>) -> Result<i64, StorageError> {
+        segments.iter().try_for_each(|segment| self.dir_health.flushes.time(|| segment.flush_records()))?;
+        let newest = segments.last().map_or(-1, |segment| segment.base_offset());
+        match named_to {
+            Some(named_to) if newest <= named_to => return Ok(named_to),
+            Some(_) => fs::sync_dir(&self.dir())?,
+            None => {
+                let dir = self.dir();
+                // Apache Kafka sets a partition without its topic's id aside.
+                fs::sync_path(&dir.join(PARTITION_METADATA))?;
+                fs::sync_dir(&dir)?;
+                dir.parent().filter(|parent| !parent.as_os_str().is_empty()).map_or(Ok(()), fs::sync_dir)?;
+            }
+        }
+        Ok(newest)
+    }
+}
+
+#[cfg(test)]
+mod tests;

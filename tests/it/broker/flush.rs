@@ -1,0 +1,80 @@
+//! `flush.messages` over the wire: what is answered before a sync, and the order of requests that share one.
+
+use std::time::Instant;
+
+use ottla::protocol::messages::ProduceResponse;
+
+use super::*;
+
+/// Reads the response to an earlier request than the last.
+fn produced(connection: &mut Connection, correlation_id: i32) -> PartitionProduceResponse {
+    let last = std::mem::replace(&mut connection.correlation_id, correlation_id);
+    let mut response: ProduceResponse = connection.receive::<ProduceRequest>(9).expect("a response");
+    connection.correlation_id = last;
+    response.responses.remove(0).partition_responses.remove(0)
+}
+
+#[test]
+fn requests_that_share_syncs_keep_their_order() {
+    let broker = Broker::start();
+    let mut connection = broker.connect();
+    connection.create_topic_with("synced", 1, &[("flush.messages", "1")]);
+    connection.create_topic("plain", 1);
+    let (mut expected, mut appended) = (Vec::new(), Vec::new());
+    for number in 0..60 {
+        let (topic, acks) = [("synced", -1), ("synced", 1), ("plain", -1), ("synced", 0), ("missing", 1), ("synced", -1)][number % 6];
+        connection.send(&produce_request(topic, 0, batch(&[&number.to_string()]), acks), 9);
+        let offset = match topic {
+            "synced" => appended.len() as i64,
+            "plain" => number as i64 / 6,
+            _ => -1,
+        };
+        expected.extend((acks != 0).then_some((connection.correlation_id, offset)));
+        appended.extend((topic == "synced").then(|| (offset, number.to_string())));
+    }
+    // It must find every record committed, although it was sent before any answer.
+    connection.send(&fetch_request("synced", 0, 0), 12);
+    for (correlation_id, offset) in expected {
+        assert_eq!(produced(&mut connection, correlation_id).base_offset, offset);
+    }
+    assert_eq!(values(&only_partition(connection.receive::<FetchRequest>(12).expect("a response"))), appended);
+}
+
+#[test]
+fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (first, second) = (dir.path().join("first"), dir.path().join("second"));
+    let log_dirs = format!("log.dirs={},{}", first.display(), second.display());
+    let metadata_dir = format!("metadata.log.dir={}", dir.path().join("metadata").display());
+    let start = || Broker::start_with(&["--override", &log_dirs, "--override", &metadata_dir]);
+    let broker = start();
+    let mut connection = broker.connect();
+    connection.create_topic_with("t", 2, &[("flush.messages", "1")]);
+    assert_eq!(connection.produce("t", 0, batch(&["before"]), -1).base_offset, 0);
+    assert_eq!(broker.terminate(), Some(0));
+    let broker = start();
+    let mut connection = broker.connect();
+    // The first sync after a start opens partition.metadata, and waits there if that is a pipe.
+    let partition_dir = [first, second].map(|dir| dir.join("t-0")).into_iter().find(|dir| dir.exists()).expect("the partition");
+    let (pipe, log) = (partition_dir.join("partition.metadata"), partition_dir.join("00000000000000000000.log"));
+    std::fs::remove_file(&pipe).expect("removed");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).expect("a pipe");
+    let size = || std::fs::metadata(&log).expect("the segment").len();
+    let (records, acks) = (batch(&["held"]), [1, -1, 1, -1, 1]);
+    let all_appended = size() + (acks.len() * records.len()) as u64;
+    acks.into_iter().for_each(|acks| connection.send(&produce_request("t", 0, records.clone(), acks), 9));
+    let gives_up = Instant::now() + PATIENCE;
+    while size() < all_appended {
+        assert!(Instant::now() < gives_up, "the requests behind the first are not appended");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    let mut other = broker.connect();
+    assert_eq!(other.fetch("t", 0, 0).high_watermark, 1);
+    assert_eq!(other.produce("t", 1, batch(&["on the other disk"]), -1).error_code, 0);
+    // Opening the pipe lets the sync go on, and a pipe cannot be synced.
+    let _writer = std::fs::OpenOptions::new().write(true).open(&pipe).expect("opened");
+    for correlation_id in 1..=5 {
+        let error = ErrorCode::from_code(produced(&mut connection, correlation_id).error_code);
+        assert!(matches!(error, ErrorCode::KafkaStorageError | ErrorCode::NotLeaderOrFollower), "{error:?}");
+    }
+}
