@@ -1,5 +1,5 @@
 """What the benchmarks share: the interop suite, which starts brokers and clients, what a process costs, and a few requests as bytes."""
-import importlib.machinery, importlib.util, os, platform, re, shutil, socket, struct, subprocess, sys, time
+import importlib.machinery, importlib.util, os, platform, re, shutil, socket, struct, subprocess, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
@@ -48,8 +48,11 @@ def machine():
 
 
 def suite_of(options):
-    """A suite for `--bin` and, if there is such an option, `--work`."""
+    """A suite for `--bin` and, if there is such an option, `--work`. It works in a new directory inside that one, because `end` deletes it."""
     work = getattr(options, "work", None)
+    if work:
+        os.makedirs(work, exist_ok=True)
+        work = tempfile.mkdtemp(prefix="ottla-bench-", dir=work)
     return interop.Suite(interop.arguments(["--bin", options.bin, *(["--work", work] if work else [])]))
 
 
