@@ -8,21 +8,23 @@
 //! | `produce` | repeatedly sends the same batches, acks=all | `gigabytes record_bytes batch_bytes codec depth topic partitions` |
 //! | `fetch` | reads a topic from its beginning, with several consumers in parallel | `consumers topic partitions` |
 //! | `small` | sends one record in each request, on many connections that each wait for the response | `connections seconds requests topic partitions` |
+//! | `producers` | runs producers that each write to one partition at its leader, and times each request until its response | `producers depth record_bytes batch_bytes seconds topic partitions` |
 //! | `latency` | sends records at a fixed rate, and times each from when it was due until a consumer has it | `rate seconds record_bytes topic partitions` |
 //! | `idle` | long-polls an empty topic with many consumers | `consumers seconds topic partitions` |
 //! | `connections` | opens connections that only identify themselves | `connections seconds` |
 //! | `create` | creates topics with one partition, several in each request | `topics each` |
 //! | `metadata` | repeatedly asks for all metadata | `times` |
 //!
-//! `config=NAME:VALUE,...` sets the configs of a topic that is created. With `keys=N` the records
-//! of `produce` have N different keys.
+//! `config=NAME:VALUE,...` sets the configs of a topic that is created, and `replicas=N` its
+//! replication factor. Only `producers` can use a cluster of several brokers. With `keys=N` the
+//! records of `produce` have N different keys.
 //!
 //! Each load prints one JSON object. The client decodes only what it needs, so that the measurement
 //! shows the cost of the broker. The requests are like those of Kafka's own clients: a produce
 //! request contains one batch for each partition, five requests are in flight at once, and a batch
 //! has 16 KiB.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::num::NonZeroU64;
@@ -63,6 +65,7 @@ fn main() -> anyhow::Result<()> {
         "produce" => load.produce(),
         "fetch" => load.fetch(),
         "small" => load.small(),
+        "producers" => load.producers(),
         "latency" => load.latency(),
         "idle" => load.idle(),
         "connections" => load.connections(),
@@ -296,12 +299,13 @@ impl Load<'_> {
             Ok(CreatableTopicConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() })
         });
         let configs = configs.collect::<anyhow::Result<Vec<_>>>()?;
+        let replication_factor = self.setting("replicas", 1)?;
         let topics = names
             .iter()
             .map(|name| CreatableTopic {
                 name: name.clone(),
                 num_partitions: partitions,
-                replication_factor: 1,
+                replication_factor,
                 configs: configs.clone(),
                 ..Default::default()
             })
@@ -405,6 +409,57 @@ impl Load<'_> {
         Ok(json!({"requests": requests, "seconds": start.elapsed().as_secs_f64()}))
     }
 
+    /// Returns a connection to the leader of a partition, after all in-sync replicas have taken
+    /// `request`. Fails while the partition is not ready for that.
+    fn connect_to_leader(&self, partition: i32, request: &ProduceRequest) -> anyhow::Result<Connection> {
+        let topics = vec![MetadataRequestTopic { name: Some(self.topic()), ..Default::default() }];
+        let metadata = self.connect()?.call(&MetadataRequest { topics: Some(topics), ..Default::default() })?;
+        let found = metadata.topics.iter().flat_map(|topic| &topic.partitions).find(|it| it.partition_index == partition);
+        let found = found.filter(|it| it.isr_nodes.len() == it.replica_nodes.len()).context("not all replicas are in sync")?;
+        let leader = metadata.brokers.iter().find(|broker| broker.node_id == found.leader_id).context("the partition has no leader")?;
+        let mut connection = Connection::open(&format!("{}:{}", leader.host, leader.port))?;
+        let response = connection.call(request)?;
+        response.responses.iter().flat_map(|topic| &topic.partition_responses).try_for_each(|it| refused(it.error_code))?;
+        Ok(connection)
+    }
+
+    /// Says "ready" on standard error when the measured time begins.
+    fn producers(&self) -> anyhow::Result<Value> {
+        let (partitions, depth): (i32, usize) = (self.partitions()?, self.setting("depth", 5)?);
+        let length = Duration::from_secs_f64(self.setting("seconds", 5.0)?);
+        let (batch, records) = batch("none", self.setting("record_bytes", 1024)?, self.setting("batch_bytes", 16_384)?, 0)?;
+        self.create_topics(&mut self.connect()?, &[self.topic()], partitions)?;
+        let gives_up = Instant::now() + Duration::from_secs(30);
+        let mut open = Vec::new();
+        for partition in (0..partitions).cycle().take(self.setting("producers", 1)?) {
+            let request = produce_request(&self.topic(), [(partition, batch.clone())]);
+            let connection = loop {
+                match self.connect_to_leader(partition, &request) {
+                    Err(_) if Instant::now() < gives_up => thread::sleep(Duration::from_millis(20)),
+                    connected => break connected?,
+                }
+            };
+            open.push((connection.frame(&request)?, connection));
+        }
+        writeln!(io::stderr(), "ready")?;
+        let start = Instant::now();
+        let mut latencies = thread::scope(|scope| -> anyhow::Result<Vec<u64>> {
+            let producers =
+                open.iter_mut().map(|(frame, connection)| scope.spawn(|| keep_producing(connection, frame, depth, start + length)));
+            let mut latencies = Vec::new();
+            for producer in producers.collect::<Vec<_>>() {
+                latencies.extend(producer.join().unwrap_or_else(|_| bail!("a producer panicked"))?);
+            }
+            Ok(latencies)
+        })?;
+        let seconds = start.elapsed().as_secs_f64();
+        latencies.sort_unstable();
+        Ok(json!({
+            "records": latencies.len() as u64 * records, "seconds": seconds,
+            "p50 ms": percentile_ms(&latencies, 0.5), "p99 ms": percentile_ms(&latencies, 0.99),
+        }))
+    }
+
     /// Measures latencies. Each record contains the time when it was due, in microseconds since the
     /// start. If a broker stalls, this counts the delay of all records that had to wait (no
     /// coordinated omission). Records that are due at the same time are sent together, spread over
@@ -498,9 +553,7 @@ impl Load<'_> {
             latencies
         })?;
         latencies.sort_unstable();
-        let at = |share: f64| {
-            latencies.get(((latencies.len() as f64 * share) as usize).min(latencies.len().saturating_sub(1))).map(|&us| us as f64 / 1e3)
-        };
+        let at = |share| percentile_ms(&latencies, share);
         Ok(json!({
             "records": latencies.len(), "rate": rate,
             "p50 ms": at(0.5), "p90 ms": at(0.9), "p99 ms": at(0.99), "p99.9 ms": at(0.999), "max ms": at(1.0),
@@ -564,6 +617,28 @@ impl Load<'_> {
             bytes += connection.receive()?.len();
         }
         Ok(json!({"times": times, "bytes": bytes, "seconds": start.elapsed().as_secs_f64()}))
+    }
+}
+
+/// Returns the value below which this share of sorted microseconds lies, in milliseconds.
+fn percentile_ms(sorted_us: &[u64], share: f64) -> Option<f64> {
+    sorted_us.get(((sorted_us.len() as f64 * share) as usize).min(sorted_us.len().saturating_sub(1))).map(|&us| us as f64 / 1e3)
+}
+
+/// Keeps `depth` copies of a produce request under way until `end`. Returns the microseconds until
+/// each response.
+fn keep_producing(connection: &mut Connection, frame: &[u8], depth: usize, end: Instant) -> anyhow::Result<Vec<u64>> {
+    let (mut sent, mut latencies) = (VecDeque::new(), Vec::new());
+    loop {
+        while sent.len() < depth && Instant::now() < end {
+            sent.push_back(Instant::now());
+            connection.stream.write_all(frame)?;
+        }
+        let Some(oldest) = sent.pop_front() else { return Ok(latencies) };
+        for partition in connection.receive_as::<ProduceRequest>()?.responses.iter().flat_map(|topic| &topic.partition_responses) {
+            refused(partition.error_code)?;
+        }
+        latencies.push(u64::try_from(oldest.elapsed().as_micros())?);
     }
 }
 
