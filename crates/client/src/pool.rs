@@ -5,8 +5,9 @@
 //! not respond in time gets more time at each attempt, from `socket.connection.setup.timeout.ms` to
 //! its maximum.
 //!
-//! A timeout on one connection casts doubt on the others to that broker, until they have carried a
-//! response again. Kafka's client needs no such rule, because it has one connection to a broker.
+//! A timeout on one connection closes the general one to that broker too, and casts doubt on the
+//! others until they have carried a response again. Kafka's client needs no such rule, because it
+//! fetches and asks for metadata on the same connection.
 //!
 //! Invariant: there is one attempt at a time for each broker and use; other callers wait for its
 //! result.
@@ -59,6 +60,26 @@ struct Slot {
     attempts: Arc<tokio::sync::Mutex<Attempts>>,
 }
 
+#[derive(Default)]
+struct Slots(Mutex<HashMap<(i32, Use), Slot>>);
+
+impl Slots {
+    fn lock(&self) -> MutexGuard<'_, HashMap<(i32, Use), Slot>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn contact(&self, broker: i32) -> Contact {
+        let mut contact = Contact::default();
+        for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
+            let slot = self.lock().get(&(broker, use_)).map(|slot| (slot.connection.clone(), slot.timed_out_at));
+            let Some((connection, earlier)) = slot else { continue };
+            contact.timed_out_at = contact.timed_out_at.max(earlier).max(connection.as_ref().and_then(Connection::timed_out_at));
+            contact.open.extend(connection.filter(|connection| !connection.is_closed()).map(|connection| (use_, connection)));
+        }
+        contact
+    }
+}
+
 /// What the pool knows about the connections to one broker.
 #[derive(Default)]
 struct Contact {
@@ -69,6 +90,16 @@ struct Contact {
 impl Contact {
     fn is_in_doubt(&self, connection: &Connection) -> bool {
         self.timed_out_at.is_some_and(|at| !connection.has_answered_since(at))
+    }
+
+    /// Closes the connection for a use if it is in doubt. Returns it if it stays open.
+    fn close_if_in_doubt(&self, use_: Use) -> Option<&Connection> {
+        let (_, connection) = self.open.iter().find(|(it, _)| *it == use_)?;
+        if self.is_in_doubt(connection) {
+            connection.close();
+            return None;
+        }
+        Some(connection)
     }
 }
 
@@ -91,7 +122,7 @@ pub(super) struct Pool {
     setup_timeouts: Backoff,
     /// `None` keeps connections for any time without use.
     max_idle: Option<Duration>,
-    slots: Mutex<HashMap<(i32, Use), Slot>>,
+    slots: Arc<Slots>,
     losses: Arc<Losses>,
 }
 
@@ -102,7 +133,7 @@ impl Pool {
             reconnects: Backoff::for_reconnects(config),
             setup_timeouts: Backoff::new(options.setup_timeout, config.millis("socket.connection.setup.timeout.max.ms")),
             max_idle: u64::try_from(config.long("connections.max.idle.ms")).ok().map(Duration::from_millis),
-            slots: Mutex::default(),
+            slots: Arc::default(),
             losses: Arc::default(),
             options,
             credentials: config.credentials().clone(),
@@ -121,18 +152,14 @@ impl Pool {
         Arc::clone(&self.losses)
     }
 
-    fn slots(&self) -> MutexGuard<'_, HashMap<(i32, Use), Slot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the connection to a broker if it is open.
     pub(super) fn open(&self, broker: i32, use_: Use) -> Option<Connection> {
-        let last = self.slots().get(&(broker, use_))?.connection.clone();
+        let last = self.slots.lock().get(&(broker, use_))?.connection.clone();
         last.filter(|connection| !connection.is_closed())
     }
 
     fn attempts(&self, broker: i32, use_: Use) -> Arc<tokio::sync::Mutex<Attempts>> {
-        Arc::clone(&self.slots().entry((broker, use_)).or_default().attempts)
+        Arc::clone(&self.slots.lock().entry((broker, use_)).or_default().attempts)
     }
 
     /// Returns the open connection to a broker at `host:port`, or makes a new one.
@@ -160,7 +187,7 @@ impl Pool {
                 let timed_out = failures.failures.iter().any(|failure| matches!(failure.error, ConnectError::TimedOut(_)));
                 attempts.timeouts = if timed_out { attempts.timeouts + 1 } else { 0 };
                 if timed_out {
-                    self.slots().entry((broker, use_)).or_default().timed_out_at = Some(Instant::now());
+                    self.slots.lock().entry((broker, use_)).or_default().timed_out_at = Some(Instant::now());
                 }
                 self.losses.lost(&text(&server), &failures);
                 Err(failures)
@@ -182,42 +209,29 @@ impl Pool {
     fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
         self.losses.found(&text(server));
         let ended = connection.attend(self.max_idle);
-        let losses = Arc::clone(&self.losses);
+        let (losses, slots) = (Arc::clone(&self.losses), Arc::downgrade(&self.slots));
         tokio::spawn(async move {
             if ended.await {
+                if let Some(slots) = slots.upgrade() {
+                    slots.contact(place.0).close_if_in_doubt(Use::General);
+                }
                 losses.broken.notify_one();
             }
         });
-        let timed_out_at = self.contact(place.0).timed_out_at;
-        let mut slots = self.slots();
+        let timed_out_at = self.slots.contact(place.0).timed_out_at;
+        let mut slots = self.slots.lock();
         let slot = slots.entry(place).or_default();
         slot.timed_out_at = timed_out_at;
         let _ended = slot.connection.replace(connection);
         drop(slots);
     }
 
-    fn contact(&self, broker: i32) -> Contact {
-        let mut contact = Contact::default();
-        for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
-            let slot = self.slots().get(&(broker, use_)).map(|slot| (slot.connection.clone(), slot.timed_out_at));
-            let Some((connection, earlier)) = slot else { continue };
-            contact.timed_out_at = contact.timed_out_at.max(earlier).max(connection.as_ref().and_then(Connection::timed_out_at));
-            contact.open.extend(connection.filter(|connection| !connection.is_closed()).map(|connection| (use_, connection)));
-        }
-        contact
-    }
-
     /// Returns how well a broker suits a request on its general connection. Closes that connection
-    /// if it is idle and in doubt, because a new one shows quickly whether the broker answers.
+    /// if it is in doubt, because a new one shows quickly whether the broker answers.
     pub(super) fn standing(&self, broker: i32) -> Standing {
-        let contact = self.contact(broker);
-        if let Some((_, general)) = contact.open.iter().find(|(use_, _)| *use_ == Use::General) {
-            match general.in_flight() {
-                0 if contact.is_in_doubt(general) => general.close(),
-                _ if contact.is_in_doubt(general) => return Standing::Silent,
-                _ if general.throttled_until().is_some() => return Standing::Throttling,
-                requests => return Standing::InUse(requests),
-            }
+        let contact = self.slots.contact(broker);
+        if let Some(general) = contact.close_if_in_doubt(Use::General) {
+            return if general.throttled_until().is_some() { Standing::Throttling } else { Standing::InUse(general.in_flight()) };
         }
         match contact.timed_out_at {
             _ if contact.open.iter().any(|(_, connection)| !contact.is_in_doubt(connection)) => Standing::InUse(0),
@@ -229,15 +243,14 @@ impl Pool {
     /// Closes those connections to a coordinator that are in doubt, so that the requests on them go
     /// to its successor. Fetches stay, because they are for the broker as a leader.
     pub(super) fn give_up_coordinator(&self, broker: i32) {
-        let contact = self.contact(broker);
-        for (_, connection) in contact.open.iter().filter(|(use_, connection)| *use_ != Use::Fetch && contact.is_in_doubt(connection)) {
-            connection.close();
-        }
+        let contact = self.slots.contact(broker);
+        contact.close_if_in_doubt(Use::General);
+        contact.close_if_in_doubt(Use::Coordinator);
     }
 
     /// Closes all connections.
     pub(super) fn close(&self) {
-        let slots = std::mem::take(&mut *self.slots());
+        let slots = std::mem::take(&mut *self.slots.lock());
         for connection in slots.into_values().filter_map(|slot| slot.connection) {
             connection.close();
         }

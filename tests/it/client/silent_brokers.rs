@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use ottla::client::cluster::{AutoCreate, Cluster, Topics};
 use ottla::client::config::{ClientConfig, ClientKind};
+use ottla::client::conn::RequestError;
+use ottla::client::error::ClientError;
 use ottla::client::pool::Use;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::find_coordinator_response::Coordinator;
@@ -31,6 +33,23 @@ async fn a_broker_that_left_a_fetch_unanswered_is_not_asked_for_metadata() {
     cluster.refresh(Topics::None, AutoCreate::Never).await.expect("answered");
     let asked: Vec<usize> = frozen.seen().iter().map(|seen| seen.connection).filter(|connection| *connection == 0).collect();
     assert_eq!(asked.len(), 2, "the first connection has only carried the versions and the first metadata");
+}
+
+#[tokio::test]
+async fn a_fetch_that_times_out_ends_the_other_requests_to_its_broker() {
+    let bound = Bound::new().await;
+    let brokers = [(1, bound.port())];
+    let bound = bound.on::<MetadataRequest>(move |request, _| match request.topics {
+        Some(_) => metadata_for(&request, metadata(&brokers, &[], 0)),
+        None => Action::Silence,
+    });
+    let frozen = bound.on::<FetchRequest>(|_, _| Action::Silence).start();
+    let config = ClientConfig::with_servers(ClientKind::Consumer, &frozen.servers()).expect("valid");
+    let cluster = Cluster::connect(&config, "test").await.expect("connects");
+    let (fetches, fetch) = (cluster.connection(1, Use::Fetch).await.expect("connects"), FetchRequest::default());
+    let (refreshed, _) =
+        tokio::join!(cluster.refresh(Topics::All, AutoCreate::Never), fetches.send_within(&fetch, Duration::from_millis(50)));
+    assert!(matches!(refreshed, Err(ClientError::Request(RequestError::Disconnected { .. }))), "{refreshed:?}");
 }
 
 #[tokio::test]
