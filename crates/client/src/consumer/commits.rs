@@ -2,9 +2,9 @@
 //! rebalances requested them.
 //!
 //! Invariants: a commit is only retried if a caller waits for it, and later commits wait until it
-//! has finished. So an old commit that arrives late can never move a committed offset back. A
-//! commit belongs to the member that requested it, and a position to the topic that it was read
-//! from; neither is used for a successor of the same name.
+//! has finished. So the retry of an old commit can never move a committed offset back. A commit
+//! belongs to the member that requested it, and a position to the topic that it was read from;
+//! neither is used for a successor of the same name.
 //!
 //! Source: `ConsumerCoordinator` (`commitOffsetsAsync`, `commitOffsetsSync`,
 //! `OffsetCommitResponseHandler`), `CommitRequestManager`.

@@ -91,7 +91,9 @@ use crate::common::topic_partition::TopicPartition;
 ///                 let copy = ProducerRecord { topic: "copy", value, ..Default::default() };
 ///                 copier.producer.send(copy).await?;
 ///                 let partition = TopicPartition::new(&*record.topic, record.partition);
-///                 copier.offsets.insert(partition, (record.offset + 1).into());
+///                 let mut next = OffsetAndMetadata::from(record.offset + 1);
+///                 next.leader_epoch = record.leader_epoch;
+///                 copier.offsets.insert(partition, next);
 ///             }
 ///         }
 ///         copier.commit(consumer).await?;
