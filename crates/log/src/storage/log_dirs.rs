@@ -206,6 +206,9 @@ impl LogDirs {
                 Err(error) => return Err(error),
             }
         }
+        if let Some(error) = dirs.first().and_then(|dir| dir.health.error()).filter(|_| clusters.is_empty()) {
+            return Err(error.into());
+        }
         let mut clusters = clusters.into_iter();
         let (Some(cluster_id), None) = (clusters.next(), clusters.next()) else {
             return Err(OpenError::Inconsistent("the log directories do not all belong to one cluster".to_owned()));
@@ -254,9 +257,10 @@ impl LogDirs {
     }
 
     /// Returns the broker epoch at the last clean stop, or -1 if the last stop was not clean
-    /// (BrokerRegistration's PreviousBrokerEpoch).
+    /// (BrokerRegistration's PreviousBrokerEpoch). With an offline directory it is -1 too, because the
+    /// broker no longer has all that it had then.
     pub fn previous_broker_epoch(&self) -> i64 {
-        self.previous_broker_epoch
+        if self.has_offline_directory() { -1 } else { self.previous_broker_epoch }
     }
 
     pub fn directories(&self) -> Vec<LogDir> {

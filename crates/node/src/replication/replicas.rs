@@ -6,16 +6,18 @@
 //! - When [`Replicas::publish`] returns, clients can produce to the partitions in the image.
 //! - An I/O error takes a log directory offline. Its partitions respond with KAFKA_STORAGE_ERROR,
 //!   and all others continue.
+//! - No empty log takes the place of one that may lie in an offline directory.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use tracing::{error, info, warn};
 
 use super::fetcher::Fetchers;
 use super::group_commit::GroupCommit;
 use super::host::Host;
+use super::leader_session::PartitionKey;
 use super::partition::Partition;
 use crate::common::clock::SystemClock;
 use crate::common::topic_name;
@@ -45,6 +47,9 @@ pub struct Replicas {
     image: RwLock<Arc<MetadataImage>>,
     /// The first image was published. Before that it is unknown which logs on disk are stray.
     loaded: AtomicBool,
+    /// The partitions that get no log, because theirs may lie in an offline directory although the
+    /// metadata does not say so.
+    lost: Mutex<BTreeSet<PartitionKey>>,
     /// They copy the partitions that other brokers lead.
     fetchers: OnceLock<Fetchers>,
     group_commit: GroupCommit,
@@ -72,6 +77,7 @@ impl Replicas {
             topics: RwLock::default(),
             image: RwLock::default(),
             loaded: AtomicBool::new(false),
+            lost: Mutex::default(),
             fetchers: OnceLock::new(),
         }
     }
@@ -139,10 +145,25 @@ impl Replicas {
         Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
     }
 
+    fn lost(&self) -> MutexGuard<'_, BTreeSet<PartitionKey>> {
+        self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the directory that the controller should know for a replica, if there is one.
+    pub(crate) fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
+        if self.lost().contains(&key_of(partition)) {
+            return Some(directory::LOST);
+        }
+        // A log that is online and not in use is a copy of one in an offline directory, and may be
+        // older.
+        let is_unused = partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
+        self.log_dirs.directory_of(partition.topic_partition()).filter(|_| !is_unused)
+    }
+
     /// Takes the partitions offline whose log directory has failed since the last call. Called
     /// about once a second.
     pub fn take_failed_logs_offline(&self) {
-        if self.log_dirs.directories().iter().all(|dir| dir.online) {
+        if !self.log_dirs.has_offline_directory() {
             return;
         }
         for partition in self.partitions() {
@@ -161,7 +182,7 @@ impl Replicas {
         for partition in &missing {
             let (topic_partition, registration) = (partition.topic_partition(), partition.registration());
             let assigned = assigned_directory(&registration, self.host.broker_id);
-            if !self.log_dirs.can_create(topic_partition, assigned) {
+            if !self.log_dirs.can_create(topic_partition, assigned) || self.lost().contains(&key_of(partition)) {
                 continue;
             }
             let image = self.image();
@@ -225,9 +246,16 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Log>> {
         let assigned = assigned_directory(registration, self.host.broker_id);
-        let assigned_offline = assigned.is_some_and(|id| self.log_dirs.directories().iter().any(|dir| dir.id == id && !dir.online));
-        if assigned_offline {
+        if self.log_dirs.may_be_offline(assigned) {
             warn!("{topic_partition} is offline with its log directory");
+            return None;
+        }
+        // The controller learns of a new or moved log a moment later, so before the start the log may
+        // have got into a directory that is offline now. An empty one would then lead in its place.
+        let is_missing = || self.log_dirs.has_offline_directory() && self.log_dirs.directory_of(topic_partition).is_none();
+        if !self.loaded.load(Ordering::SeqCst) && may_lead(registration, self.host.broker_id) && is_missing() {
+            warn!("{topic_partition} is offline, because its log may be in an offline directory; mend that, or remove it from log.dirs");
+            self.lost().insert((topic.id, topic_partition.partition));
             return None;
         }
         let config = (self.log_configs)(image, &topic.name);
@@ -260,6 +288,7 @@ impl Replicas {
         };
         let Some(partition) = removed else { return };
         partition.set_gone();
+        self.lost().remove(&key_of(&partition));
         self.assign_fetchers([&partition]);
         if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
             error!("the log of {} could not be deleted: {failure}", partition.topic_partition());
@@ -295,7 +324,16 @@ impl Replicas {
 
 /// Returns the directory that the metadata assigns to this broker's replica.
 fn assigned_directory(registration: &PartitionRegistration, broker_id: i32) -> Option<Uuid> {
-    registration.directory(broker_id).filter(|&id| !directory::is_reserved(id))
+    registration.directory(broker_id).filter(|&id| id == directory::LOST || !directory::is_reserved(id))
+}
+
+/// Returns whether the controller may elect this broker's replica before it has copied anything.
+fn may_lead(registration: &PartitionRegistration, broker_id: i32) -> bool {
+    [&registration.isr, &registration.elr, &registration.last_known_elr].iter().any(|brokers| brokers.contains(&broker_id))
+}
+
+fn key_of(partition: &Partition) -> PartitionKey {
+    (partition.topic_id(), partition.topic_partition().partition)
 }
 
 impl Publisher for Replicas {

@@ -80,8 +80,23 @@ impl LogDirs {
     /// Returns whether a missing log may be created. It may not if the log may exist in an offline
     /// directory.
     pub fn can_create(&self, topic_partition: &TopicPartition, directory: Option<Uuid>) -> bool {
-        let offline = |dir: &super::Dir| directory == Some(dir.id) && !dir.health.is_online();
-        self.hosted().get(topic_partition).is_none() && !self.dirs.iter().any(offline) && self.dirs.iter().any(|dir| dir.health.is_online())
+        self.hosted().get(topic_partition).is_none()
+            && !self.may_be_offline(directory)
+            && self.dirs.iter().any(|dir| dir.health.is_online())
+    }
+
+    /// Returns whether the directory with this id may be one of those that are offline. The id of a
+    /// directory that could not be opened is unknown, so this holds for every id that is not online.
+    /// Source: `Partition.createLogInAssignedDirectoryId`.
+    #[doc(hidden)]
+    pub fn may_be_offline(&self, directory: Option<Uuid>) -> bool {
+        let is_online = |id| self.dirs.iter().any(|dir| dir.id == id && dir.health.is_online());
+        self.has_offline_directory() && directory.is_some_and(|id| !is_online(id))
+    }
+
+    #[doc(hidden)]
+    pub fn has_offline_directory(&self) -> bool {
+        self.dirs.iter().any(|dir| !dir.health.is_online())
     }
 
     /// Removes the log from use and renames its directory to `…-delete`.

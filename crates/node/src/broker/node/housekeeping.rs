@@ -156,14 +156,14 @@ async fn report_assignments(broker: Arc<Broker>) {
 /// Returns the replicas that are in another directory than the metadata says, as `(topic,
 /// partition, directory)`.
 fn unknown_assignments(broker: &Broker) -> Vec<(Uuid, i32, Uuid)> {
-    let (image, log_dirs) = (broker.image(), broker.replicas.log_dirs());
+    let image = broker.image();
     if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
         return Vec::new();
     }
     let partitions = broker.replicas.partitions().into_iter();
     let replicas = partitions.filter_map(|partition| {
         let topic_partition = partition.topic_partition();
-        Some((partition.topic_id(), topic_partition.partition, log_dirs.directory_of(topic_partition)?))
+        Some((partition.topic_id(), topic_partition.partition, broker.replicas.directory_to_report(&partition)?))
     });
     untold_directories(broker.node_id(), &image, replicas)
 }

@@ -1,3 +1,7 @@
+mod disks;
+
+use std::path::Path;
+
 use super::*;
 use crate::common::clock::SystemClock;
 use crate::metadata::image::{LeaderRecoveryState, Provenance};
@@ -21,13 +25,18 @@ struct Fixture {
     image: Arc<MetadataImage>,
 }
 
-fn open(dir: &std::path::Path) -> Fixture {
-    let meta = MetaProperties { cluster_id: "cluster".to_owned(), node_id: BROKER, directory_id: Some(Uuid::from_u128(777)) };
-    if !dir.join("meta.properties").exists() {
+fn open(dir: &Path) -> Fixture {
+    open_all(&[dir])
+}
+
+/// New directories get the ids 777, 778 and so on.
+fn open_all(dirs: &[&Path]) -> Fixture {
+    for (dir, id) in dirs.iter().zip(777..).filter(|(dir, _)| !dir.join("meta.properties").exists()) {
+        let meta = MetaProperties { cluster_id: "cluster".to_owned(), node_id: BROKER, directory_id: Some(Uuid::from_u128(id)) };
         meta.write(dir, "now").expect("written");
     }
     let options = LogDirsOptions {
-        dirs: vec![dir.to_owned()],
+        dirs: dirs.iter().map(|dir| dir.to_path_buf()).collect(),
         metadata_only_dir: None,
         node_id: BROKER,
         clock: SystemClock::shared(),

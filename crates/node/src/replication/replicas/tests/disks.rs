@@ -1,0 +1,85 @@
+//! Starts with disks that have failed, were away, or have come back.
+
+use std::path::PathBuf;
+
+use super::*;
+
+const FIRST: Uuid = Uuid::from_u128(777);
+const SECOND: Uuid = Uuid::from_u128(778);
+
+/// Two formatted directories.
+struct Disks {
+    first: PathBuf,
+    second: PathBuf,
+    _root: tempfile::TempDir,
+}
+
+impl Disks {
+    /// Returns disks of which the second has `t-0` with three records.
+    fn with_records() -> Disks {
+        let root = tempfile::tempdir().expect("a directory");
+        let [first, second] = ["a", "b"].map(|name| root.path().join(name));
+        [&first, &second].iter().for_each(|dir| std::fs::create_dir(dir).expect("created"));
+        let disks = Disks { first, second, _root: root };
+        let it = disks.start(TOPIC, SECOND);
+        (0..3).for_each(|_| drop(it.append()));
+        it.replicas.log_dirs().shutdown(1);
+        disks
+    }
+
+    /// Starts a broker that leads `t-0`, which the metadata assigns to `directory`.
+    fn start(&self, id: Uuid, directory: Uuid) -> Fixture {
+        let mut it = open_all(&[&self.first, &self.second]);
+        it.publish(&[topic(id), replica(id, directory, BROKER)]);
+        it
+    }
+
+    /// Makes the second directory fail when it is opened, or mends it.
+    fn set_broken(&self, is_broken: bool) {
+        let lock = self.second.join(".lock");
+        let changed =
+            if is_broken { std::fs::remove_file(&lock).and_then(|()| std::fs::create_dir(&lock)) } else { std::fs::remove_dir(&lock) };
+        changed.expect("changed");
+    }
+}
+
+fn replica(topic_id: Uuid, directory: Uuid, leader: i32) -> MetadataRecord {
+    let (replicas, directories) = (vec![BROKER, 2], vec![directory, Uuid::from_u128(888)]);
+    PartitionRecord { partition_id: 0, topic_id, replicas, directories, isr: vec![leader], leader, leader_epoch: 3, ..Default::default() }
+        .into()
+}
+
+#[test]
+fn no_empty_log_replaces_one_on_a_disk_that_cannot_be_opened() {
+    // The controller knows the directory, has not been told yet, or has not been told of a move yet.
+    for (assigned, reported) in [(SECOND, None), (directory::UNASSIGNED, Some(directory::LOST)), (FIRST, Some(directory::LOST))] {
+        let disks = Disks::with_records();
+        disks.set_broken(true);
+        let it = disks.start(TOPIC, assigned);
+        it.replicas.open_missing_logs();
+        assert_eq!(it.append().map_err(|error| error.error_code()), Err(ErrorCode::KafkaStorageError));
+        assert!(!disks.first.join("t-0").exists());
+        assert_eq!(it.replicas.log_dirs().previous_broker_epoch(), -1);
+        assert_eq!(it.replicas.directory_to_report(&it.replicas.partition("t", 0).expect("the partition")), reported);
+        drop(it);
+        disks.set_broken(false);
+        assert_eq!(disks.start(TOPIC, reported.unwrap_or(assigned)).append().expect("appended"), 3);
+    }
+}
+
+#[test]
+fn new_replicas_are_created_beside_a_disk_that_cannot_be_opened() {
+    let disks = Disks::with_records();
+    disks.set_broken(true);
+    let again = Uuid::from_u128(2000);
+    let mut it = open_all(&[&disks.first, &disks.second]);
+    // It was assigned while the broker was down, so it must copy the records before it leads.
+    it.publish(&[topic(TOPIC), replica(TOPIC, directory::UNASSIGNED, 2)]);
+    assert!(it.replicas.partition("t", 0).expect("the partition").log().is_ok());
+    it.publish(&[
+        RemoveTopicRecord { topic_id: TOPIC, ..Default::default() }.into(),
+        topic(again),
+        replica(again, directory::UNASSIGNED, BROKER),
+    ]);
+    assert_eq!(it.append().expect("appended"), 0);
+}
