@@ -227,7 +227,7 @@ impl Fetcher {
     fn request(&self, until_retry: Option<Duration>) -> FetchRequest {
         let Context { host, config, .. } = &*self.context;
         let max_wait = until_retry.unwrap_or(Duration::MAX).min(Duration::from_millis(config.replica_fetch_wait_max_ms));
-        let replica_epoch = host.image().cluster.broker(host.broker_id).map_or(-1, |broker| broker.epoch);
+        let replica_epoch = host.broker_epoch();
         let mut request = FetchRequest {
             replica_state: ReplicaState { replica_id: host.broker_id, replica_epoch, ..Default::default() },
             max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),

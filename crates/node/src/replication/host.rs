@@ -2,7 +2,7 @@
 //! and the partitions whose leader wants another ISR.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::Notify;
@@ -28,6 +28,7 @@ pub struct Host {
     /// The id of this process in the broker's registration, if it waits for one.
     incarnation_id: OnceLock<Uuid>,
     is_registered: AtomicBool,
+    broker_epoch: AtomicI64,
     isr_changes: Mutex<BTreeSet<TopicPartition>>,
     isr_changes_wanted: Notify,
 }
@@ -43,6 +44,7 @@ impl Host {
             image: RwLock::default(),
             incarnation_id: OnceLock::new(),
             is_registered: AtomicBool::new(true),
+            broker_epoch: AtomicI64::new(-1),
             isr_changes: Mutex::default(),
             isr_changes_wanted: Notify::new(),
         }
@@ -53,28 +55,40 @@ impl Host {
         Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Has this broker lead nothing before an image contains its registration with this id. Older
-    /// metadata can still name it as a leader from before its restart. If it has lost records since,
-    /// it would write others under the same leader epoch, and followers could not tell them apart.
+    /// Has this broker lead and follow only while the image contains its registration with this id.
+    /// Older metadata can still name it as a leader from before its restart. If it has lost records
+    /// since, it would write others under the same leader epoch, and followers could not tell them
+    /// apart. And what the metadata says of another process with the same broker id is not about the
+    /// logs here.
     pub fn await_registration(&self, incarnation_id: Uuid) {
         if self.incarnation_id.set(incarnation_id).is_ok() {
             self.is_registered.store(false, Ordering::Release);
         }
     }
 
-    /// Returns whether this broker may lead partitions.
+    /// Returns whether this process is the registered one, and so may lead and follow partitions.
     pub(crate) fn is_registered(&self) -> bool {
         self.is_registered.load(Ordering::Acquire)
     }
 
-    /// Returns whether this is the first image in which the broker is registered.
+    /// Returns the epoch of this process's last registration, and never that of another process
+    /// (KIP-903).
+    pub(crate) fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the image changes [`Host::is_registered`].
     pub(crate) fn set_image(&self, image: &Arc<MetadataImage>) -> bool {
         self.leader_throttle.update(image, self.broker_id);
         self.follower_throttle.update(image, self.broker_id);
         *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(image);
-        let registration = image.cluster.broker(self.broker_id);
-        let is_this = registration.is_some_and(|broker| Some(&broker.incarnation_id) == self.incarnation_id.get());
-        is_this && !self.is_registered.swap(true, Ordering::AcqRel)
+        let incarnation_id = self.incarnation_id.get();
+        let own = image.cluster.broker(self.broker_id).filter(|broker| incarnation_id.is_none_or(|id| *id == broker.incarnation_id));
+        if let Some(own) = own {
+            self.broker_epoch.store(own.epoch, Ordering::Release);
+        }
+        let is_registered = own.is_some() || incarnation_id.is_none();
+        self.is_registered.swap(is_registered, Ordering::AcqRel) != is_registered
     }
 
     /// Notes that the leader of a partition wants another ISR.

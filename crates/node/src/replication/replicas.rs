@@ -2,7 +2,10 @@
 //! logs accordingly. Sources: `ReplicaManager`, `BrokerMetadataPublisher`.
 //!
 //! Invariants:
-//! - A partition exists here if and only if the newest image lists this broker among its replicas.
+//! - No log changes before an image contains the registration of this process. An earlier image may
+//!   be old, and a process that is refused has no replicas.
+//! - From then on a partition exists here if and only if the newest image lists this broker among
+//!   its replicas.
 //! - When [`Replicas::publish`] returns, clients can produce to the partitions in the image.
 //! - An I/O error takes a log directory offline. Its partitions respond with KAFKA_STORAGE_ERROR,
 //!   and all others continue.
@@ -45,8 +48,10 @@ pub struct Replicas {
     topics: RwLock<HashMap<String, HostedTopic>>,
     /// The last image that was applied to the partitions.
     image: RwLock<Arc<MetadataImage>>,
-    /// The first image was published. Before that it is unknown which logs on disk are stray.
+    /// The first image with the registration of this process was applied.
     loaded: AtomicBool,
+    /// Held while partitions get or lose their logs. Source: `replicaStateChangeLock`.
+    changing: Mutex<()>,
     /// The partitions that get no log, because theirs may lie in an offline directory although the
     /// metadata does not say so.
     lost: Mutex<BTreeSet<PartitionKey>>,
@@ -77,6 +82,7 @@ impl Replicas {
             topics: RwLock::default(),
             image: RwLock::default(),
             loaded: AtomicBool::new(false),
+            changing: Mutex::default(),
             lost: Mutex::default(),
             fetchers: OnceLock::new(),
         }
@@ -180,24 +186,75 @@ impl Replicas {
         let missing: Vec<_> = self.partitions().into_iter().filter(|partition| partition.log().is_err()).collect();
         self.assign_fetchers(&missing);
         for partition in &missing {
+            // An image that is being applied may wait for a disk, and the next call tries again.
+            let Ok(_changing) = self.changing.try_lock() else { return };
             let (topic_partition, registration) = (partition.topic_partition(), partition.registration());
             let assigned = assigned_directory(&registration, self.host.broker_id);
-            if !self.log_dirs.can_create(topic_partition, assigned) || self.lost().contains(&key_of(partition)) {
+            let is_wanted = self.partition(&topic_partition.topic, topic_partition.partition).is_ok_and(|it| Arc::ptr_eq(&it, partition));
+            if !is_wanted || !self.log_dirs.can_create(topic_partition, assigned) || self.lost().contains(&key_of(partition)) {
                 continue;
             }
             let image = self.image();
             let config = (self.log_configs)(&image, &topic_partition.topic);
             let Ok(log) = self.log_dirs.create(topic_partition, partition.topic_id(), assigned, config) else { continue };
-            let is_wanted = self.partition(&topic_partition.topic, topic_partition.partition).is_ok_and(|it| Arc::ptr_eq(&it, partition));
-            if is_wanted {
-                info!("created the log of {topic_partition}");
-                partition.set_online(log);
-                self.share_syncs(partition);
-                self.assign_fetchers([partition]);
-            } else if let Err(failure) = self.log_dirs.delete(topic_partition) {
-                error!("the log of {topic_partition} could not be deleted: {failure}");
+            info!("created the log of {topic_partition}");
+            partition.set_online(log);
+            self.share_syncs(partition);
+            self.assign_fetchers([partition]);
+        }
+    }
+
+    /// Creates all partitions of this broker, with the logs that are on its disks.
+    fn apply_first(&self, image: &MetadataImage) {
+        let mut partitions = Vec::new();
+        for topic in image.topics.iter() {
+            partitions.extend(topic.partitions.iter().filter_map(|(&index, registration)| self.apply(topic, index, registration, image)));
+        }
+        self.set_strays_aside(image);
+        self.loaded.store(true, Ordering::SeqCst);
+        self.assign_fetchers(&partitions);
+        info!("serving {} partitions", partitions.len());
+    }
+
+    fn apply_delta(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        for topic in delta.deleted_topics() {
+            for &index in topic.partitions.keys() {
+                let same = self.partition(&topic.name, index).is_ok_and(|partition| partition.topic_id() == topic.id);
+                if same {
+                    self.remove(&topic.name, index);
+                }
             }
         }
+        let mut changed = Vec::new();
+        for (topic, changes) in delta.changed_topics() {
+            let registered = changes.partitions.iter().filter_map(|&index| Some((index, topic.partition(index)?)));
+            changed.extend(registered.filter_map(|(index, registration)| self.apply(topic, index, registration, image)));
+        }
+        // Only now, because a fetcher that has more to do gives up the request that is under way.
+        self.assign_fetchers(&changed);
+        let changed = delta.changed_configs();
+        if changed.iter().any(|resource| resource.type_ == ConfigResourceType::Broker) {
+            self.update_configs(image, |_| true);
+        } else if !changed.is_empty() {
+            let topics: Vec<&str> = changed
+                .iter()
+                .filter(|resource| resource.type_ == ConfigResourceType::Topic)
+                .map(|resource| resource.name.as_str())
+                .collect();
+            self.update_configs(image, |topic| topics.contains(&topic));
+        }
+    }
+
+    /// Has all partitions stop leading and following, because this process is no longer the
+    /// registered one, or begin again.
+    fn take_roles_again(&self) {
+        if !self.host.is_registered() {
+            let id = self.host.broker_id;
+            error!("broker {id} was unregistered or is another process now, so this one neither leads nor follows; stop it");
+        }
+        let partitions = self.partitions();
+        partitions.iter().for_each(|partition| partition.update(&partition.registration()));
+        self.assign_fetchers(&partitions);
     }
 
     /// Creates or updates one partition, and returns it unless it has no replica here.
@@ -342,40 +399,15 @@ impl Publisher for Replicas {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        let is_first_registered = self.host.set_image(image);
-        for topic in delta.deleted_topics() {
-            for &index in topic.partitions.keys() {
-                let same = self.partition(&topic.name, index).is_ok_and(|partition| partition.topic_id() == topic.id);
-                if same {
-                    self.remove(&topic.name, index);
-                }
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let registration_changed = self.host.set_image(image);
+        if self.loaded.load(Ordering::SeqCst) {
+            self.apply_delta(delta, image);
+            if registration_changed {
+                self.take_roles_again();
             }
-        }
-        let mut changed = Vec::new();
-        for (topic, changes) in delta.changed_topics() {
-            let registered = changes.partitions.iter().filter_map(|&index| Some((index, topic.partition(index)?)));
-            changed.extend(registered.filter_map(|(index, registration)| self.apply(topic, index, registration, image)));
-        }
-        if is_first_registered {
-            // Now the broker may lead what it leads by the metadata.
-            self.partitions().iter().for_each(|partition| partition.update(&partition.registration()));
-        }
-        // Only now, because a fetcher that has more to do gives up the request that is under way.
-        self.assign_fetchers(&changed);
-        let changed = delta.changed_configs();
-        if changed.iter().any(|resource| resource.type_ == ConfigResourceType::Broker) {
-            self.update_configs(image, |_| true);
-        } else if !changed.is_empty() {
-            let topics: Vec<&str> = changed
-                .iter()
-                .filter(|resource| resource.type_ == ConfigResourceType::Topic)
-                .map(|resource| resource.name.as_str())
-                .collect();
-            self.update_configs(image, |topic| topics.contains(&topic));
-        }
-        if !self.loaded.swap(true, Ordering::SeqCst) {
-            self.set_strays_aside(image);
-            info!("serving {} partitions", self.partitions().len());
+        } else if self.host.is_registered() {
+            self.apply_first(image);
         }
         *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(image);
     }

@@ -26,7 +26,7 @@ impl<L: ReplicaLog> Partition<L> {
         let state = self.state();
         let registration = &state.registration;
         let follows = !state.gone && state.log.is_some() && registration.has_leader() && registration.leader != self.host.broker_id;
-        follows.then_some((registration.leader, registration.leader_epoch))
+        (follows && self.host.is_registered()).then_some((registration.leader, registration.leader_epoch))
     }
 
     /// Returns where the log ends.

@@ -319,3 +319,24 @@ fn a_response_about_the_isr_and_newer_metadata_may_cross() {
     it.publish(&[isr_record(&[BROKER, 2]).into()]);
     assert_eq!(partition.registration().partition_epoch, change.partition_epoch + 1);
 }
+
+#[test]
+fn a_process_acts_only_under_its_own_registration() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut it = open(dir.path());
+    it.replicas.host().await_registration(Uuid::from_u128(5));
+    let register = |incarnation, broker_epoch| {
+        RegisterBrokerRecord { broker_id: BROKER, incarnation_id: Uuid::from_u128(incarnation), broker_epoch, ..Default::default() }.into()
+    };
+    let followed = |it: &Fixture| it.replicas.partition("t", 0).ok().and_then(|partition| partition.leader_to_follow());
+    // The controller refuses this process, because another one has the id.
+    it.publish(&[register(4, 40), topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
+    assert_eq!((followed(&it), dir.path().join("t-0").exists()), (None, false));
+    it.publish(&[register(5, 50)]);
+    assert_eq!((followed(&it), it.replicas.host().broker_epoch()), (Some((2, 3)), 50));
+    // It is replaced, and its successor is elected.
+    it.publish(&[register(6, 60)]);
+    assert_eq!((followed(&it), it.replicas.host().broker_epoch()), (None, 50));
+    it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: BROKER, ..Default::default() }.into()]);
+    assert_eq!(it.append().map_err(|error| error.error_code()), Err(ErrorCode::NotLeaderOrFollower));
+}

@@ -160,8 +160,16 @@ fn registration(server: &Server) -> MetadataRecord {
     let endpoint =
         BrokerEndpoint { name: "PLAINTEXT".to_owned(), host: host.to_owned(), port: port.parse().expect("a port"), ..Default::default() };
     let broker_id = server.node_id();
-    RegisterBrokerRecord { broker_id, broker_epoch: i64::from(broker_id), end_points: vec![endpoint], fenced: false, ..Default::default() }
-        .into()
+    let incarnation_id = server.broker().image().cluster.broker(broker_id).expect("registered").incarnation_id;
+    RegisterBrokerRecord {
+        broker_id,
+        incarnation_id,
+        broker_epoch: i64::from(broker_id),
+        end_points: vec![endpoint],
+        fenced: false,
+        ..Default::default()
+    }
+    .into()
 }
 
 /// Returns the records of a log without the space that is reserved after them.
@@ -253,4 +261,17 @@ async fn a_fenced_follower_does_not_join_the_isr() {
     assert_eq!(cluster.registration().isr, [1]);
     cluster.publish(&[BrokerRegistrationChangeRecord { broker_id: 2, broker_epoch: 2, fenced: -1, ..Default::default() }.into()]);
     until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
+    let cluster = Cluster::start(3, &[1], &[1], &[]).await;
+    let MetadataRecord::RegisterBroker(old) = registration(&cluster.servers[1]) else { panic!("not a registration") };
+    cluster.publish(&[RegisterBrokerRecord { incarnation_id: Uuid::from_u128(1 << 100), broker_epoch: 20, ..old }.into()]);
+    cluster.append(1, 5, 1).expect("appended");
+    cluster.assign(&[1, 2, 3]);
+    until("broker 3 is in sync", || cluster.registration().isr.contains(&3)).await;
+    cluster.append(1, 1, 1).expect("appended");
+    until("broker 3 fetches on", || cluster.log(3).high_watermark() == 6).await;
+    assert_eq!((cluster.registration().isr.as_slice(), cluster.log(2).log_end_offset()), (&[1, 3][..], 0));
 }
