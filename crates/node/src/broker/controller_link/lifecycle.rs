@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use super::news::News;
+use super::news::{News, Place};
 use crate::broker::config::BrokerConfig;
 use crate::broker::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
 use crate::common::uuid::Uuid;
@@ -179,7 +179,8 @@ impl Task {
     }
 
     fn news(&self, image: &MetadataImage, leader: &QuorumLeader) -> News {
-        News::new((self.controller.node_id(), self.controller.broker_epoch()), image, leader, || (self.options.cordoned)())
+        let place = Place { listeners: &self.options.registration.listeners, directories: &self.options.registration.directories };
+        News::new((self.controller.node_id(), self.controller.broker_epoch()), place, image, leader, || (self.options.cordoned)())
     }
 
     async fn register(&self) -> Result<(), ErrorCode> {

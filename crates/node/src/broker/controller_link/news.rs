@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::broker::controller_link::link::QuorumLeader;
 use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
 use crate::protocol::messages::AssignReplicasToDirsRequest;
 use crate::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 
@@ -18,28 +18,46 @@ pub(crate) struct News {
     /// Whether metadata.version has begun to support log directories since the broker registered. It
     /// must then register them. Source: `BrokerRegistrationTracker`.
     pub(crate) lacks_directories: bool,
-    /// Whether another process has registered as this broker since, and has no session: a request
-    /// that the broker's last process had sent has arrived late. The controller refuses the
-    /// heartbeats of this process until it registers again.
+    /// Whether another process with the addresses and directories of this one has registered since,
+    /// and has no session: a request that the broker's last process had sent has arrived late. The
+    /// controller refuses the heartbeats of this process until it registers again. A successor on
+    /// another machine keeps the id, also while it is fenced.
     pub(crate) is_replaced: bool,
     /// The other brokers that are shutting down, with their epochs.
     pub(crate) stopping: Vec<(i32, i64)>,
     pub(crate) cordoned: Option<Vec<Uuid>>,
 }
 
+/// Where a process of a broker listens and keeps its logs.
+#[derive(Clone, Copy)]
+pub(crate) struct Place<'a> {
+    pub(crate) listeners: &'a [Endpoint],
+    pub(crate) directories: &'a [Uuid],
+}
+
 impl News {
     /// Returns the news of the broker `(id, epoch)` that has read the metadata up to `image`.
-    pub(crate) fn new((id, epoch): (i32, i64), image: &MetadataImage, leader: &QuorumLeader, cordoned: impl FnOnce() -> Vec<Uuid>) -> News {
+    pub(crate) fn new(
+        (id, epoch): (i32, i64),
+        place: Place<'_>,
+        image: &MetadataImage,
+        leader: &QuorumLeader,
+        cordoned: impl FnOnce() -> Vec<Uuid>,
+    ) -> News {
         let own = image.cluster.broker(id).filter(|broker| broker.epoch == epoch);
         let stopping = image.cluster.brokers.values().filter(|broker| broker.in_controlled_shutdown && !broker.fenced && broker.id != id);
         let supports =
             |feature: fn(MetadataVersion) -> bool| image.features.metadata_version.is_some_and(|level| feature(MetadataVersion(level)));
+        let is_predecessor = |broker: &BrokerRegistration| {
+            let has_listeners = broker.listeners.iter().all(|listener| place.listeners.contains(listener));
+            has_listeners && (broker.directories.is_empty() || broker.directories.iter().any(|id| place.directories.contains(id)))
+        };
         News {
             leader: leader.clone(),
             is_registered: own.is_some(),
             is_fenced: own.is_none_or(|broker| broker.fenced),
             lacks_directories: own.is_some_and(|broker| broker.directories.is_empty()) && supports(MetadataVersion::has_directories),
-            is_replaced: image.cluster.broker(id).is_some_and(|broker| broker.epoch > epoch && broker.fenced),
+            is_replaced: image.cluster.broker(id).is_some_and(|broker| broker.epoch > epoch && broker.fenced && is_predecessor(broker)),
             stopping: stopping.map(|broker| (broker.id, broker.epoch)).collect(),
             // Before the broker has read the metadata, it does not know its configs.
             cordoned: (own.is_some() && supports(MetadataVersion::has_cordoned_directories)).then(cordoned),
@@ -90,7 +108,6 @@ mod tests {
 
     use super::*;
     use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::BrokerRegistration;
     use crate::protocol::messages::{PartitionRecord, TopicRecord};
 
     #[test]
@@ -114,7 +131,7 @@ mod tests {
         let mut news = |registered: i64, fenced| {
             let broker = BrokerRegistration { id: 1, epoch: registered, fenced, ..Default::default() };
             image.cluster.brokers.insert(1, Arc::new(broker));
-            News::new((1, 20), &image, &leader, Vec::new)
+            News::new((1, 20), Place { listeners: &[], directories: &[] }, &image, &leader, Vec::new)
         };
         assert!(news(21, true).wants_registration());
         // The metadata does not show this process yet.
@@ -122,5 +139,27 @@ mod tests {
         assert!(!news(20, true).wants_registration());
         // Another broker with this ID is alive.
         assert!(!news(21, false).wants_registration());
+    }
+
+    #[test]
+    fn a_replaced_broker_leaves_the_id_to_its_fenced_successor() {
+        let leader = QuorumLeader { id: 2, epoch: 1, address: None };
+        let listeners =
+            |host: &str| vec![Endpoint { name: "PLAINTEXT".to_owned(), host: host.to_owned(), port: 9092, security_protocol: 0 }];
+        let (own, other) = (Uuid::from_u128(1_000), Uuid::from_u128(2_000));
+        for (host, directory, registers) in [("old", own, true), ("new", own, false), ("old", other, false)] {
+            let mut image = MetadataImage::default();
+            let broker = BrokerRegistration {
+                id: 1,
+                epoch: 21,
+                fenced: true,
+                listeners: listeners(host),
+                directories: vec![directory],
+                ..Default::default()
+            };
+            image.cluster.brokers.insert(1, Arc::new(broker));
+            let news = News::new((1, 20), Place { listeners: &listeners("old"), directories: &[own] }, &image, &leader, Vec::new);
+            assert_eq!(news.wants_registration(), registers, "{host} {directory}");
+        }
     }
 }
