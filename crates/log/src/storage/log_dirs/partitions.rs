@@ -28,7 +28,7 @@ impl LogDirs {
 
     /// Returns the log of a partition, and creates it if it is missing: in the directory chosen by
     /// [`LogDirs::begin_move`], otherwise in `directory` if that is online, otherwise in the online
-    /// one with the fewest logs that is not cordoned.
+    /// one with the fewest logs that is not cordoned. Either way the log has `config` afterwards.
     pub fn create(
         &self,
         topic_partition: &TopicPartition,
@@ -43,10 +43,13 @@ impl LogDirs {
                 Some(found) if found != topic_id => {
                     Err(LogDirsError::InconsistentTopicId { topic_partition: topic_partition.clone(), found, wanted: topic_id })
                 }
-                Some(_) => Ok(hosted.log.clone()),
-                None => {
-                    hosted.log.adopt_topic_id(topic_id)?;
-                    self.new_logs().push(hosted.log.clone());
+                found => {
+                    if found.is_none() {
+                        hosted.log.adopt_topic_id(topic_id)?;
+                        self.new_logs().push(hosted.log.clone());
+                    }
+                    // The log was loaded with the config in the metadata from before the start.
+                    hosted.log.update_config(config);
                     Ok(hosted.log.clone())
                 }
             };

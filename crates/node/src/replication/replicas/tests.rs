@@ -340,3 +340,16 @@ fn a_process_acts_only_under_its_own_registration() {
     it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: BROKER, ..Default::default() }.into()]);
     assert_eq!(it.append().map_err(|error| error.error_code()), Err(ErrorCode::NotLeaderOrFollower));
 }
+
+#[test]
+fn a_loaded_log_gets_the_config_of_the_first_image() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let records = [topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])];
+    open(dir.path()).publish(&records);
+    let mut it = open(dir.path());
+    let log = it.replicas.log_dirs().log(&TopicPartition::new("t", 0)).expect("loaded");
+    // The setting was removed while the broker was down, so no record of the image names it.
+    log.update_config(Arc::new(LogConfig { retention_ms: 1000, ..LogConfig::default() }));
+    it.publish(&records);
+    assert_eq!(log.config().retention_ms, LogConfig::default().retention_ms);
+}
