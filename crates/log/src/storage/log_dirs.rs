@@ -35,6 +35,7 @@ mod cleaning;
 mod loading;
 mod moves;
 mod partitions;
+mod strays;
 
 use by_partition::{Hosted, LogsByPartition};
 pub use cleaning::CleanerMetrics;
@@ -42,6 +43,8 @@ use cleaning::Cleaners;
 pub use moves::{FutureReplica, MoveError};
 use partitions::set_aside_name;
 pub(super) use partitions::stray_name;
+#[doc(hidden)]
+pub use strays::ExpectedReplica;
 
 /// The directory of the metadata log, which is not managed here.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
@@ -146,6 +149,9 @@ pub struct LogDirs {
     metadata_only_dir: Mutex<Option<Dir>>,
     dirs: Vec<Dir>,
     logs: RwLock<LogsByPartition>,
+    /// Loaded logs of partitions that `logs` has from another directory, until the start has
+    /// decided between them. Locked after `logs`.
+    duplicates: Mutex<Vec<Hosted>>,
     /// Directories of deleted partitions, each with the earliest time to remove it (monotonic, ms).
     deleted: Mutex<Vec<(u64, PathBuf)>>,
     /// Replicas that are moving to another directory; see [`moves`]. Locked after `logs`.
@@ -226,6 +232,7 @@ impl LogDirs {
             metadata_only_dir: Mutex::new(metadata_only_dir),
             dirs,
             logs: RwLock::default(),
+            duplicates: Mutex::default(),
             deleted: Mutex::default(),
             futures: Mutex::default(),
             new_logs: Mutex::default(),
@@ -492,7 +499,8 @@ impl LogDirs {
             if all_at_once && closed.is_ok() {
                 logs.iter().for_each(|(_, log)| log.is_synced());
             }
-            let was_loaded = dir.loaded.load(Ordering::Acquire);
+            // A duplicate was not flushed, and the checkpoints would lose its offsets.
+            let was_loaded = dir.loaded.load(Ordering::Acquire) && self.duplicates().iter().all(|duplicate| duplicate.dir != index);
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
                 let content = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
                 let _ = dir.health.note(fs::write_atomically(&dir.path.join(CLEAN_SHUTDOWN_FILE), content.as_bytes()));

@@ -23,7 +23,6 @@ use super::host::Host;
 use super::leader_session::PartitionKey;
 use super::partition::Partition;
 use crate::common::clock::SystemClock;
-use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::delta::MetadataDelta;
@@ -32,7 +31,7 @@ use crate::metadata::publisher::Publisher;
 use crate::protocol::error_code::ErrorCode;
 use crate::storage::config::LogConfig;
 use crate::storage::log::Log;
-use crate::storage::log_dirs::{LogDirs, LogDirsError};
+use crate::storage::log_dirs::{ExpectedReplica, LogDirs, LogDirsError};
 
 /// `replica.lag.time.max.ms` by default.
 const MAX_LAG_MS: u64 = 30_000;
@@ -206,11 +205,15 @@ impl Replicas {
 
     /// Creates all partitions of this broker, with the logs that are on its disks.
     fn apply_first(&self, image: &MetadataImage) {
+        self.log_dirs.settle(&|found| {
+            let topic = image.topics.topic(&found.topic)?;
+            let registration = topic.partition(found.partition).filter(|it| it.replicas.contains(&self.host.broker_id))?;
+            Some(ExpectedReplica { topic_id: topic.id, directory: assigned_directory(registration, self.host.broker_id) })
+        });
         let mut partitions = Vec::new();
         for topic in image.topics.iter() {
             partitions.extend(topic.partitions.iter().filter_map(|(&index, registration)| self.apply(topic, index, registration, image)));
         }
-        self.set_strays_aside(image);
         self.loaded.store(true, Ordering::SeqCst);
         self.assign_fetchers(&partitions);
         info!("serving {} partitions", partitions.len());
@@ -359,21 +362,6 @@ impl Replicas {
             if let Some(log) = partition.log().ok().filter(|_| concerns(topic)) {
                 log.update_config((self.log_configs)(image, topic));
                 self.share_syncs(&partition);
-            }
-        }
-    }
-
-    /// Sets aside all logs on disk that belong to no partition here. They are never deleted. Called
-    /// after the first image.
-    fn set_strays_aside(&self, image: &MetadataImage) {
-        for log in self.log_dirs.logs() {
-            let found = log.topic_partition();
-            let wanted = image.topics.partition(&found.topic, found.partition).is_some_and(|it| it.replicas.contains(&self.host.broker_id));
-            if !wanted && found.topic != topic_name::CLUSTER_METADATA {
-                warn!("{found} is not in the cluster's metadata; setting its log aside");
-                if let Err(failure) = self.log_dirs.mark_stray(found) {
-                    error!("the log of {found} could not be set aside: {failure}");
-                }
             }
         }
     }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::{
     CLEAN_SHUTDOWN_FILE, CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX,
     HIGH_WATERMARK_CHECKPOINT, Hosted, LOG_START_OFFSET_CHECKPOINT, LogDirs, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
-    STRAY_DIR_SUFFIX, checkpoint, moves, set_aside_name,
+    STRAY_DIR_SUFFIX, checkpoint, moves,
 };
 use crate::common::topic_partition::TopicPartition;
 use crate::storage::config::LogConfig;
@@ -54,6 +54,15 @@ impl LogDirs {
     /// Loads every partition's log, in parallel. `config` returns a topic's config. A directory
     /// that fails goes offline.
     pub fn load(&self, config: Configs<'_>) {
+        self.load_before_metadata(config);
+        self.settle_duplicates(&|_| true);
+        self.pause_cleaning_of_moves();
+    }
+
+    /// As [`LogDirs::load`], for a broker that does not know yet which logs the cluster expects here.
+    /// It calls [`LogDirs::settle`] when it does.
+    #[doc(hidden)]
+    pub fn load_before_metadata(&self, config: Configs<'_>) {
         std::thread::scope(|scope| {
             for index in 0..self.dirs.len() {
                 scope.spawn(move || {
@@ -69,11 +78,6 @@ impl LogDirs {
         let loaded = self.options.progress.now();
         if loaded.segments_recovered > 0 {
             tracing::info!("recovery read {} bytes of {} segments", loaded.bytes_recovered, loaded.segments_recovered);
-        }
-        for future in self.future_replicas() {
-            if let Some(current) = self.log(&future.topic_partition) {
-                current.cleaning().pause();
-            }
         }
     }
 
@@ -167,24 +171,8 @@ impl LogDirs {
         })?;
         log.update_high_watermark(checkpoints.high_watermarks.get(topic_partition).copied().unwrap_or(0));
         log.cleaning().set_cleaned_to(checkpoints.cleaned_to.get(topic_partition).copied());
-        let mut logs = self.hosted_mut();
-        let mut loaded = Hosted { dir: index, log: Arc::new(log) };
-        let Some(other) = logs.remove(topic_partition) else {
-            logs.insert(topic_partition.clone(), loaded);
-            return Ok(());
-        };
-        // A crash interrupted a move. The log that ends earlier lacks records.
-        if other.log.log_end_offset() > loaded.log.log_end_offset() {
-            logs.insert(topic_partition.clone(), other);
-        } else {
-            logs.insert(topic_partition.clone(), std::mem::replace(&mut loaded, other));
-        }
-        drop(logs);
-        let path = self.dirs[loaded.dir].path.join(set_aside_name(topic_partition, STRAY_DIR_SUFFIX));
-        let from = loaded.log.dir();
-        tracing::error!(%topic_partition, path = %from.display(), "the partition is in two log directories; setting one aside");
-        loaded.log.mark_closed(path.clone());
-        self.dirs[loaded.dir].health.note(fs::rename(&from, &path))
+        self.add_loaded(topic_partition, Hosted { dir: index, log: Arc::new(log) });
+        Ok(())
     }
 
     /// Logs a progress message from time to time, unless progress is shown in another way.

@@ -18,6 +18,7 @@ use crate::common::random::Random;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::storage::config::LogConfig;
+use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 
@@ -123,17 +124,22 @@ impl LogDirs {
             tracing::warn!(%topic_partition, %error, "a replica on its way could not be removed");
         }
         let Some(hosted) = self.hosted_mut().remove(topic_partition) else { return Ok(None) };
-        let dir = &self.dirs[hosted.dir];
+        let path = self.rename_aside(&hosted, suffix)?;
+        Ok(Some((hosted, path)))
+    }
+
+    /// Closes a log that is no longer listed and renames its directory. Returns the new path.
+    pub(super) fn rename_aside(&self, hosted: &Hosted, suffix: &str) -> Result<PathBuf, StorageError> {
+        let (dir, topic_partition) = (&self.dirs[hosted.dir], hosted.log.topic_partition());
         dir.health.check()?;
         dir.gone().insert(topic_partition.clone());
-        let log = hosted.log.clone();
-        let _paused = log.cleaning().abort_and_pause();
+        let _paused = hosted.log.cleaning().abort_and_pause();
         let path = dir.path.join(set_aside_name(topic_partition, suffix));
         let from = hosted.log.dir();
         hosted.log.mark_closed(path.clone());
         dir.health.note(fs::rename_unsynced(&from, &path))?;
         dir.renames_are_unsynced.store(true, Ordering::Release);
-        Ok(Some((hosted, path)))
+        Ok(path)
     }
 
     /// Removes deleted segments and partitions whose delay has passed, and syncs what new and

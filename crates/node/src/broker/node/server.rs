@@ -87,7 +87,7 @@ impl Server {
         let image = quorum.image();
         dynamic_config.update(image);
         log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));
-        log_dirs.load(&|topic| dynamic_config.log_config(image, topic));
+        log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
         if let Some(reason) = log_dirs.fatal_failure(&config.metadata_log_dir) {
             return Err(StartError::LogDirsFailed(reason));
         }

@@ -45,7 +45,7 @@ fn open_all(dirs: &[&Path]) -> Fixture {
         progress: Arc::default(),
     };
     let log_dirs = Arc::new(LogDirs::open(options).expect("opened"));
-    log_dirs.load(&|_| Arc::default());
+    log_dirs.load_before_metadata(&|_| Arc::default());
     let configs: LogConfigs = Box::new(|_, _| Arc::default());
     Fixture { replicas: Replicas::new(BROKER, log_dirs, configs), image: Arc::default() }
 }

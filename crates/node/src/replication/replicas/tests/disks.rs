@@ -83,3 +83,49 @@ fn new_replicas_are_created_beside_a_disk_that_cannot_be_opened() {
     ]);
     assert_eq!(it.append().expect("appended"), 0);
 }
+
+fn strays(dir: &Path) -> usize {
+    let names = std::fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").file_name());
+    names.filter(|name| name.to_string_lossy().ends_with("-stray")).count()
+}
+
+#[test]
+fn a_disk_that_returns_does_not_displace_the_topic_that_was_made_again() {
+    let (disks, again) = (Disks::with_records(), Uuid::from_u128(2000));
+    let mut without = open(&disks.first);
+    without.publish(&[topic(again), replica(again, FIRST, BROKER)]);
+    without.append().expect("appended");
+    drop(without);
+    assert_eq!(disks.start(again, FIRST).append().expect("appended"), 1);
+    assert_eq!((strays(&disks.first), strays(&disks.second)), (0, 1));
+}
+
+#[test]
+fn a_disk_that_returns_does_not_displace_the_records_of_a_later_leader() {
+    let disks = Disks::with_records();
+    let mut without = open(&disks.first);
+    without.publish(&[topic(TOPIC), replica(TOPIC, FIRST, BROKER)]);
+    without.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: BROKER, ..Default::default() }.into()]);
+    without.append().expect("appended");
+    drop(without);
+    let it = disks.start(TOPIC, FIRST);
+    assert_eq!(it.replicas.log_dirs().directory_of(&TopicPartition::new("t", 0)), Some(FIRST));
+    assert_eq!((strays(&disks.first), strays(&disks.second)), (0, 1));
+}
+
+#[test]
+fn the_copy_of_a_log_that_is_gone_is_kept() {
+    // Whether the controller had been told of the move decides if the copy is known to be complete.
+    for (id, assigned, next_offset, set_aside) in [(TOPIC, FIRST, 3, 0), (TOPIC, SECOND, 0, 1), (Uuid::from_u128(2000), FIRST, 0, 1)] {
+        let disks = Disks::with_records();
+        let (it, name) = (disks.start(TOPIC, SECOND), TopicPartition::new("t", 0));
+        let log_dirs = it.replicas.log_dirs();
+        log_dirs.begin_move(&name, &disks.first).expect("begun");
+        while log_dirs.copy_to_future(&name, 1000).expect("copied") > 0 {}
+        drop(it);
+        let mut without = open(&disks.first);
+        without.publish(&[topic(id), replica(id, assigned, BROKER)]);
+        assert_eq!((without.append().expect("appended"), strays(&disks.first)), (next_offset, set_aside));
+        assert!(without.replicas.log_dirs().future_replicas().is_empty());
+    }
+}
