@@ -17,6 +17,8 @@ fn an_empty_directory_does_not_found_a_second_cluster() {
 fn a_node_that_waits_for_the_others_can_be_stopped() {
     let cluster = Cluster::planned();
     cluster.format(1);
+    let clean_stop = cluster.dir.path().join("data-1/.kafka_cleanshutdown");
+    std::fs::write(&clean_stop, r#"{"version":0,"brokerEpoch":7}"#).expect("written");
     let file = cluster.nodes[0].properties.display().to_string();
     let mut waiting = command(&["--config", &file]).spawn().expect("started");
     let end = Instant::now() + PATIENCE;
@@ -27,6 +29,7 @@ fn a_node_that_waits_for_the_others_can_be_stopped() {
     rustix::process::kill_process(rustix::process::Pid::from_child(&waiting), rustix::process::Signal::TERM).expect("signalled");
     // Without an answer from the others, the start itself would fail after a minute.
     assert_eq!(waiting.wait().expect("ended").code(), Some(0));
+    assert_eq!(std::fs::read_to_string(&clean_stop).expect("still there"), r#"{"version":0,"brokerEpoch":7}"#);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

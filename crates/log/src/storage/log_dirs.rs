@@ -2,8 +2,9 @@
 //! `LogDirFailureChannel`, KIP-858.
 //!
 //! A start calls [`LogDirs::open`] (locks the directories and reads meta.properties and the
-//! clean-shutdown file), then [`LogDirs::load`] (removes the clean-shutdown file and opens all
-//! partition logs). A clean stop calls [`LogDirs::shutdown`] (flushes, writes producer snapshots,
+//! clean-shutdown file), then [`LogDirs::load`] (opens all partition logs and removes the
+//! clean-shutdown file). A broker does the second step in two halves, before and after it knows the
+//! cluster's metadata. A clean stop calls [`LogDirs::shutdown`] (flushes, writes producer snapshots,
 //! checkpoints and last the clean-shutdown file, and unlocks).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ use super::log::{Log, LogOptions};
 use super::meta_properties::MetaProperties;
 
 mod by_partition;
+mod clean_shutdown;
 mod cleaning;
 mod loading;
 mod moves;
@@ -49,7 +51,6 @@ pub use strays::ExpectedReplica;
 /// The directory of the metadata log, which is not managed here.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
 const LOCK_FILE: &str = ".lock";
-const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 const REMOTE_LOG_INDEX_CACHE: &str = "remote-log-index-cache";
 const DELETE_DIR_SUFFIX: &str = "-delete";
 const STRAY_DIR_SUFFIX: &str = "-stray";
@@ -144,7 +145,7 @@ impl Dir {
 pub struct LogDirs {
     options: LogDirsOptions,
     cluster_id: String,
-    previous_broker_epoch: i64,
+    previous_broker_epoch: AtomicI64,
     /// Kept only to hold its lock.
     metadata_only_dir: Mutex<Option<Dir>>,
     dirs: Vec<Dir>,
@@ -228,7 +229,7 @@ impl LogDirs {
             producer_id_expiration_ms: AtomicI64::new(options.producer_id_expiration_ms),
             options,
             cluster_id,
-            previous_broker_epoch,
+            previous_broker_epoch: AtomicI64::new(previous_broker_epoch),
             metadata_only_dir: Mutex::new(metadata_only_dir),
             dirs,
             logs: RwLock::default(),
@@ -267,7 +268,7 @@ impl LogDirs {
     /// (BrokerRegistration's PreviousBrokerEpoch). With an offline directory it is -1 too, because the
     /// broker no longer has all that it had then.
     pub fn previous_broker_epoch(&self) -> i64 {
-        if self.has_offline_directory() { -1 } else { self.previous_broker_epoch }
+        if self.has_offline_directory() { -1 } else { self.previous_broker_epoch.load(Ordering::Acquire) }
     }
 
     pub fn directories(&self) -> Vec<LogDir> {
@@ -502,8 +503,7 @@ impl LogDirs {
             // A duplicate was not flushed, and the checkpoints would lose its offsets.
             let was_loaded = dir.loaded.load(Ordering::Acquire) && self.duplicates().iter().all(|duplicate| duplicate.dir != index);
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
-                let content = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
-                let _ = dir.health.note(fs::write_atomically(&dir.path.join(CLEAN_SHUTDOWN_FILE), content.as_bytes()));
+                let _ = dir.health.note(clean_shutdown::write(&dir.path, broker_epoch));
             }
         }
         dir.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -565,12 +565,12 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
             id
         }
     };
-    let clean_shutdown = fs::read_if_exists(&path.join(CLEAN_SHUTDOWN_FILE))?;
+    let (had_clean_shutdown, broker_epoch) = clean_shutdown::read(path)?;
     let dir = Dir {
         path: path.to_owned(),
         id,
         health: Arc::default(),
-        had_clean_shutdown: clean_shutdown.is_some(),
+        had_clean_shutdown,
         cordoned: AtomicBool::new(false),
         loaded: AtomicBool::new(false),
         gone: Mutex::default(),
@@ -578,9 +578,6 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
         written_checkpoints: Mutex::default(),
         lock: Mutex::new(Some(lock)),
     };
-    // Older releases leave an empty file, which means a clean stop with an unknown epoch.
-    let json: Option<serde_json::Value> = clean_shutdown.and_then(|content| serde_json::from_slice(&content).ok());
-    let broker_epoch = json.and_then(|json| json.get("brokerEpoch")?.as_i64()).unwrap_or(-1);
     Ok((dir, properties.cluster_id, broker_epoch))
 }
 

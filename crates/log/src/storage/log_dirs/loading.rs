@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{
-    CLEAN_SHUTDOWN_FILE, CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX,
-    HIGH_WATERMARK_CHECKPOINT, Hosted, LOG_START_OFFSET_CHECKPOINT, LogDirs, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
-    STRAY_DIR_SUFFIX, checkpoint, moves,
+    CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX, HIGH_WATERMARK_CHECKPOINT, Hosted,
+    LOG_START_OFFSET_CHECKPOINT, LogDirs, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, checkpoint, clean_shutdown,
+    moves,
 };
 use crate::common::topic_partition::TopicPartition;
 use crate::storage::config::LogConfig;
@@ -55,6 +55,7 @@ impl LogDirs {
     /// that fails goes offline.
     pub fn load(&self, config: Configs<'_>) {
         self.load_before_metadata(config);
+        self.forget_clean_shutdown();
         self.settle_duplicates(&|_| true);
         self.pause_cleaning_of_moves();
     }
@@ -63,29 +64,35 @@ impl LogDirs {
     /// It calls [`LogDirs::settle`] when it does.
     #[doc(hidden)]
     pub fn load_before_metadata(&self, config: Configs<'_>) {
+        let recovery_points = Mutex::new(Vec::new());
         std::thread::scope(|scope| {
             for index in 0..self.dirs.len() {
+                let recovery_points = &recovery_points;
                 scope.spawn(move || {
                     let dir = &self.dirs[index];
                     // A full disk counts as any other error here, because nothing may be written to
                     // a partly loaded directory.
-                    if dir.health.check().is_ok() && dir.health.note(self.load_dir(index, config)).is_ok() {
+                    if let Ok(checkpoints) = dir.health.check().and_then(|()| dir.health.note(self.load_dir(index, config))) {
                         dir.loaded.store(true, Ordering::Release);
+                        recovery_points.lock().unwrap_or_else(PoisonError::into_inner).push(checkpoints.recovery_points);
                     }
                 });
             }
         });
+        self.end_loading();
+        for (topic_partition, offset) in recovery_points.into_inner().unwrap_or_else(PoisonError::into_inner).into_iter().flatten() {
+            self.check_recovery_point(&topic_partition, offset);
+        }
         let loaded = self.options.progress.now();
         if loaded.segments_recovered > 0 {
             tracing::info!("recovery read {} bytes of {} segments", loaded.bytes_recovered, loaded.segments_recovered);
         }
     }
 
-    fn load_dir(&self, index: usize, config: Configs<'_>) -> Result<(), StorageError> {
+    fn load_dir(&self, index: usize, config: Configs<'_>) -> Result<Checkpoints, StorageError> {
         let dir = &self.dirs[index];
         let began_ms = self.options.clock.monotonic_ms();
-        // From now on a crash is an unclean stop.
-        fs::remove_file(&dir.path.join(CLEAN_SHUTDOWN_FILE))?;
+        clean_shutdown::begin_loading(dir)?;
         let checkpoints = Checkpoints::read(dir)?;
         let (found, futures) = self.find_logs(dir)?;
         let (count, path, progress) = (found.len(), dir.path.display(), &self.options.progress);
@@ -126,7 +133,7 @@ impl LogDirs {
         if count > 0 {
             tracing::info!("loaded {count} logs from {path} in {} ms", self.options.clock.monotonic_ms().saturating_sub(began_ms));
         }
-        Ok(())
+        Ok(checkpoints)
     }
 
     /// Returns the logs in a directory, and the future replicas there. Schedules directories that

@@ -37,10 +37,11 @@ impl LogDirs {
         }
     }
 
-    /// Leaves at most one log for each replica that is `expected`, and sets all others aside. A
-    /// directory in which that fails goes offline.
+    /// Begins the use of the logs. Leaves at most one for each replica that is `expected`, and sets
+    /// all others aside. A directory in which that fails goes offline.
     #[doc(hidden)]
     pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<ExpectedReplica>) {
+        self.forget_clean_shutdown();
         // A log without an id is given that of the topic with its name.
         let is_expected = |log: &Log| expected(log.topic_partition()).is_some_and(|it| log.topic_id().is_none_or(|id| id == it.topic_id));
         self.settle_duplicates(&is_expected);

@@ -1,3 +1,4 @@
+use super::clean_shutdown::CLEAN_SHUTDOWN_FILE;
 use super::*;
 use crate::common::clock::ManualClock;
 use crate::storage::log::tests::{START_MS, plain_batch, produce};
@@ -430,4 +431,26 @@ fn names_set_aside_fit_a_file_name() {
     let name = set_aside_name(&TopicPartition::new("x".repeat(249), 7), DELETE_DIR_SUFFIX);
     assert_eq!(name.len(), 255);
     assert!(name.ends_with(DELETE_DIR_SUFFIX) && name.contains("-7."));
+}
+
+#[test]
+fn a_start_that_never_uses_the_logs_keeps_the_clean_stop() {
+    let node = Node::new(1);
+    let dirs = node.start();
+    produce(&node.create(&dirs, 0), &plain_batch(START_MS, &["a", "b"]));
+    dirs.shutdown(42);
+    let begin = || {
+        let dirs = LogDirs::open(node.options()).expect("opened");
+        dirs.load_before_metadata(&|_| Arc::default());
+        dirs
+    };
+    let seen = |dirs: LogDirs| (dirs.previous_broker_epoch(), dirs.had_clean_shutdown(node.dirs[0].path()));
+    drop(begin());
+    assert_eq!(seen(begin()), (42, true));
+    // After a repair the logs must be recovered, but they still have all their records.
+    fs::remove_file(&node.dirs[0].path().join(format!("t-0/{:020}.index", 0))).expect("removed");
+    drop(begin());
+    assert_eq!(seen(begin()), (42, false));
+    begin().settle(&|_| Some(ExpectedReplica { topic_id: Uuid::from_u128(5), directory: None }));
+    assert_eq!(seen(begin()), (-1, false));
 }

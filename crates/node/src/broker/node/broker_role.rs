@@ -111,6 +111,10 @@ impl BrokerParts {
         }
     }
 
+    pub(super) fn replicas(&self) -> &Arc<Replicas> {
+        &self.replicas
+    }
+
     /// Returns the parts that follow the metadata. The partitions come before the coordinators that
     /// read them.
     pub(super) fn publishers(&self) -> Vec<Arc<dyn Publisher>> {

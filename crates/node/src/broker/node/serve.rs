@@ -151,13 +151,10 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, shows_bar: bool,
     let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     let progress = Arc::new(LoadProgress::default());
     let bar = shows_bar.then(|| LoadBar::on_terminal(&progress));
-    let server = tokio::select! {
-        started = Server::start(Arc::new(config), SystemClock::shared(), progress) => started.map_err(advice::explained)?,
-        () = stop.received() => {
-            // As after a kill, the next start recovers what was not closed.
-            info!("stopped before the node was ready");
-            return Ok(());
-        }
+    let started = Server::start_until(Arc::new(config), SystemClock::shared(), progress, stop.received()).await;
+    let Ok(server) = started.map_err(advice::explained)? else {
+        info!("stopped before the node was ready");
+        return Ok(());
     };
     drop(bar);
     {

@@ -9,6 +9,7 @@
 //! A stop has the reverse order: the broker hands its partitions over, clients' connections end, the
 //! quorum is closed, then the logs.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,6 +59,18 @@ impl Server {
     /// Starts a node, and returns when it serves clients. `progress` shows how many logs are
     /// loaded.
     pub async fn start(config: Arc<BrokerConfig>, clock: Arc<dyn Clock>, progress: Arc<LoadProgress>) -> Result<Server, StartError> {
+        let Ok(server) = Server::start_until(config, clock, progress, std::future::pending::<Infallible>()).await?;
+        Ok(server)
+    }
+
+    /// As [`Server::start`]. If `stop` ends while the broker waits for its cluster, the node stops in
+    /// order, and the function returns the output of `stop` in place of a server.
+    pub(super) async fn start_until<T>(
+        config: Arc<BrokerConfig>,
+        clock: Arc<dyn Clock>,
+        progress: Arc<LoadProgress>,
+        stop: impl Future<Output = T>,
+    ) -> Result<Result<Server, T>, StartError> {
         check_config(&config)?;
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);
@@ -126,12 +139,25 @@ impl Server {
         let (for_controllers, for_brokers) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let role = Role::Controller(Arc::clone(&node));
         let controllers = tokio::spawn(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions)));
-        let broker = match broker {
-            Some(broker) => Some(broker.start(Arc::clone(&node), for_brokers, metrics_listeners, admissions).await?),
-            None => None,
-        };
-        node.authentication.advise(&config, &node.image());
-        Ok(Server { node, broker, log_dirs, address: address.unwrap_or_default(), controllers, _chores: chores })
+        let mut server = Server { node, broker: None, log_dirs, address: address.unwrap_or_default(), controllers, _chores: chores };
+        if let Some(broker) = broker {
+            let replicas = Arc::clone(broker.replicas());
+            let started = tokio::select! {
+                biased;
+                started = broker.start(Arc::clone(&server.node), for_brokers, metrics_listeners, admissions) => Ok(started?),
+                stopped = stop => Err(stopped),
+            };
+            match started {
+                Ok(broker) => server.broker = Some(broker),
+                Err(stopped) => {
+                    replicas.stop_fetching().await;
+                    server.shutdown().await;
+                    return Ok(Err(stopped));
+                }
+            }
+        }
+        server.node.authentication.advise(&config, &server.node.image());
+        Ok(Ok(server))
     }
 
     #[cfg(test)]
@@ -187,6 +213,8 @@ impl Server {
             error!("accepting connections of other nodes failed: {failure}");
         }
         let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
+        // A broker that has not registered has what it had under its last epoch.
+        let broker_epoch = if broker_epoch < 0 { log_dirs.previous_broker_epoch() } else { broker_epoch };
         if let Err(failure) = tokio::task::spawn_blocking(move || log_dirs.shutdown(broker_epoch)).await {
             error!("the logs could not be closed: {failure}");
         }

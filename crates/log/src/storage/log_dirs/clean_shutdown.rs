@@ -1,0 +1,74 @@
+//! The clean-shutdown file. Source: `CleanShutdownFileHandler`.
+//!
+//! It says two things: that the logs need no recovery, and that the broker still has all that it had
+//! under the epoch in the file, so that the controller may elect its replicas (KIP-966). The first
+//! ends when loading begins, which may repair files. The second ends when the broker begins to use
+//! the logs. So the file has another name while the logs are loaded, and a start that never reaches
+//! the cluster leaves it as it was.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use super::{Dir, LogDirs};
+use crate::common::topic_partition::TopicPartition;
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+
+pub(super) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
+const WHILE_LOADING: &str = ".kafka_cleanshutdown.loading";
+
+/// Returns whether the logs in `dir` need no recovery, and the broker's epoch or -1.
+pub(super) fn read(dir: &Path) -> Result<(bool, i64), StorageError> {
+    let (is_clean, content) = match fs::read_if_exists(&dir.join(CLEAN_SHUTDOWN_FILE))? {
+        Some(content) => (true, Some(content)),
+        None => (false, fs::read_if_exists(&dir.join(WHILE_LOADING))?),
+    };
+    // Older releases leave an empty file, which means a clean stop with an unknown epoch.
+    let json: Option<serde_json::Value> = content.and_then(|content| serde_json::from_slice(&content).ok());
+    Ok((is_clean, json.and_then(|json| json.get("brokerEpoch")?.as_i64()).unwrap_or(-1)))
+}
+
+pub(super) fn write(dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
+    let content = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
+    fs::write_atomically(&dir.join(CLEAN_SHUTDOWN_FILE), content.as_bytes())
+}
+
+/// Makes the next start recover the logs if this one ends while it loads them (KAFKA-10471).
+pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
+    if dir.had_clean_shutdown { fs::rename(&dir.path.join(CLEAN_SHUTDOWN_FILE), &dir.path.join(WHILE_LOADING)) } else { Ok(()) }
+}
+
+impl LogDirs {
+    /// Puts the files back, unless loading has repaired something, which may not be synced.
+    pub(super) fn end_loading(&self) {
+        if self.options.progress.now().segments_recovered > 0 {
+            return;
+        }
+        for dir in self.dirs.iter().filter(|dir| dir.had_clean_shutdown && dir.health.is_online()) {
+            // Either name is right if the rename fails or a power cut takes it back.
+            let _ = fs::rename_unsynced(&dir.path.join(WHILE_LOADING), &dir.path.join(CLEAN_SHUTDOWN_FILE));
+        }
+    }
+
+    /// Has the broker register as after a crash if a log is gone or lacks records that were synced.
+    pub(super) fn check_recovery_point(&self, topic_partition: &TopicPartition, recovery_point: i64) {
+        let end_offset = self.log(topic_partition).map_or(0, |log| log.log_end_offset());
+        if end_offset < recovery_point && !self.has_offline_directory() && self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0 {
+            tracing::warn!(
+                "{topic_partition} ends at {end_offset} and ended at {recovery_point}, so the last stop does not count as clean"
+            );
+        }
+    }
+
+    /// Removes the files for good, before the first log changes: from now on a crash is an unclean
+    /// stop. A directory in which that fails goes offline.
+    pub(super) fn forget_clean_shutdown(&self) {
+        for dir in self.dirs.iter().filter(|dir| dir.health.is_online()) {
+            let paths = [CLEAN_SHUTDOWN_FILE, WHILE_LOADING].map(|name| dir.path.join(name));
+            if paths.iter().any(|path| !matches!(fs::size(path), Ok(None))) {
+                let removed = paths.iter().try_for_each(|path| fs::remove_file(path));
+                let _ = dir.health.note(removed.and_then(|()| fs::sync_dir(&dir.path)));
+            }
+        }
+    }
+}
