@@ -81,6 +81,8 @@ impl Controller {
         let change = PartitionChange {
             target_isr: partition.isr.iter().copied().filter(|&id| is_online || id != broker.id).collect(),
             target_directory: Some((broker.id, directory)),
+            // Differs: Kafka leaves a replica eligible that was created again after its disk had gone.
+            unclean_shutdown: if is_online && !self.has_online_replica(partition, broker.id) { vec![broker.id] } else { Vec::new() },
             ..change
         };
         records.extend(change.build());

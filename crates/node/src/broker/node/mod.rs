@@ -2,6 +2,7 @@
 //! files contain its regular work and its log.
 
 mod broker_role;
+mod directories;
 pub(crate) mod founding;
 mod housekeeping;
 mod load_bar;

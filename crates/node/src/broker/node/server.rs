@@ -17,9 +17,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
 use super::broker_role::{BrokerParts, BrokerRole};
-use super::founding;
 use super::parts::{NodeParts, format_options, metadata_only_dir};
 pub use super::start_error::StartError;
+use super::{directories, founding};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::delegation_tokens;
@@ -101,6 +101,9 @@ impl Server {
         dynamic_config.update(image);
         log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));
         log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
+        let previous_broker_epoch = directories::previous_broker_epoch(&log_dirs, image, config.node_id);
+        let current = dynamic_config.current();
+        log_dirs.set_cordoned(|path| current.is_cordoned(path));
         if let Some(reason) = log_dirs.fatal_failure(&config.metadata_log_dir) {
             return Err(StartError::LogDirsFailed(reason));
         }
@@ -121,7 +124,7 @@ impl Server {
             listeners: advertised,
             rack: config.broker_rack.clone(),
             directories: log_dirs.directories().iter().filter(|dir| dir.online).map(|dir| dir.id).collect(),
-            previous_broker_epoch: log_dirs.previous_broker_epoch(),
+            previous_broker_epoch,
             incarnation_id: Uuid::random(&mut random),
         });
         let broker =
