@@ -100,7 +100,10 @@ impl Controller {
         {
             return Err(ErrorCode::InvalidRequest);
         }
-        if !members.iter().all(|member| self.may_be_in_sync(member)) {
+        // Differs: Kafka adds a replica whose directory has failed since its last fetch.
+        let is_offline =
+            |id: &i32| !partition.isr.contains(id) && partition.directory(*id).is_some() && !self.has_online_replica(partition, *id);
+        if !members.iter().all(|member| self.may_be_in_sync(member)) || isr.iter().any(is_offline) {
             return Err(ErrorCode::IneligibleReplica);
         }
         Ok((isr, recovery_state))

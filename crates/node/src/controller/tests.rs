@@ -825,3 +825,26 @@ fn a_reassignment_ends_that_takes_back_an_earlier_one() {
     let partition = cluster.partition("a", 0);
     assert_eq!((partition.adding_replicas.as_slice(), partition.removing_replicas.as_slice()), ([2].as_slice(), [1, 3].as_slice()));
 }
+
+#[test]
+fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
+    let mut cluster = Cluster::new(&[1, 2]);
+    cluster.create_one(assigned("a", &[(0, &[1, 2])]));
+    cluster.run(|controller| controller.incremental_alter_configs(&alter(2, "a", &[("min.insync.replicas", 0, Some("2"))])));
+    let new_disk = Uuid::from_u128(1 << 90);
+    let request = BrokerRegistrationRequest { log_dirs: vec![new_disk], ..registration(2, 2, cluster.epoch(2)) };
+    cluster.controller.expire_session(2);
+    cluster.run(|controller| controller.register_broker(&request));
+    cluster.heartbeat(2, false);
+    assert_eq!(cluster.partition("a", 0).elr, [2], "it has stopped cleanly");
+    assert_eq!(IsrChange::of(&cluster, &[1, 2]).ask(&mut cluster).0, ErrorCode::IneligibleReplica);
+
+    use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+    let topic_id = cluster.controller.image().topics.topic("a").expect("a topic").id;
+    let topic = TopicData { topic_id, partitions: vec![PartitionData::default()], ..Default::default() };
+    let directories = vec![DirectoryData { id: new_disk, topics: vec![topic], ..Default::default() }];
+    let request = AssignReplicasToDirsRequest { broker_id: 2, broker_epoch: cluster.epoch(2), directories, ..Default::default() };
+    cluster.run(|controller| controller.assign_replicas_to_directories(&request));
+    assert!(cluster.partition("a", 0).elr.is_empty());
+    assert_eq!(IsrChange::of(&cluster, &[1, 2]).ask(&mut cluster), (ErrorCode::None, vec![1, 2]));
+}

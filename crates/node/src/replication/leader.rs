@@ -88,9 +88,12 @@ impl Progress {
     }
 
     /// Returns whether the controller would accept the follower as a member of the ISR: it is
-    /// neither fenced nor shutting down, and has not restarted since its last fetch.
-    fn may_join(&self, cluster: &ClusterImage) -> bool {
-        let registered = cluster.broker(self.replica_id).filter(|broker| broker.is_active());
+    /// neither fenced nor shutting down, has not restarted since its last fetch, and the directory of
+    /// its replica is online.
+    fn may_join(&self, moment: &Moment<'_>) -> bool {
+        let directory = moment.registration.directory(self.replica_id);
+        let registered = moment.cluster.broker(self.replica_id).filter(|broker| broker.is_active());
+        let registered = registered.filter(|broker| directory.is_none_or(|id| broker.has_online_directory(id)));
         registered.is_some_and(|broker| self.broker_epoch.is_some_and(|epoch| epoch == -1 || epoch == broker.epoch))
     }
 }
@@ -203,7 +206,7 @@ impl Followers {
             return None;
         }
         let counts = |follower: &&Progress| {
-            self.is_in_maximal_isr(follower.replica_id, moment) || (follower.is_caught_up(moment) && follower.may_join(moment.cluster))
+            self.is_in_maximal_isr(follower.replica_id, moment) || (follower.is_caught_up(moment) && follower.may_join(moment))
         };
         let ends = self.progress.iter().filter(|follower| follower.log_end_offset < moment.log_end_offset).filter(counts);
         Some(ends.map(|follower| follower.log_end_offset).min().unwrap_or(moment.log_end_offset))
@@ -268,7 +271,7 @@ impl Followers {
         let is_in_sync = |follower: &Progress| {
             follower.log_end_offset >= moment.high_watermark.max(self.epoch_start_offset)
                 && follower.is_caught_up(moment)
-                && follower.may_join(moment.cluster)
+                && follower.may_join(moment)
         };
         if !self.of(replica_id).is_some_and(is_in_sync) {
             return false;

@@ -165,8 +165,8 @@ impl Replicas {
         self.log_dirs.directory_of(partition.topic_partition()).filter(|_| !is_unused)
     }
 
-    /// Takes the partitions offline whose log directory has failed since the last call. Called
-    /// about once a second.
+    /// Takes the partitions offline whose log directory has failed since the last call, and ends
+    /// their fetches. Called about once a second.
     pub fn take_failed_logs_offline(&self) {
         if !self.log_dirs.has_offline_directory() {
             return;
@@ -175,6 +175,7 @@ impl Replicas {
             if partition.log().is_ok() && self.log_dirs.log(partition.topic_partition()).is_none() {
                 warn!("{} is offline with its log directory", partition.topic_partition());
                 partition.set_offline();
+                self.assign_fetchers([&partition]);
             }
         }
     }

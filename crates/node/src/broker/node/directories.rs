@@ -1,10 +1,25 @@
 //! What a broker tells the controller about its log directories. Sources: `BrokerLifecycleManager`,
-//! `ReplicaManager.handleLogDirFailure`.
+//! `ReplicaManager.handleLogDirFailure`, `AssignmentsManager`.
+//!
+//! Each report is the difference between the directories and the metadata, so one that is lost is
+//! sent again.
 
-use tracing::warn;
+use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+use crate::broker::context::Broker;
+use crate::broker::controller_link::news::untold_directories;
+use crate::common::uuid::Uuid;
+use crate::metadata::features::MetadataVersion;
 use crate::metadata::image::{MetadataImage, directory};
-use crate::storage::log_dirs::LogDirs;
+use crate::protocol::error_code::ErrorCode;
+use crate::storage::log_dirs::{LogDir, LogDirs};
+
+/// How often the directories are compared with the metadata.
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the epoch of the broker's last clean stop, or -1 if it may lack records that it had then.
 /// `image` is the node's own metadata from before the start.
@@ -24,21 +39,120 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
     }
 }
 
+/// Tells the controller which log directories have failed, so that other brokers become the leaders
+/// of the partitions in them.
+pub(super) async fn report_failures(broker: Arc<Broker>) {
+    let mut shutdown = broker.shutdown_signal();
+    while timeout(INTERVAL, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
+        let own = (broker.node_id(), broker.controller.broker_epoch());
+        let failed = untold_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
+        if failed.is_empty() {
+            continue;
+        }
+        // The replicas stop fetching first, or a leader would ask for their return to the ISR. A disk
+        // that hangs can hold that up, but not the report.
+        let replicas = Arc::clone(&broker.replicas);
+        let _ = timeout(INTERVAL, tokio::task::spawn_blocking(move || replicas.take_failed_logs_offline())).await;
+        let code = ErrorCode::from_code(broker.controller.report_offline_directories(failed).await.error_code);
+        if code != ErrorCode::None {
+            warn!("the controller has not heard of the failed log directory, trying again: {}", code.name());
+        }
+    }
+}
+
+/// Returns the directories that are offline and that the broker `(id, epoch)` is registered with. A
+/// fenced broker leads nothing, and the heartbeat with its report would unfence it.
+fn untold_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: &[LogDir]) -> Vec<Uuid> {
+    let Some(own) = image.cluster.broker(id).filter(|own| own.epoch == epoch && !own.fenced) else { return Vec::new() };
+    directories.iter().filter(|dir| !dir.online && own.directories.contains(&dir.id)).map(|dir| dir.id).collect()
+}
+
+/// Tells the controller in which directory each replica is. It cannot know this if a node has
+/// several directories, or a new one in place of a lost one. Otherwise, if a directory failed, its
+/// partitions would keep a leader that cannot serve them, and replicas in a new directory could
+/// never lead. Source: `AssignmentsManager`.
+pub(super) async fn report_assignments(broker: Arc<Broker>) {
+    /// The number of replicas that one request of Kafka's may contain.
+    const AT_ONCE: usize = 2250;
+    let mut shutdown = broker.shutdown_signal();
+    let mut known_at = None;
+    while timeout(INTERVAL, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
+        let provenance = broker.image().provenance;
+        // A broker with one directory moves no replicas. So only new metadata can make it look again.
+        if known_at == Some(provenance) && broker.replicas.log_dirs().directories().len() < 2 {
+            continue;
+        }
+        let sweeping = Arc::clone(&broker);
+        let unknown = tokio::task::spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
+        known_at = unknown.is_empty().then_some(provenance);
+        for replicas in unknown.chunks(AT_ONCE) {
+            let response = broker.controller.assign_directories(replicas).await;
+            if response.error_code != ErrorCode::None.code() {
+                debug!(
+                    "the controller did not take the directories of {} replicas: {}",
+                    replicas.len(),
+                    ErrorCode::from_code(response.error_code)
+                );
+            }
+        }
+    }
+}
+
+/// Returns the replicas that are in another directory than the metadata says, as `(topic,
+/// partition, directory)`.
+fn unknown_assignments(broker: &Broker) -> Vec<(Uuid, i32, Uuid)> {
+    let image = broker.image();
+    if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
+        return Vec::new();
+    }
+    let partitions = broker.replicas.partitions().into_iter();
+    let replicas = partitions.filter_map(|partition| {
+        let topic_partition = partition.topic_partition();
+        Some((partition.topic_id(), topic_partition.partition, broker.replicas.directory_to_report(&partition)?))
+    });
+    untold_directories(broker.node_id(), &image, replicas)
+}
+
+/// Keeps new replicas out of the directories in `cordoned.log.dirs`, which can change at any time.
+pub(super) async fn follow_cordoned(broker: Arc<Broker>) {
+    let mut shutdown = broker.shutdown_signal();
+    let mut config = broker.config();
+    loop {
+        broker.replicas.log_dirs().set_cordoned(|path| config.is_cordoned(path));
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(|&stopping| stopping) => return,
+            new = broker.dynamic_config.changed(&config) => config = new,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::common::clock::SystemClock;
     use crate::common::topic_partition::TopicPartition;
-    use crate::common::uuid::Uuid;
     use crate::metadata::delta::MetadataDelta;
+    use crate::metadata::image::BrokerRegistration;
     use crate::protocol::batch::BatchBuilder;
     use crate::protocol::compression::Compression;
     use crate::protocol::messages::{PartitionRecord, TopicRecord};
     use crate::storage::log::AppendOrigin;
     use crate::storage::log_dirs::LogDirsOptions;
     use crate::storage::meta_properties::MetaProperties;
+
+    #[test]
+    fn a_failure_is_reported_until_the_metadata_shows_it() {
+        let [sound, failed] = [1_000, 2_000].map(Uuid::from_u128);
+        let directories = [sound, failed].map(|id| LogDir { path: "dir".into(), id, online: id == sound, cordoned: false });
+        let untold = |registered: &[Uuid]| {
+            let mut image = MetadataImage::default();
+            let own = BrokerRegistration { id: 1, epoch: 20, directories: registered.to_vec(), ..Default::default() };
+            image.cluster.brokers.insert(1, Arc::new(own));
+            untold_failures((1, 20), &image, &directories)
+        };
+        assert_eq!((untold(&[sound, failed]), untold(&[sound])), (vec![failed], vec![]));
+    }
 
     #[test]
     fn a_stop_is_not_clean_if_a_disk_or_a_log_has_gone_since() {

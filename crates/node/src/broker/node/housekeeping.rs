@@ -8,15 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tracing::{debug, error};
+use tracing::error;
 
-use super::{replica_moves, replication};
+use super::{directories, replica_moves, replication};
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
-use crate::broker::controller_link::news::untold_directories;
-use crate::common::uuid::Uuid;
-use crate::metadata::features::MetadataVersion;
-use crate::protocol::error_code::ErrorCode;
 use crate::storage::cleaner::CleanerConfig;
 
 /// How often deleted files are removed and failed directories are detected.
@@ -25,9 +21,9 @@ const SWEEP_INTERVAL_MS: i64 = 1000;
 /// Starts the regular work. It ends when the broker stops, after the work that is then running.
 pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(report_failed_directories(Arc::clone(broker)));
-    tasks.spawn(report_assignments(Arc::clone(broker)));
-    tasks.spawn(follow_cordoned_directories(Arc::clone(broker)));
+    tasks.spawn(directories::report_failures(Arc::clone(broker)));
+    tasks.spawn(directories::report_assignments(Arc::clone(broker)));
+    tasks.spawn(directories::follow_cordoned(Arc::clone(broker)));
     tasks.spawn(replica_moves::run(Arc::clone(broker)));
     tasks.spawn(replication::change_isrs(Arc::clone(broker)));
     tasks.spawn(Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal()));
@@ -117,95 +113,6 @@ async fn cleaners(broker: Arc<Broker>) {
     while let Some(ended) = running.join_next().await {
         if let Err(failure) = ended {
             error!("a compaction failed: {failure}");
-        }
-    }
-}
-
-/// Tells the controller in which directory each replica is. It cannot know this if a node has
-/// several directories, or a new one in place of a lost one. Otherwise, if a directory failed, its
-/// partitions would keep a leader that cannot serve them, and replicas in a new directory could
-/// never lead. Source: `AssignmentsManager`.
-async fn report_assignments(broker: Arc<Broker>) {
-    /// The number of replicas that one request of Kafka's may contain.
-    const AT_ONCE: usize = 2250;
-    let mut shutdown = broker.shutdown_signal();
-    let pause = Duration::from_millis(SWEEP_INTERVAL_MS as u64);
-    let mut known_at = None;
-    while tokio::time::timeout(pause, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
-        let provenance = broker.image().provenance;
-        // A broker with one directory moves no replicas. So only new metadata can make it look again.
-        if known_at == Some(provenance) && broker.replicas.log_dirs().directories().len() < 2 {
-            continue;
-        }
-        let sweeping = Arc::clone(&broker);
-        let unknown = tokio::task::spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
-        known_at = unknown.is_empty().then_some(provenance);
-        for replicas in unknown.chunks(AT_ONCE) {
-            let response = broker.controller.assign_directories(replicas).await;
-            if response.error_code != ErrorCode::None.code() {
-                debug!(
-                    "the controller did not take the directories of {} replicas: {}",
-                    replicas.len(),
-                    ErrorCode::from_code(response.error_code)
-                );
-            }
-        }
-    }
-}
-
-/// Returns the replicas that are in another directory than the metadata says, as `(topic,
-/// partition, directory)`.
-fn unknown_assignments(broker: &Broker) -> Vec<(Uuid, i32, Uuid)> {
-    let image = broker.image();
-    if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
-        return Vec::new();
-    }
-    let partitions = broker.replicas.partitions().into_iter();
-    let replicas = partitions.filter_map(|partition| {
-        let topic_partition = partition.topic_partition();
-        Some((partition.topic_id(), topic_partition.partition, broker.replicas.directory_to_report(&partition)?))
-    });
-    untold_directories(broker.node_id(), &image, replicas)
-}
-
-/// Tells the controller which log directories have failed, so that other brokers become the leaders
-/// of the partitions in them.
-async fn report_failed_directories(broker: Arc<Broker>) {
-    let offline = || {
-        broker
-            .replicas
-            .log_dirs()
-            .directories()
-            .into_iter()
-            .filter(|dir| !dir.online && !dir.id.is_zero())
-            .map(|dir| dir.id)
-            .collect::<Vec<_>>()
-    };
-    // Directories that were offline at the start were never registered.
-    let mut known = offline();
-    let mut shutdown = broker.shutdown_signal();
-    let pause = Duration::from_millis(SWEEP_INTERVAL_MS as u64);
-    while tokio::time::timeout(pause, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
-        let now = offline();
-        if now.len() > known.len() {
-            let response = broker.controller.report_offline_directories(now.clone()).await;
-            if response.error_code == ErrorCode::None.code() {
-                known = now;
-            }
-        }
-    }
-}
-
-/// Keeps new replicas out of the directories in `cordoned.log.dirs`, which can change at any time.
-async fn follow_cordoned_directories(broker: Arc<Broker>) {
-    let mut shutdown = broker.shutdown_signal();
-    let mut config = broker.config();
-    loop {
-        broker.replicas.log_dirs().set_cordoned(|path| config.is_cordoned(path));
-        tokio::select! {
-            biased;
-            _ = shutdown.wait_for(|&stopping| stopping) => return,
-            new = broker.dynamic_config.changed(&config) => config = new,
         }
     }
 }

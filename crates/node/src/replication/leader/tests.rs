@@ -211,3 +211,16 @@ fn a_reader_is_sent_to_the_fullest_in_sync_replica_in_its_rack() {
     it.change_broker(1, |broker| broker.rack = Some("a".to_owned()));
     assert_eq!(preferred(&mut it, 5), None);
 }
+
+#[test]
+fn a_replica_in_a_failed_directory_does_not_join() {
+    let mut it = Fixture::new(&[1]);
+    let [sound, failed] = [1_000, 2_000].map(Uuid::from_u128);
+    it.change_broker(2, |broker| broker.directories = vec![sound]);
+    for (directory, joins) in [(failed, false), (sound, true)] {
+        it.registration.directories[1] = directory;
+        let fetch = FollowerFetch { replica_id: 2, broker_epoch: 2, log_start_offset: 0 };
+        it.act(|followers, moment| followers.note_fetch(&fetch, 0, moment)).expect("noted");
+        assert_eq!(it.act(|followers, moment| followers.maybe_expand(2, moment)), joins);
+    }
+}
