@@ -69,9 +69,13 @@ impl DirHealth {
         }
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.full.load(Ordering::Relaxed) && self.is_online()
+    }
+
     /// Takes the directory offline if its disk is full. Called where other brokers can take over.
     pub(super) fn fail_if_full(&self, dir: &Path) {
-        if self.full.load(Ordering::Relaxed) && self.is_online() {
+        if self.is_full() {
             self.fail(&StorageError::new(dir, std::io::ErrorKind::StorageFull.into()));
         }
     }

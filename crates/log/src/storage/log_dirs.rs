@@ -283,6 +283,12 @@ impl LogDirs {
             .collect()
     }
 
+    /// Returns whether a directory is online and its last write found no space.
+    #[doc(hidden)]
+    pub fn has_full_directory(&self) -> bool {
+        self.dirs.iter().any(|dir| dir.health.is_full())
+    }
+
     /// Takes the directories offline whose disks are full, so that other brokers take over their
     /// partitions.
     pub fn give_up_full_directories(&self) {

@@ -40,9 +40,6 @@ pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> 
     });
     let initial = config.log_initial_task_delay_ms;
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
-        if broker.has_successors() {
-            broker.replicas.log_dirs().give_up_full_directories();
-        }
         broker.replicas.take_failed_logs_offline();
         broker.replicas.open_missing_logs();
         broker.replicas.log_dirs().remove_deleted();
