@@ -106,3 +106,19 @@ fn the_metadata_log_may_have_a_directory_of_its_own() {
     let refused = command(&options).args(["--listen", "127.0.0.1:0"]).output().expect("it runs");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("stored node id 2 doesn't match node.id 1"), "{refused:?}");
 }
+
+#[test]
+fn a_node_starts_beside_a_disk_that_returns_only_errors() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [sound, dead] = ["a", "b"].map(|name| dir.path().join(name));
+    let dirs = format!("log.dirs={},{}", sound.display(), dead.display());
+    let start = || Broker::start_command(&mut command(&["--listen", "127.0.0.1:0", "--override", &dirs]));
+    assert_eq!(start().terminate(), Some(0));
+    std::fs::remove_dir_all(&dead).expect("removed");
+    // Every use of a link to itself fails, and not with "no such file".
+    std::os::unix::fs::symlink(&dead, &dead).expect("linked");
+    let broker = start();
+    let mut connection = broker.connect();
+    connection.create_topic_with("t", 1, &[]);
+    assert_eq!(connection.produce("t", 0, batch(&["a"]), -1).error_code, 0);
+}

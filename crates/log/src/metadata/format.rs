@@ -59,8 +59,10 @@ pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<boo
     let missing: Vec<&PathBuf> = options.log_dirs.iter().filter(|dir| !is_formatted(dir)).collect();
     match missing.first() {
         None => return Ok(false),
-        Some(path) if missing.len() < options.log_dirs.len() => {
-            return Err(FormatError::PartlyFormatted { path: path.to_path_buf() });
+        Some(_) if missing.len() < options.log_dirs.len() => {
+            // A directory that cannot be read may be formatted. It goes offline when it is opened.
+            let is_absent = |dir: &&&PathBuf| fs::size(&dir.join(META_PROPERTIES)).is_ok();
+            return missing.iter().find(is_absent).map_or(Ok(false), |path| Err(FormatError::PartlyFormatted { path: path.to_path_buf() }));
         }
         Some(_) => {}
     }

@@ -149,6 +149,8 @@ pub struct LogDirs {
     /// Kept only to hold its lock.
     metadata_only_dir: Mutex<Option<Dir>>,
     dirs: Vec<Dir>,
+    /// Held while a log is created. Locked before `logs`.
+    creating: Mutex<()>,
     logs: RwLock<LogsByPartition>,
     /// Loaded logs of partitions that `logs` has from another directory, until the start has
     /// decided between them. Locked after `logs`.
@@ -232,6 +234,7 @@ impl LogDirs {
             previous_broker_epoch: AtomicI64::new(previous_broker_epoch),
             metadata_only_dir: Mutex::new(metadata_only_dir),
             dirs,
+            creating: Mutex::default(),
             logs: RwLock::default(),
             duplicates: Mutex::default(),
             deleted: Mutex::default(),
@@ -554,6 +557,8 @@ fn check_identities(options: &LogDirsOptions) -> Result<(), OpenError> {
 /// Locks one directory. Returns it with its cluster id and the broker epoch of its last clean stop.
 fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64), OpenError> {
     if !fs::is_dir(path) {
+        // A disk that returns errors is not one that was never formatted.
+        fs::size(path)?;
         return Err(OpenError::NotFormatted { path: path.to_owned() });
     }
     let lock_path = path.join(LOCK_FILE);

@@ -37,8 +37,10 @@ impl LogDirs {
         directory: Option<Uuid>,
         config: Arc<LogConfig>,
     ) -> Result<Arc<Log>, LogDirsError> {
-        let mut logs = self.hosted_mut();
-        if let Some(hosted) = logs.get(topic_partition) {
+        // `logs` is not held while a disk is used, because one that hangs would stop all readers.
+        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.hosted().get(topic_partition).cloned();
+        if let Some(hosted) = known {
             self.dirs[hosted.dir].health.check()?;
             return match hosted.log.topic_id() {
                 Some(found) if found != topic_id => {
@@ -59,6 +61,7 @@ impl LogDirs {
         let preferred = self.preferred().remove(topic_partition).filter(|&index| self.dirs[index].health.is_online());
         let wanted = || directory.and_then(|id| online().find(|&index| self.dirs[index].id == id));
         let emptiest = || {
+            let logs = self.hosted();
             let futures = self.futures();
             let is_cordoned = |index: usize| self.dirs[index].cordoned.load(Ordering::Relaxed);
             // If all directories are cordoned, the controller did not know it yet.
@@ -67,9 +70,7 @@ impl LogDirs {
         let index = preferred.or_else(wanted).or_else(emptiest).ok_or(LogDirsError::AllOffline)?;
         let dir = &self.dirs[index];
         if dir.gone().contains(topic_partition) {
-            drop(logs);
             self.checkpoint_dir(index)?;
-            logs = self.hosted_mut();
         }
         let path = dir.path.join(topic_partition.to_string());
         // If the directory exists already, its content is unknown, so the log is opened as after an
@@ -77,7 +78,7 @@ impl LogDirs {
         let options = LogOptions { topic_id: Some(topic_id), ..self.log_options(dir, path, topic_partition, config) };
         let log = Arc::new(Log::open(options)?);
         self.new_logs().push(log.clone());
-        logs.insert(topic_partition.clone(), Hosted { dir: index, log: log.clone() });
+        self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: index, log: log.clone() });
         Ok(log)
     }
 
