@@ -11,17 +11,15 @@ use super::follower::{EpochEnd, Position, backoff_ms};
 use super::host::Host;
 use super::leader_session::{LeaderSession, PartitionKey};
 use super::partition::{FetchedRecords, Partition, PartitionAppendError};
-use super::replica_log::ReplicaLog;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_response::PartitionData;
-use crate::storage::log::Log;
 
 /// How long a partition is not fetched after the limit for copies was exceeded.
 const THROTTLE_PAUSE_MS: u64 = 100;
 
 /// A partition that a fetcher copies.
-struct Followed<L> {
-    partition: Arc<Partition<L>>,
+struct Followed {
+    partition: Arc<Partition>,
     leader_epoch: i32,
     /// The follower had all committed records after the last response, so it is not throttled.
     is_in_sync: bool,
@@ -29,7 +27,7 @@ struct Followed<L> {
     failures: u32,
 }
 
-impl<L: ReplicaLog> Followed<L> {
+impl Followed {
     fn append(&mut self, host: &Host, asked: Position, data: &PartitionData) -> Result<Position, PartitionAppendError> {
         let records = data.records.as_ref().and_then(|records| records.as_bytes()).map_or(&[][..], |bytes| bytes);
         if self.is_throttled(host) {
@@ -52,12 +50,12 @@ impl<L: ReplicaLog> Followed<L> {
 }
 
 /// The partitions that are copied from one leader.
-pub(crate) struct Copies<L = Log> {
+pub(crate) struct Copies {
     leader: i32,
     host: Arc<Host>,
     /// `replica.fetch.backoff.ms`.
     max_backoff_ms: u64,
-    followed: BTreeMap<PartitionKey, Followed<L>>,
+    followed: BTreeMap<PartitionKey, Followed>,
     /// What the next request must say.
     pub(crate) session: LeaderSession,
     /// The partitions that are not fetched before a moment, after a failure.
@@ -66,8 +64,8 @@ pub(crate) struct Copies<L = Log> {
     syncing: Vec<PartitionKey>,
 }
 
-impl<L: ReplicaLog> Copies<L> {
-    pub(crate) fn new(leader: i32, host: Arc<Host>, max_backoff_ms: u64) -> Copies<L> {
+impl Copies {
+    pub(crate) fn new(leader: i32, host: Arc<Host>, max_backoff_ms: u64) -> Copies {
         Copies {
             leader,
             host,
@@ -80,14 +78,14 @@ impl<L: ReplicaLog> Copies<L> {
     }
 
     /// Copies a partition while it has this leader epoch.
-    pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition<L>>, leader_epoch: i32) {
+    pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
         self.leave(key);
         self.followed.insert(key, Followed { partition, leader_epoch, is_in_sync: false, failures: 0 });
         self.begin(key);
     }
 
     /// Returns a partition that is copied, and its leader epoch.
-    pub(crate) fn followed(&self, key: PartitionKey) -> Option<(Arc<Partition<L>>, i32)> {
+    pub(crate) fn followed(&self, key: PartitionKey) -> Option<(Arc<Partition>, i32)> {
         self.followed.get(&key).map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
     }
 

@@ -10,13 +10,11 @@ use tracing::{debug, warn};
 use super::host::Host;
 use super::leader::IsrChange;
 use super::partition::{AcceptedIsr, Partition};
-use super::replica_log::ReplicaLog;
 use super::replicas::Replicas;
 use crate::metadata::image::LeaderRecoveryState;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use crate::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
-use crate::storage::log::Log;
 
 /// How long to wait after the controller has refused a whole request.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -49,18 +47,18 @@ where
 }
 
 /// The ISRs that one request asks for.
-pub(crate) type Changes<L = Log> = Vec<(Arc<Partition<L>>, IsrChange)>;
+type Changes = Vec<(Arc<Partition>, IsrChange)>;
 
 /// Takes the controller's response to `changes`. Returns whether some of them must be asked for again,
 /// after a pause.
-pub(crate) fn take_response<L: ReplicaLog>(host: &Host, changes: &Changes<L>, response: &AlterPartitionResponse) -> bool {
+fn take_response(host: &Host, changes: &Changes, response: &AlterPartitionResponse) -> bool {
     let error = ErrorCode::from_code(response.error_code);
     if error != ErrorCode::None {
         debug!("the controller refused to change {} partitions: {}", changes.len(), error.name());
         changes.iter().for_each(|(partition, _)| host.want_isr_change(partition.topic_partition()));
         return true;
     }
-    let repeats = |(partition, change): &&(Arc<Partition<L>>, IsrChange)| match result_of(response, partition) {
+    let repeats = |(partition, change): &&(Arc<Partition>, IsrChange)| match result_of(response, partition) {
         Some(result) => partition.end_isr_change(change, result),
         None => true,
     };
@@ -83,7 +81,7 @@ fn pending_changes(replicas: &Replicas) -> Changes {
 }
 
 /// Returns the request for `changes`, without this broker's epoch.
-pub(crate) fn request<L: ReplicaLog>(broker_id: i32, changes: &Changes<L>) -> AlterPartitionRequest {
+fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
     let mut request = AlterPartitionRequest { broker_id, ..Default::default() };
     for (partition, change) in changes {
         let topic_id = partition.topic_id();
@@ -105,7 +103,7 @@ pub(crate) fn request<L: ReplicaLog>(broker_id: i32, changes: &Changes<L>) -> Al
     request
 }
 
-fn result_of<L: ReplicaLog>(response: &AlterPartitionResponse, partition: &Partition<L>) -> Option<Result<AcceptedIsr, ErrorCode>> {
+fn result_of(response: &AlterPartitionResponse, partition: &Partition) -> Option<Result<AcceptedIsr, ErrorCode>> {
     let topic = response.topics.iter().find(|topic| topic.topic_id == partition.topic_id())?;
     let found = topic.partitions.iter().find(|it| it.partition_index == partition.topic_partition().partition)?;
     Some(accepted(found))

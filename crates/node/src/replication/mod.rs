@@ -15,7 +15,7 @@
 //! Source: Kafka's `ReplicaManager`, `Partition`.
 
 pub mod append_queue;
-pub(crate) mod copies;
+mod copies;
 pub mod fetcher;
 pub mod follower;
 mod group_commit;

@@ -13,8 +13,6 @@
 //! lock of the state keeps the leader epoch as it is; appends and fetches do not exclude each other
 //! there. No request is sent under a lock.
 //!
-//! The log is a type parameter, so that a simulation can run partitions on logs in memory.
-//!
 //! A record below the high watermark is *replicated*, and a client that waits for `acks=all` gets
 //! its response then. That does not mean that it is on disk: as with Kafka's defaults, a power cut
 //! on all in-sync replicas can lose records that were not synced yet. With `flush.messages=1` it

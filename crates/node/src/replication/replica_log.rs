@@ -1,4 +1,4 @@
-//! What a [`super::partition::Partition`] needs of its log, so that it also runs on a log in memory.
+//! What a [`super::partition::Partition`] needs of its log.
 //!
 //! The methods are those of [`Log`], which describes them.
 
