@@ -284,3 +284,25 @@ async fn a_directory_in_use_is_read_but_not_repaired() {
     let (said, is_well) = check(&data, " --repair").await;
     assert!(!is_well && said == "ottla check: DIR is in use; stop the broker first\n", "{said}");
 }
+
+#[tokio::test]
+async fn committed_records_that_a_follower_has_cut_are_found_and_restored() {
+    use ottla::storage::log::{Log, LogOptions};
+    let (_dir, data) = stopped();
+    let segment = data.join(format!("t-0/{:020}.log", 0));
+    let whole = fs::read(&segment).expect("readable");
+    let (name, clock) = (ottla::common::topic_partition::TopicPartition::new("t", 0), ottla::common::clock::SystemClock::shared());
+    let log = Log::open(LogOptions::new(data.join("t-0"), name, Default::default(), clock)).expect("opened");
+    log.update_high_watermark(20);
+    log.truncate_keeping_committed(6).expect("cut");
+    drop(log);
+    let (said, is_well) = check(&data, "").await;
+    assert!(!is_well && said.contains("the committed offsets 6 to 19 of t-0 were cut"), "{said}");
+    let stray = said.split("--restore DIR/").nth(1).and_then(|rest| rest.split(". ").next()).expect("the advice");
+    let (said, is_well) = check(&data, &format!(" --restore {}", data.join(stray).display())).await;
+    assert!(is_well && said.contains("the log ends at offset 20"), "{said}");
+    assert!(fs::read(&segment).expect("readable") == whole);
+    fs::remove_dir_all(data.join(stray)).expect("removed");
+    let (said, is_well) = check(&data, "").await;
+    assert!(is_well, "{said}");
+}

@@ -1,5 +1,5 @@
-//! Searches whole log directories for damage, for `ottla check`. Only [`repair()`] and the
-//! functions in its file change anything, as recovery would.
+//! Searches whole log directories for damage, for `ottla check`. Only [`repair()`], the other
+//! functions in its file and the restoring of cut records change anything.
 //!
 //! Every batch of every segment is read once, and everything else in the directory is compared with
 //! the batches: offset, time and transaction indexes, leader epochs, producer snapshots,
@@ -16,6 +16,7 @@
 mod indexes;
 mod repair;
 pub mod replicas;
+mod restore;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use crate::common::uuid::Uuid;
 use crate::protocol::batch::{BatchError, BatchHeader, BatchView, DecompressionLimits};
 
 use super::checkpoint;
+use super::cut_records::CutRecords;
 use super::errors::StorageError;
 use super::fs;
 use super::inspect::{InspectError, LogBatch, LogBatches, LogFile, snapshot_producers};
@@ -35,6 +37,8 @@ use super::partition_metadata::{self, PARTITION_METADATA};
 use super::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path};
 use indexes::{IndexWalk, TimeIndexWalk, txn_index_problem};
 pub use repair::{repair, repair_checkpoints, set_aside};
+#[doc(hidden)]
+pub use restore::restore;
 
 /// One problem that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -191,6 +195,9 @@ impl<'a> Checker<'a> {
         let cleaned_to = self.offsets(dir, checkpoint::CLEANER_OFFSET_CHECKPOINT);
         let before = self.logs.len();
         for path in paths.iter().filter(|path| fs::is_dir(path)) {
+            if let Some(topic_partition) = CutRecords::partition_of(path) {
+                self.cut_records_found(path, &topic_partition);
+            }
             let Some(topic_partition) = parse_topic_partition_name(path) else { continue };
             let start = starts.get(&topic_partition).copied().unwrap_or(0);
             let mut attempts = 0;
@@ -241,6 +248,21 @@ impl<'a> Checker<'a> {
             }
         }
         Ok(())
+    }
+
+    fn cut_records_found(&mut self, stray: &Path, topic_partition: &TopicPartition) {
+        let problem = CutRecords::read(stray).map_or_else(
+            |error| error.to_string(),
+            |CutRecords { first_offset, high_watermark, .. }| {
+                format!(
+                    "the committed offsets {first_offset} to {} of {topic_partition} were cut, because a new leader lacked them. To have them \
+                     back, make this broker the only replica, stop it, and run this check with --restore {}. To accept the loss, delete the directory",
+                    high_watermark - 1,
+                    stray.display()
+                )
+            },
+        );
+        self.found(stray, None, problem, Repair::None);
     }
 
     /// Reports partitions of the logs from index `from` on that also exist in an earlier directory.

@@ -7,9 +7,9 @@
 //! succeed again once there is space. Kafka takes the directory offline, and exits if it was the
 //! last one. Here that happens only while other brokers can take over.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::errors::StorageError;
 use crate::common::histogram::Histogram;
@@ -21,6 +21,8 @@ pub struct DirHealth {
     /// The last write failed because the disk was full.
     full: AtomicBool,
     error: Mutex<Option<StorageError>>,
+    /// The directories with committed records that followers have cut.
+    cut_records: Mutex<Vec<PathBuf>>,
     /// The duration of each flush of a segment. Source: `LogFlushStats`.
     pub flushes: Histogram,
 }
@@ -33,6 +35,10 @@ impl DirHealth {
     /// Returns the error that took the directory offline.
     pub fn error(&self) -> Option<StorageError> {
         self.error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn cut_records(&self) -> MutexGuard<'_, Vec<PathBuf>> {
+        self.cut_records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fails if the directory is offline.

@@ -165,6 +165,13 @@ pub fn rename_unsynced(from: &Path, to: &Path) -> Result<(), StorageError> {
     fs::rename(from, to).map_err(failed(from))
 }
 
+/// Gives a file a second name. The caller syncs the directory later ([`sync_dir`]).
+pub(super) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
+    faults::check(to)?;
+    faults::will_create(to);
+    fs::hard_link(from, to).map_err(failed(to))
+}
+
 /// Syncs a directory, which makes creations, renames and removals in it durable.
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     check_sync(dir)?;

@@ -52,6 +52,7 @@ mod flush_settings;
 mod offsets;
 mod read;
 mod retention;
+mod set_aside;
 mod swap;
 mod truncation;
 

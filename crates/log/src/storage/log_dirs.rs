@@ -25,6 +25,7 @@ use super::checkpoint::{
 use super::chores::Chores;
 use super::config::LogConfig;
 use super::dir_health::DirHealth;
+use super::dir_names::{STRAY_DIR_SUFFIX, set_aside_name};
 use super::errors::StorageError;
 use super::fs;
 use super::load_progress::LoadProgress;
@@ -40,11 +41,10 @@ mod partitions;
 mod strays;
 
 use by_partition::{Hosted, LogsByPartition};
+pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
 use cleaning::Cleaners;
 pub use moves::{FutureReplica, MoveError};
-use partitions::set_aside_name;
-pub(super) use partitions::stray_name;
 #[doc(hidden)]
 pub use strays::ExpectedReplica;
 
@@ -53,7 +53,6 @@ pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
 const LOCK_FILE: &str = ".lock";
 const REMOTE_LOG_INDEX_CACHE: &str = "remote-log-index-cache";
 const DELETE_DIR_SUFFIX: &str = "-delete";
-const STRAY_DIR_SUFFIX: &str = "-stray";
 const FUTURE_DIR_SUFFIX: &str = "-future";
 /// Directory ids below this value are reserved (KIP-858).
 const RESERVED_IDS: u128 = 100;

@@ -28,6 +28,7 @@ pub trait ReplicaLog {
         self.maybe_increment_high_watermark(offset)
     }
     fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError>;
+    /// Sets aside what it cuts if some of that was committed.
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError>;
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError>;
 }
@@ -94,7 +95,7 @@ impl ReplicaLog for Log {
     }
 
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError> {
-        self.truncate_to(offset)
+        self.truncate_keeping_committed(offset)
     }
 
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {

@@ -6,12 +6,13 @@
 //! If the directories are those of several nodes, [`replicas`] compares what each has of a
 //! partition. Each finding is one line: the file, the byte, what is wrong, what recovery would do
 //! and what data that would lose. The exit code is 1 if something is wrong. With `--repair` the tool
-//! does what recovery would do, and then checks again.
+//! does what recovery would do, and then checks again. With `--restore` it puts committed records that
+//! a follower has cut back into their log.
 //!
 //! A broker may be using a directory during the check. In that case the tool checks twice and
 //! reports only what it finds both times. Replicas are compared only if all nodes are stopped.
 //!
-//! Invariant: without `--repair` the tool changes nothing, creates no file and keeps no lock.
+//! Invariant: without those two the tool changes nothing, creates no file and keeps no lock.
 
 mod metadata;
 mod nodes;
@@ -32,7 +33,7 @@ use super::args::{self, Options, flag, with_general_args};
 use super::exit::{Exit, Failure, Usage};
 use super::session::Session;
 use nodes::Node;
-use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, set_aside};
+use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside};
 use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use report::Report;
@@ -46,6 +47,12 @@ pub(super) fn command() -> Command {
                 .value_hint(ValueHint::DirPath)
                 .help("The directories (log.dirs) of a node, or those of all nodes of a stopped cluster, whose replicas are then compared"),
             flag("repair", "Do what recovery does after a crash to every log that needs it; the broker must not be running"),
+            args::value(
+                "restore",
+                "STRAY_DIR",
+                "Put committed records that a follower has cut back into their log; the broker must not be running",
+            )
+            .value_hint(ValueHint::DirPath),
         ]),
     )
 }
@@ -66,6 +73,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Err(Failure::new(format!("{} {problem}", missing.display())).into());
     }
     let nodes = nodes::tell_apart(&directories)?;
+    options.conflict("restore", &["repair"])?;
+    let changes = options.has("repair") || options.has("restore");
+    if nodes.len() > 1 && options.has("restore") {
+        return Err(Failure::new("--restore is for the directories of one node, and these are of several").into());
+    }
     if nodes.len() > 1 && options.has("repair") {
         let failure = Failure::new("--repair is for the directories of one node, and these are of several");
         return Err(failure.advise("repair one while the others run, so that it can fetch what the repair loses").into());
@@ -74,7 +86,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let (mut locks, mut is_in_use) = (Vec::new(), false);
     for directory in &directories {
         match lock(directory)? {
-            Lock::Taken if options.has("repair") || nodes.len() > 1 => {
+            Lock::Taken if changes || nodes.len() > 1 => {
                 let advice = if nodes.len() > 1 { "stop all nodes, or check one at a time" } else { "stop the broker first" };
                 return Err(Failure::new(format!("{} is in use", directory.display())).advise(advice).into());
             }
@@ -85,11 +97,17 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                     directory.display()
                 ));
             }
-            Lock::Held { _file: file } if options.has("repair") => locks.push(file),
+            Lock::Held { _file: file } if changes => locks.push(file),
             Lock::Held { .. } | Lock::None => {}
         }
     }
     let mut report = look(session, &nodes)?;
+    if let Some(stray) = options.value("restore")? {
+        let end_offset = restore(Path::new(stray), &report.logs)?;
+        session
+            .warn(format_args!("restored: the log ends at offset {end_offset}; start the broker, read the records, then delete {stray}"));
+        return Ok(Exit::SUCCESS);
+    }
     if is_in_use && !report.findings.is_empty() {
         // The broker has finished by now what it was writing during the first check. A real fault
         // is still there.

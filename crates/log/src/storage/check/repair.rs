@@ -7,10 +7,10 @@ use super::CheckedLog;
 use crate::common::clock::SystemClock;
 use crate::storage::checkpoint;
 use crate::storage::config::LogConfig;
+use crate::storage::dir_names::stray_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
-use crate::storage::log_dirs::stray_name;
 
 /// Recovers a whole log as after a crash, whatever its checkpoints say.
 pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {

@@ -33,6 +33,16 @@ pub(super) fn write(dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
     fs::write_atomically(&dir.join(CLEAN_SHUTDOWN_FILE), content.as_bytes())
 }
 
+/// Removes the file under both names, durably.
+pub(in crate::storage) fn remove(dir: &Path) -> Result<(), StorageError> {
+    let paths = [CLEAN_SHUTDOWN_FILE, WHILE_LOADING].map(|name| dir.join(name));
+    if paths.iter().all(|path| matches!(fs::size(path), Ok(None))) {
+        return Ok(());
+    }
+    paths.iter().try_for_each(|path| fs::remove_file(path))?;
+    fs::sync_dir(dir)
+}
+
 /// Makes the next start recover the logs if this one ends while it loads them (KAFKA-10471).
 pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
     if dir.had_clean_shutdown { fs::rename(&dir.path.join(CLEAN_SHUTDOWN_FILE), &dir.path.join(WHILE_LOADING)) } else { Ok(()) }
@@ -64,11 +74,7 @@ impl LogDirs {
     /// stop. A directory in which that fails goes offline.
     pub(super) fn forget_clean_shutdown(&self) {
         for dir in self.dirs.iter().filter(|dir| dir.health.is_online()) {
-            let paths = [CLEAN_SHUTDOWN_FILE, WHILE_LOADING].map(|name| dir.path.join(name));
-            if paths.iter().any(|path| !matches!(fs::size(path), Ok(None))) {
-                let removed = paths.iter().try_for_each(|path| fs::remove_file(path));
-                let _ = dir.health.note(removed.and_then(|()| fs::sync_dir(&dir.path)));
-            }
+            let _ = dir.health.note(remove(&dir.path));
         }
     }
 }

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::common::topic_partition::TopicPartition;
 use crate::storage::config::LogConfig;
+use crate::storage::cut_records::CutRecords;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::load_progress::LoadProgress;
@@ -149,6 +150,12 @@ impl LogDirs {
                 self.deleted().push((self.due_ms(LogConfig::default().file_delete_delay_ms), path));
             } else if let Some(topic_partition) = moves::parse_future_name(&path) {
                 futures.push((path, topic_partition));
+            } else if CutRecords::partition_of(&path).is_some() {
+                tracing::warn!(
+                    "{} has committed records that were cut from their log; ottla check says how to restore them",
+                    path.display()
+                );
+                dir.health.cut_records().push(path);
             } else if name.ends_with(STRAY_DIR_SUFFIX) || name.ends_with(FUTURE_DIR_SUFFIX) {
                 tracing::warn!(path = %path.display(), "leaving a stray or unfinished replica alone");
             } else if let Some(topic_partition) = parse_topic_partition_name(&path) {

@@ -14,10 +14,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use super::{DELETE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, MANY_FILES, STRAY_DIR_SUFFIX};
-use crate::common::random::Random;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::storage::config::LogConfig;
+use crate::storage::dir_names::set_aside_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
@@ -160,6 +160,7 @@ impl LogDirs {
                 tracing::warn!(%error, "cannot remove a deleted partition");
             }
         }
+        self.forget_deleted_cut_records();
         for (index, dir) in self.dirs.iter().enumerate() {
             self.sync_new(index);
             if !dir.gone().is_empty() {
@@ -184,21 +185,4 @@ impl LogDirs {
             logs.iter().for_each(|log| log.topic_id_is_synced());
         }
     }
-}
-
-/// Returns a unique name for the directory of a partition that the cluster does not have.
-pub(in crate::storage) fn stray_name(topic_partition: &TopicPartition) -> String {
-    set_aside_name(topic_partition, STRAY_DIR_SUFFIX)
-}
-
-/// Returns `<topic>-<partition>.<32 hex digits><suffix>`, with the topic shortened to fit a file
-/// name.
-pub(super) fn set_aside_name(topic_partition: &TopicPartition, suffix: &str) -> String {
-    let mut random = Random::from_entropy();
-    let unique = format!("{:016x}{:016x}", random.next_u64(), random.next_u64());
-    let rest = format!("-{}.{unique}{suffix}", topic_partition.partition);
-    let topic = &topic_partition.topic;
-    // Topic names are ASCII. Another name is cut between two characters.
-    let cut = (0..=topic.len().min(255 - rest.len())).rev().find(|&at| topic.is_char_boundary(at)).unwrap_or(0);
-    format!("{}{rest}", &topic[..cut])
 }

@@ -102,6 +102,22 @@ impl LogDirs {
         }
     }
 
+    /// Returns the number of directories with committed records that followers have cut.
+    #[doc(hidden)]
+    pub fn cut_records_count(&self) -> usize {
+        self.dirs.iter().map(|dir| dir.health.cut_records().len()).sum()
+    }
+
+    /// Stops counting the cut records that an operator has deleted.
+    pub(super) fn forget_deleted_cut_records(&self) {
+        for dir in &self.dirs {
+            let known = dir.health.cut_records().clone();
+            for deleted in known.iter().filter(|path| matches!(fs::size(path), Ok(None))) {
+                dir.health.cut_records().retain(|path| path != deleted);
+            }
+        }
+    }
+
     fn set_stray_aside(&self, stray: &Hosted, reason: &str) {
         let from = stray.log.dir();
         // If this fails, the directory is offline, and the next start finds the log again.

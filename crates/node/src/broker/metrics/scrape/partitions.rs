@@ -174,6 +174,8 @@ pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings,
         "1 for a log directory that has failed.",
         directories.iter().map(|dir| (Labels::one("logDirectory", &dir.path.display().to_string()), flag(!dir.online))),
     );
+    let help = "Directories with committed records that a follower has cut because the leader lacks them; see ottla check.";
+    out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().cut_records_count() as f64);
     let flushes = Distribution { recent: now.flushes.since(&earlier.flushes), total: now.flushes.clone() };
     out.summary(
         "kafka_log_logflushstats_logflushrateandtimems",

@@ -275,3 +275,32 @@ async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
     until("broker 3 fetches on", || cluster.log(3).high_watermark() == 6).await;
     assert_eq!((cluster.registration().isr.as_slice(), cluster.log(2).log_end_offset()), (&[1, 3][..], 0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
+    let cluster = Cluster::start(2, &[1], &[1], &[]).await;
+    cluster.append(1, 5, 1).expect("appended");
+    let committed = bytes(&cluster.log(1));
+    let (replicas, directories, isr) = (Some(vec![1, 2]), Some(vec![Uuid::ZERO; 2]), Some(vec![2]));
+    cluster.publish(&[PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: TOPIC,
+        replicas,
+        directories,
+        isr,
+        leader: 2,
+        ..Default::default()
+    }
+    .into()]);
+    cluster.append(2, 2, 1).expect("appended");
+    until("broker 1 is in sync", || cluster.registration().isr.len() == 2).await;
+    cluster.replicas_are_equal(2).await;
+    let log_dirs = cluster.servers[0].broker().replicas.log_dirs();
+    assert_eq!(log_dirs.cut_records_count(), 1);
+    let dirs = crate::storage::fs::list_dirs(&log_dirs.directories()[0].path).expect("listed");
+    let stray = dirs.iter().find(|dir| dir.to_string_lossy().ends_with("-stray")).expect("set aside");
+    assert_eq!(std::fs::read(stray.join(format!("cut/{:020}.log", 0))).expect("read"), committed);
+    std::fs::remove_dir_all(stray).expect("removed");
+    log_dirs.remove_deleted();
+    assert_eq!(log_dirs.cut_records_count(), 0);
+}

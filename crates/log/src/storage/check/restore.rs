@@ -1,0 +1,183 @@
+//! Puts committed records that a follower has cut back into its log; see [`CutRecords`].
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::CheckedLog;
+use crate::common::clock::SystemClock;
+use crate::storage::checkpoint::{
+    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
+};
+use crate::storage::cut_records::CutRecords;
+use crate::storage::errors::StorageError;
+use crate::storage::inspect::LogFile;
+use crate::storage::log::{Log, LogOptions};
+use crate::storage::segment::LOG_SUFFIX;
+use crate::storage::{fs, log_dirs, partition_metadata};
+
+/// Makes the log of their partition, which is one of `logs`, end with the cut records in `stray`.
+/// What it has in their place is set aside in turn, and `stray` stays. Returns the log's new end.
+#[doc(hidden)]
+pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
+    let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
+    let named = CutRecords::partition_of(stray).ok_or_else(|| refusal("it has no records that a follower has cut".to_owned()))?;
+    let cut = CutRecords::read(stray)?;
+    // The name of the directory can be a shortened one.
+    let is_its = |log: &&CheckedLog| {
+        log.topic_partition.partition == named.partition
+            && partition_metadata::read(&log.dir).is_ok_and(|id| id.is_some() && id == cut.topic_id)
+    };
+    let missing =
+        || refusal(format!("the directories have no log of {named} with the same topic id; assign the partition to this broker first"));
+    let checked = logs.iter().find(is_its).ok_or_else(missing)?;
+    each_batch(stray, &mut |_| Ok(()))?;
+
+    let (topic_partition, first_offset) = (&checked.topic_partition, cut.first_offset);
+    let options = LogOptions::new(&checked.dir, topic_partition.clone(), Arc::default(), SystemClock::shared());
+    let log = Log::open(LogOptions { log_start_offset: checked.log_start_offset, was_compacted: true, ..options })?;
+    let follows =
+        first_offset <= log.log_start_offset() || cut.previous_epoch < 0 || log.epoch_of(first_offset - 1) == Some(cut.previous_epoch);
+    if first_offset > log.log_end_offset() || !follows {
+        return Err(refusal(format!("the log lacks the records before offset {first_offset}; restore those that were cut there first")));
+    }
+
+    // No file may vouch for the offsets that are about to change.
+    let log_dir = checked.dir.parent().unwrap_or(Path::new("."));
+    log_dirs::remove_clean_shutdown(log_dir)?;
+    let change = |name: &str, new: &dyn Fn(Option<i64>) -> Option<i64>| {
+        let mut offsets = checkpoint::read_offsets(&log_dir.join(name))?;
+        let offset = new(offsets.remove(topic_partition));
+        offsets.extend(offset.map(|offset| (topic_partition.clone(), offset)));
+        fs::write_atomically(&log_dir.join(name), checkpoint::offsets_text(offsets.iter().map(|(name, &offset)| (name, offset))).as_bytes())
+    };
+    for name in [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT] {
+        change(name, &|known| known.map(|offset| offset.min(first_offset)))?;
+    }
+    log.update_high_watermark(log.log_end_offset());
+    log.truncate_keeping_committed(first_offset)?;
+    each_batch(stray, &mut |batch| log.append_as_follower(batch).map(drop).map_err(|error| refusal(error.to_string())))?;
+    log.flush()?;
+    log.close()?;
+    change(HIGH_WATERMARK_CHECKPOINT, &|_| Some(cut.high_watermark.min(log.log_end_offset())))?;
+    Ok(log.log_end_offset())
+}
+
+/// Passes the cut batches to `visit` in their order. Fails at one that is damaged.
+fn each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>) -> Result<(), StorageError> {
+    for path in fs::list(&CutRecords::segments_dir(stray))?.iter().filter(|path| path.to_string_lossy().ends_with(LOG_SUFFIX)) {
+        let file = LogFile::open(path)?;
+        let mut batches = file.batches(0, u64::MAX);
+        while batches.position() < file.size_bytes() && !batches.is_at_padding()? {
+            let position = batches.position();
+            let damaged = || StorageError::new(path, io::Error::other(format!("the batch at byte {position} is damaged")));
+            let batch = batches.next_batch().ok().flatten().ok_or_else(damaged)?;
+            if !batches.is_valid(&batch)? {
+                return Err(damaged());
+            }
+            visit(&batches.bytes(&batch).map_err(|_| damaged())?)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::common::topic_partition::TopicPartition;
+    use crate::common::uuid::Uuid;
+    use crate::storage::check::Checker;
+    use crate::storage::log::tests::{START_MS, plain_batch, records_from};
+    use crate::storage::log::{AppendOrigin, FetchIsolation};
+
+    fn open(dir: &Path) -> Log {
+        let options = LogOptions::new(dir.join("t-0"), TopicPartition::new("t", 0), Arc::default(), SystemClock::shared());
+        Log::open(LogOptions { topic_id: Some(Uuid::from_u128(5)), ..options }).expect("opened")
+    }
+
+    /// Appends and commits a record for each letter, and rolls at each space.
+    fn append(log: &Log, epoch: i32, letters: &str) {
+        for letter in letters.chars() {
+            match letter {
+                ' ' => log.roll().expect("rolled"),
+                _ => drop(
+                    log.append_as_leader(&plain_batch(START_MS, &[&letter.to_string()]), epoch, AppendOrigin::Client).expect("appended"),
+                ),
+            }
+        }
+        log.update_high_watermark(log.log_end_offset());
+    }
+
+    fn letters(dir: &Path) -> String {
+        let records = records_from(&open(dir), 0, 1000, FetchIsolation::LogEnd);
+        records.iter().map(|record| char::from(record.value.as_ref().expect("a value")[0])).collect()
+    }
+
+    /// Returns the logs, and the cut records that a check finds, by their first offsets.
+    fn check(dir: &Path) -> (Vec<CheckedLog>, Vec<PathBuf>) {
+        let mut strays = Vec::new();
+        let mut found =
+            |finding: crate::storage::check::Finding| strays.extend(finding.problem.contains("--restore").then_some(finding.path));
+        let mut checker = Checker::new(&mut found, &|_| {});
+        checker.check_dir(dir).expect("checked");
+        let logs = checker.logs;
+        strays.sort_by_key(|stray| CutRecords::read(stray).expect("read").first_offset);
+        (logs, strays)
+    }
+
+    #[test]
+    fn records_that_were_cut_in_two_steps_are_restored_in_their_order() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = open(dir.path());
+        append(&log, 1, "abc def gh ij");
+        for offset in [4, 1] {
+            log.truncate_keeping_committed(offset).expect("cut");
+        }
+        append(&log, 2, "VWXYZ");
+        drop(log);
+        let (logs, strays) = check(dir.path());
+        assert!(restore(&strays[1], &logs).is_err_and(|error| error.to_string().contains("before offset 4")));
+        assert_eq!(letters(dir.path()), "aVWXYZ");
+        assert_eq!(strays.iter().map(|stray| restore(stray, &logs).expect("restored")).collect::<Vec<_>>(), [4, 10]);
+        assert_eq!(letters(dir.path()), "abcdefghij");
+        // The records that gave way are kept too.
+        let (logs, all) = check(dir.path());
+        restore(all.iter().find(|stray| !strays.contains(stray)).expect("a third"), &logs).expect("restored");
+        assert_eq!(letters(dir.path()), "aVWXYZ");
+    }
+
+    #[test]
+    fn only_a_cut_below_the_high_watermark_keeps_anything() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = open(dir.path());
+        append(&log, 1, "abcd");
+        log.update_high_watermark(2);
+        log.truncate_keeping_committed(2).expect("cut");
+        log.delete_records_before(2).expect("deleted");
+        log.truncate_keeping_committed(0).expect("cut");
+        assert_eq!(fs::list_dirs(dir.path()).expect("listed"), [dir.path().join("t-0")]);
+    }
+
+    #[test]
+    fn a_log_is_not_cut_before_its_committed_records_are_kept() {
+        for operations in 0.. {
+            let dir = tempfile::tempdir().expect("a directory");
+            let log = open(dir.path());
+            append(&log, 1, "ab cd ef");
+            fs::faults::fail_after(operations);
+            let cut = log.truncate_keeping_committed(1);
+            fs::faults::clear();
+            drop(log);
+            let (logs, strays) = check(dir.path());
+            if let Some(stray) = strays.first() {
+                restore(stray, &logs).expect("restored");
+            }
+            assert_eq!(letters(dir.path()), "abcdef", "after {operations} operations");
+            if cut.is_ok() {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! The names of partitions' directories that are not in use. Source: `LocalLog.logDirNameWithSuffix`.
+
+use crate::common::random::Random;
+use crate::common::topic_partition::TopicPartition;
+
+pub(super) const STRAY_DIR_SUFFIX: &str = "-stray";
+
+/// Returns a unique name for the directory of a partition that the cluster does not have.
+pub(super) fn stray_name(topic_partition: &TopicPartition) -> String {
+    set_aside_name(topic_partition, STRAY_DIR_SUFFIX)
+}
+
+/// Returns `<topic>-<partition>.<32 hex digits><suffix>`, with the topic shortened to fit a file
+/// name.
+pub(super) fn set_aside_name(topic_partition: &TopicPartition, suffix: &str) -> String {
+    let mut random = Random::from_entropy();
+    let unique = format!("{:016x}{:016x}", random.next_u64(), random.next_u64());
+    let rest = format!("-{}.{unique}{suffix}", topic_partition.partition);
+    let topic = &topic_partition.topic;
+    // Topic names are ASCII. Another name is cut between two characters.
+    let cut = (0..=topic.len().min(255 - rest.len())).rev().find(|&at| topic.is_char_boundary(at)).unwrap_or(0);
+    format!("{}{rest}", &topic[..cut])
+}

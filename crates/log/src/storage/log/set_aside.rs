@@ -1,0 +1,96 @@
+//! Keeps the committed records that a follower is about to cut; see [`CutRecords`].
+//!
+//! Invariant: they are durable before the log changes. If they cannot be kept, it is not cut.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::Log;
+use crate::storage::cut_records::CutRecords;
+use crate::storage::dir_names::stray_name;
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::segment::{LOG_SUFFIX, Segment, segment_path};
+
+const COPY_BYTES: usize = 1 << 20;
+
+/// The end of a segment, from a position on.
+struct Piece {
+    segment: Arc<Segment>,
+    position: u64,
+    /// The truncation deletes the file and nothing writes to it, so a second name keeps it.
+    is_linked: bool,
+}
+
+impl Log {
+    /// As [`Log::truncate_to`]. If records below the high watermark go, all that is cut is first set
+    /// aside, beside the partition's directory.
+    #[doc(hidden)]
+    pub fn truncate_keeping_committed(&self, offset: i64) -> Result<bool, StorageError> {
+        match self.set_committed_aside(offset) {
+            Ok(()) => self.truncate_to(offset),
+            // The disk may well have space for appends, so it does not count as full.
+            Err(error) if error.is_full() => Err(error),
+            Err(error) => self.note(Err(error)),
+        }
+    }
+
+    fn set_committed_aside(&self, offset: i64) -> Result<(), StorageError> {
+        let _writer = self.open_writer()?;
+        let (first_offset, high_watermark) = (offset.max(self.log_start_offset()), self.high_watermark());
+        if first_offset >= high_watermark {
+            return Ok(());
+        }
+        let (start, active) = (self.resolve(first_offset)?, self.active().base_offset());
+        let piece = |segment: Arc<Segment>| {
+            let base_offset = segment.base_offset();
+            let position = if base_offset == start.segment_base_offset { start.position } else { 0 };
+            let is_linked = position == 0 && base_offset > offset && base_offset != active;
+            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(Piece { segment, position, is_linked })
+        };
+        let pieces: Vec<Piece> = self.all_segments().into_iter().filter_map(piece).collect();
+        let stray = self.dir().with_file_name(stray_name(&self.topic_partition));
+        let copied = pieces.iter().filter(|piece| !piece.is_linked).map(|piece| piece.segment.size_bytes() - piece.position);
+        if copied.sum::<u64>() > fs::space(&self.dir())?.1 {
+            return Err(StorageError::new(stray, std::io::ErrorKind::StorageFull.into()));
+        }
+        let previous_epoch = self.epoch_of(first_offset - 1).unwrap_or(-1);
+        let cut = CutRecords { topic_id: self.topic_id(), first_offset, previous_epoch, high_watermark };
+        write(&stray, &pieces, &cut).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
+        tracing::error!(
+            "{}: cutting offsets {first_offset} to {}, which were committed; they are kept in {}, and ottla check says how to restore them",
+            self.topic_partition,
+            high_watermark - 1,
+            stray.display()
+        );
+        self.dir_health.cut_records().push(stray);
+        Ok(())
+    }
+}
+
+fn write(stray: &Path, pieces: &[Piece], cut: &CutRecords) -> Result<(), StorageError> {
+    let dir = CutRecords::segments_dir(stray);
+    fs::create_dir(stray)?;
+    fs::create_dir(&dir)?;
+    for piece in pieces {
+        let path = segment_path(&dir, piece.segment.base_offset(), LOG_SUFFIX, "");
+        // Some file systems have no links.
+        if !piece.is_linked || fs::hard_link(piece.segment.path(), &path).is_err() {
+            copy(piece, &path)?;
+        }
+        fs::sync_path(&path)?;
+    }
+    cut.write(stray)?;
+    stray.ancestors().take(2).try_for_each(fs::sync_dir)
+}
+
+fn copy(Piece { segment, position, .. }: &Piece, path: &Path) -> Result<(), StorageError> {
+    let (source, target) = (segment.file()?, fs::open_or_create(path)?);
+    let mut buffer = vec![0; COPY_BYTES];
+    for from in (*position..segment.size_bytes()).step_by(COPY_BYTES) {
+        let wanted = usize::try_from(segment.size_bytes() - from).unwrap_or(COPY_BYTES).min(COPY_BYTES);
+        let read = fs::read_at(&source, segment.path(), &mut buffer[..wanted], from)?;
+        fs::write_at(&target, path, &buffer[..read], from - position)?;
+    }
+    Ok(())
+}
