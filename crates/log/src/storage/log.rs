@@ -49,6 +49,7 @@ use super::segment::Segment;
 mod append;
 mod flush;
 mod flush_settings;
+mod gaps;
 mod offsets;
 mod read;
 mod retention;

@@ -29,7 +29,7 @@ struct Followed {
 
 impl Followed {
     fn append(&mut self, host: &Host, asked: Position, data: &PartitionData) -> Result<Position, PartitionAppendError> {
-        let records = data.records.as_ref().and_then(|records| records.as_bytes()).map_or(&[][..], |bytes| bytes);
+        let records = records_of(data);
         if self.is_throttled(host) {
             host.follower_throttle.record(records.len(), host.clock.monotonic_ms());
         }
@@ -140,7 +140,13 @@ impl Copies {
                 let leader = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
                 return unsettled.diverging.push((key, leader));
             }
-            ErrorCode::None => followed.append(&self.host, asked, data),
+            ErrorCode::None => match followed.partition.has_hole(asked.fetch_offset, records_of(data)) {
+                Ok(true) => {
+                    return unsettled.diverging.push((key, EpochEnd { epoch: asked.last_fetched_epoch, end_offset: asked.fetch_offset }));
+                }
+                Ok(false) => followed.append(&self.host, asked, data),
+                Err(error) => Err(error),
+            },
             ErrorCode::OffsetOutOfRange => return unsettled.out_of_range.push(key),
             error => Err(PartitionAppendError::Refused(error)),
         };
@@ -199,6 +205,10 @@ impl Copies {
         self.retries.insert(key, self.host.clock.monotonic_ms() + pause_ms);
         self.session.forget(key);
     }
+}
+
+fn records_of(data: &PartitionData) -> &[u8] {
+    data.records.as_ref().and_then(|records| records.as_bytes()).map_or(&[], |bytes| bytes)
 }
 
 /// The partitions that a response does not let the follower copy further.

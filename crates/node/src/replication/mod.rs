@@ -4,7 +4,8 @@
 //! from delaying other requests, and `group_commit` lets many appends share a sync.
 //!
 //! The leader's decisions are in [`leader`], the follower's in [`follower`] and [`leader_session`];
-//! they are pure. [`fetcher`] copies partitions from other brokers, by the decisions in `copies`, and
+//! they are pure, as is `gaps`, which keeps a replica with a hole out of the ISR.
+//! [`fetcher`] copies partitions from other brokers, by the decisions in `copies`, and
 //! [`isr_changes`] asks the controller for changes of the in-sync replicas. [`host`] holds what all
 //! partitions share, [`replica_log`] says what they need of their logs, and [`throttle`] limits how
 //! fast they are copied.
@@ -18,6 +19,7 @@ pub mod append_queue;
 mod copies;
 pub mod fetcher;
 pub mod follower;
+mod gaps;
 mod group_commit;
 pub mod host;
 pub mod isr_changes;

@@ -9,9 +9,9 @@
 //!   log end wakes the followers that wait for records.
 //! - A partition with one replica pays for no others: it has no [`Followers`].
 //!
-//! Locks, in the order in which they are taken: the state, the followers' progress, the log. A read
-//! lock of the state keeps the leader epoch as it is; appends and fetches do not exclude each other
-//! there. No request is sent under a lock.
+//! Locks, in the order in which they are taken: the state, the followers' progress or the gaps, the
+//! log. A read lock of the state keeps the leader epoch as it is; appends and fetches do not exclude
+//! each other there. No request is sent under a lock.
 //!
 //! A record below the high watermark is *replicated*, and a client that waits for `acks=all` gets
 //! its response then. That does not mean that it is on disk: as with Kafka's defaults, a power cut
@@ -26,6 +26,7 @@ mod syncs;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::gaps::Gaps;
 use super::host::Host;
 use super::leader::{Followers, Moment};
 use super::replica_log::ReplicaLog;
@@ -94,6 +95,7 @@ pub struct Partition<L = Log> {
     follower_waiters: Arc<WaiterSet>,
     sync_state: SyncState,
     state: RwLock<State<L>>,
+    gaps: Mutex<Gaps>,
 }
 
 struct State<L> {
@@ -122,6 +124,8 @@ impl<L: ReplicaLog> Partition<L> {
         registration: Arc<PartitionRegistration>,
         log: Option<Arc<L>>,
     ) -> Partition<L> {
+        // A failure has taken the directory offline.
+        let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
         let state = State { log, registration, gone: false, leading_since: None, deposed_ms: None, followers: None };
         let partition = Partition {
             host: Arc::clone(host),
@@ -131,6 +135,7 @@ impl<L: ReplicaLog> Partition<L> {
             follower_waiters: Arc::default(),
             sync_state: SyncState::default(),
             state: RwLock::new(state),
+            gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
         };
         let failed = partition.state_mut().take_role(&partition.host, true);
         partition.note(failed);
@@ -375,6 +380,10 @@ impl<L: ReplicaLog> Partition<L> {
             tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
             self.wake_all();
         }
+    }
+
+    fn gaps(&self) -> MutexGuard<'_, Gaps> {
+        self.gaps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State<L>> {

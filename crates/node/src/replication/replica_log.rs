@@ -2,6 +2,7 @@
 //!
 //! The methods are those of [`Log`], which describes them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::storage::config::LogConfig;
@@ -31,6 +32,10 @@ pub trait ReplicaLog {
     /// Sets aside what it cuts if some of that was committed.
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError>;
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError>;
+    #[doc(hidden)]
+    fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
+        Ok(Vec::new())
+    }
 }
 
 impl ReplicaLog for Log {
@@ -100,5 +105,9 @@ impl ReplicaLog for Log {
 
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {
         self.truncate_fully_and_start_at(offset)
+    }
+
+    fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
+        self.unexplained_gaps()
     }
 }

@@ -29,7 +29,7 @@ impl<L: ReplicaLog> Partition<L> {
         (follows && self.host.is_registered()).then_some((registration.leader, registration.leader_epoch))
     }
 
-    /// Returns where the log ends.
+    /// Returns where the log ends, or its first gap that the leader has not confirmed.
     pub fn position(&self, leader_epoch: i32) -> Result<Position, PartitionAppendError> {
         self.follow(leader_epoch, |_| Ok(()))
     }
@@ -39,11 +39,25 @@ impl<L: ReplicaLog> Partition<L> {
         let mut advanced = false;
         let position = self.follow(leader_epoch, |log| {
             if log.log_end_offset() != fetched.fetch_offset {
-                // The log has changed since the request, for example because it was moved.
+                // The log has changed since the request, for example because it was moved, or the
+                // request was about a gap.
                 return Ok(());
             }
-            if !fetched.records.is_empty() {
-                log.append_as_follower(up_to_epoch(fetched.records, leader_epoch))?;
+            let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
+            match self.gaps().up_to_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
+                ([], Some(hole)) => {
+                    return Err(AppendError::UnexpectedAppendOffset(format!(
+                        "the leader lacks offsets {} to {}, and the topic is not compacted; elect another leader, or accept the loss by \
+                         setting the topic's min.insync.replicas to 1 for a minute",
+                        hole.start,
+                        hole.end - 1
+                    )));
+                }
+                ([], None) => {}
+                (whole, _) => log.append_as_follower(whole).map(drop)?,
+            }
+            if log.log_end_offset() >= fetched.high_watermark {
+                self.gaps().set_caught_up(Some(config));
             }
             advanced = log.maybe_increment_high_watermark(fetched.high_watermark);
             advanced |= log.maybe_increment_log_start_offset(fetched.log_start_offset)?;
@@ -55,11 +69,28 @@ impl<L: ReplicaLog> Partition<L> {
         position
     }
 
+    /// Returns whether the leader's `records` show a hole in this log, which must then be cut at
+    /// `fetch_offset`. A replica that is in the ISR could be elected without what it has cut, so it
+    /// gets an error until the leader has removed it.
+    pub(crate) fn has_hole(&self, fetch_offset: i64, records: &[u8]) -> Result<bool, PartitionAppendError> {
+        let Some(hole) = self.gaps().hole(fetch_offset, records) else { return Ok(false) };
+        let problem = format!("this replica lacks offsets {} to {}, which the leader has", hole.start, hole.end - 1);
+        if self.state().registration.isr.contains(&self.host.broker_id) {
+            return Err(AppendError::UnexpectedAppendOffset(problem).into());
+        }
+        tracing::error!("{}: {problem}; copying the log again from there", self.topic_partition);
+        Ok(true)
+    }
+
     /// Cuts what the leader does not have, after it has said that the logs diverge.
     pub fn truncate_to_leader(&self, leader_epoch: i32, diverging: EpochEnd) -> Result<Position, PartitionAppendError> {
         self.follow(leader_epoch, |log| {
             let own = log.end_offset_for_epoch(diverging.epoch).map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
-            log.truncate_to(truncation_offset(diverging, own, log.log_end_offset()))?;
+            let (offset, high_watermark) = (truncation_offset(diverging, own, log.log_end_offset()), log.high_watermark());
+            log.truncate_to(offset)?;
+            if offset < high_watermark {
+                self.gaps().set_caught_up(None);
+            }
             Ok(())
         })
     }
@@ -68,6 +99,8 @@ impl<L: ReplicaLog> Partition<L> {
     pub fn restart_as_follower(&self, leader_epoch: i32, leader_start: i64, leader_end: i64) -> Result<Position, PartitionAppendError> {
         let topic_partition = &self.topic_partition;
         self.follow(leader_epoch, |log| {
+            self.gaps().forget_below(leader_start);
+            self.gaps().set_caught_up(None);
             match restart(log.log_end_offset(), leader_start, leader_end) {
                 Restart::TruncateTo(offset) => {
                     tracing::warn!("{topic_partition}: the leader's log ends at {offset}, before this one; cutting the rest");
@@ -94,7 +127,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             let log = state.log.as_ref().ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
             change(log).map(|()| Position {
-                fetch_offset: log.log_end_offset(),
+                fetch_offset: self.gaps().fetch_offset(log.log_start_offset()..log.log_end_offset()),
                 last_fetched_epoch: log.latest_epoch().unwrap_or(-1),
                 log_start_offset: log.log_start_offset(),
             })

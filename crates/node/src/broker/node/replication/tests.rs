@@ -304,3 +304,66 @@ async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
     log_dirs.remove_deleted();
     assert_eq!(log_dirs.cut_records_count(), 0);
 }
+
+/// Appends a record at each offset to a log that no fetcher changes.
+fn append_at(log: &Log, offsets: &[i64]) {
+    for offset in offsets {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        let mut batch = batch.finish_vec().expect("a batch");
+        batch[..8].copy_from_slice(&offset.to_be_bytes());
+        batch[12..16].copy_from_slice(&0_i32.to_be_bytes());
+        log.append_as_follower(&batch).expect("appended");
+    }
+}
+
+/// Returns a cluster whose leader has records at these offsets, all of them committed.
+async fn led_with(offsets: &[i64]) -> Arc<Cluster> {
+    let cluster = Cluster::start(2, &[1], &[1], &[]).await;
+    cluster.elect(1);
+    append_at(&cluster.log(1), offsets);
+    cluster.log(1).update_high_watermark(i64::MAX);
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_the_leader_has_too() {
+    for (of_leader, cuts) in [(&[0, 1, 2, 5, 6][..], 1), (&[0, 5, 6], 0)] {
+        let cluster = led_with(of_leader).await;
+        let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
+        let config = crate::storage::config::LogConfig { segment_bytes: 100, ..Default::default() };
+        let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::new(config)).expect("created");
+        append_at(&own, &[0, 5, 6]);
+        own.update_high_watermark(7);
+        cluster.assign(&[1, 2]);
+        until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+        assert_eq!((own.size_bytes(), log_dirs.cut_records_count()), (cluster.log(1).size_bytes(), cuts));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_replica_copies_the_gaps_of_a_topic_that_was_compacted_once() {
+    let cluster = led_with(&[0, 5, 9]).await;
+    cluster.assign(&[1, 2]);
+    cluster.replicas_are_equal(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_refuses_a_gap_that_no_compaction_can_have_left() {
+    let cluster = led_with(&[0]).await;
+    cluster.servers[1].broker().replicas.stop_fetching().await;
+    cluster.assign(&[1, 2]);
+    append_at(&cluster.log(1), &[5]);
+    let all = bytes(&cluster.log(1));
+    let (first, second) = all.split_at(all.len() / 2);
+    let offer = |fetch_offset, records, high_watermark| {
+        let fetched = crate::replication::partition::FetchedRecords { fetch_offset, records, high_watermark, log_start_offset: 0 };
+        cluster.partition(2).append_as_follower(0, &fetched).map(|position| position.fetch_offset).ok()
+    };
+    assert_eq!(offer(0, &all, 1), Some(1), "the gap lies above the high watermark");
+    assert_eq!(offer(1, second, 6), None, "the follower had all committed records");
+    assert_eq!(bytes(&cluster.log(2)), first);
+    // Any change of the config may have been one to compaction and back.
+    cluster.log(2).update_config(Arc::default());
+    assert_eq!((offer(1, second, 1), offer(1, second, 6)), (None, Some(6)));
+}

@@ -1,0 +1,24 @@
+//! Finds offsets that are missing between the segments of a log.
+
+use std::ops::Range;
+
+use super::Log;
+use crate::storage::errors::StorageError;
+
+impl Log {
+    /// Returns the gaps between segments that no compaction of this replica explains, in their
+    /// order. Each is a hole, or was copied from a leader that had compacted its log.
+    #[doc(hidden)]
+    pub fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
+        if self.config().cleanup_policy.compact {
+            return Ok(Vec::new());
+        }
+        let explained_to = self.cleaning.cleaned_to().unwrap_or(0).max(self.log_start_offset());
+        let mut gaps = Vec::new();
+        for pair in self.all_segments().windows(2).filter(|pair| pair[1].base_offset() > explained_to) {
+            let end = self.note(pair[0].read_next_offset().and_then(|end| pair[0].release_files().map(|()| end)))?;
+            gaps.extend(Some(end..pair[1].base_offset()).filter(|gap| !gap.is_empty()));
+        }
+        Ok(gaps)
+    }
+}
