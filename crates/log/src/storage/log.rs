@@ -47,13 +47,13 @@ use super::producer_state::ProducerState;
 use super::segment::Segment;
 
 mod append;
+mod cut;
 mod flush;
 mod flush_settings;
 mod gaps;
 mod offsets;
 mod read;
 mod retention;
-mod set_aside;
 mod swap;
 mod truncation;
 

@@ -45,8 +45,6 @@ pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
 use cleaning::Cleaners;
 pub use moves::{FutureReplica, MoveError};
-#[doc(hidden)]
-pub use strays::ExpectedReplica;
 
 /// The directory of the metadata log, which is not managed here.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";

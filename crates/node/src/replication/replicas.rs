@@ -31,7 +31,7 @@ use crate::metadata::publisher::Publisher;
 use crate::protocol::error_code::ErrorCode;
 use crate::storage::config::LogConfig;
 use crate::storage::log::Log;
-use crate::storage::log_dirs::{ExpectedReplica, LogDirs, LogDirsError};
+use crate::storage::log_dirs::{LogDirs, LogDirsError};
 
 /// `replica.lag.time.max.ms` by default.
 const MAX_LAG_MS: u64 = 30_000;
@@ -208,8 +208,7 @@ impl Replicas {
     fn apply_first(&self, image: &MetadataImage) {
         self.log_dirs.settle(&|found| {
             let topic = image.topics.topic(&found.topic)?;
-            let registration = topic.partition(found.partition).filter(|it| it.replicas.contains(&self.host.broker_id))?;
-            Some(ExpectedReplica { topic_id: topic.id, directory: assigned_directory(registration, self.host.broker_id) })
+            topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
         });
         let mut partitions = Vec::new();
         for topic in image.topics.iter() {

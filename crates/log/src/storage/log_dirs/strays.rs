@@ -1,26 +1,15 @@
 //! Decides at a start which of the loaded logs are the replicas that the cluster expects here, and
-//! sets the others aside (`…-stray`). Sources: `LogManager.loadLog`,
-//! `LogManager.recoverAbandonedFutureLogs`.
+//! sets the others aside (`…-stray`). Source: `LogManager.loadLog`.
 //!
 //! Invariant: nothing is deleted here, and a topic id counts before the content of a log.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 
 use super::{Hosted, LogDirs, STRAY_DIR_SUFFIX};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
-use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::Log;
-
-/// What the metadata says of a replica on this broker.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug)]
-pub struct ExpectedReplica {
-    pub topic_id: Uuid,
-    /// The id of its log directory, if the controller knows it.
-    pub directory: Option<Uuid>,
-}
 
 impl LogDirs {
     pub(super) fn duplicates(&self) -> MutexGuard<'_, Vec<Hosted>> {
@@ -37,34 +26,19 @@ impl LogDirs {
         }
     }
 
-    /// Begins the use of the logs. Leaves at most one for each replica that is `expected`, and sets
-    /// all others aside. A directory in which that fails goes offline.
+    /// Begins the use of the logs. Leaves at most one for each replica whose topic id `expected`
+    /// returns, and sets all others aside. A directory in which that fails goes offline.
     #[doc(hidden)]
-    pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<ExpectedReplica>) {
+    pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<Uuid>) {
         self.forget_clean_shutdown();
         // A log without an id is given that of the topic with its name.
-        let is_expected = |log: &Log| expected(log.topic_partition()).is_some_and(|it| log.topic_id().is_none_or(|id| id == it.topic_id));
+        let is_expected =
+            |log: &Log| expected(log.topic_partition()).is_some_and(|expected| log.topic_id().is_none_or(|id| id == expected));
         self.settle_duplicates(&is_expected);
         let strays: Vec<Hosted> = self.hosted().values().filter(|hosted| !is_expected(&hosted.log)).cloned().collect();
         for stray in strays {
             self.hosted_mut().remove(stray.log.topic_partition());
             self.set_stray_aside(&stray, "the cluster expects no replica of its topic here");
-        }
-        let futures: Vec<(TopicPartition, Hosted)> = self.futures().iter().map(|(name, future)| (name.clone(), future.clone())).collect();
-        for (topic_partition, future) in futures {
-            let has_source = self.hosted().contains_key(&topic_partition);
-            let is_assigned = expected(&topic_partition).is_some_and(|it| it.directory == Some(self.dirs[future.dir].id));
-            if !is_expected(&future.log) {
-                self.futures().remove(&topic_partition);
-                self.set_stray_aside(&future, "the cluster expects no replica of its topic here");
-            } else if !has_source && is_assigned {
-                self.futures().remove(&topic_partition);
-                let _ = self.dirs[future.dir].health.note(self.promote_abandoned(&topic_partition, &future));
-            } else if !has_source && !self.has_offline_directory() {
-                // The move would go on from a new, empty log, and cut the copy to that.
-                self.futures().remove(&topic_partition);
-                self.set_stray_aside(&future, "it is the copy of a log that is gone");
-            }
         }
         self.pause_cleaning_of_moves();
     }
@@ -124,19 +98,5 @@ impl LogDirs {
         if let Ok(to) = self.rename_aside(stray, STRAY_DIR_SUFFIX) {
             tracing::warn!("set {} aside as {}, because {reason}", from.display(), to.display());
         }
-    }
-
-    /// Finishes a move whose source is gone. Apache Kafka tells the controller of the new directory
-    /// when the copy is complete, and renames the copy afterwards (KAFKA-16082).
-    fn promote_abandoned(&self, topic_partition: &TopicPartition, future: &Hosted) -> Result<(), StorageError> {
-        let dir = &self.dirs[future.dir];
-        dir.health.check()?;
-        let (from, path) = (future.log.dir(), dir.path.join(topic_partition.to_string()));
-        future.log.mark_closed(path.clone());
-        fs::rename(&from, &path)?;
-        let log = Log::load(self.log_options(dir, path, topic_partition, future.log.config()))?;
-        self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: future.dir, log: Arc::new(log) });
-        tracing::info!("finished the move of {topic_partition} to {}", dir.path.display());
-        Ok(())
     }
 }

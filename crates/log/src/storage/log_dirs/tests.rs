@@ -451,6 +451,6 @@ fn a_start_that_never_uses_the_logs_keeps_the_clean_stop() {
     fs::remove_file(&node.dirs[0].path().join(format!("t-0/{:020}.index", 0))).expect("removed");
     drop(begin());
     assert_eq!(seen(begin()), (42, false));
-    begin().settle(&|_| Some(ExpectedReplica { topic_id: Uuid::from_u128(5), directory: None }));
+    begin().settle(&|_| Some(Uuid::from_u128(5)));
     assert_eq!(seen(begin()), (-1, false));
 }

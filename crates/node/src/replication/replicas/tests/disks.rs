@@ -112,20 +112,3 @@ fn a_disk_that_returns_does_not_displace_the_records_of_a_later_leader() {
     assert_eq!(it.replicas.log_dirs().directory_of(&TopicPartition::new("t", 0)), Some(FIRST));
     assert_eq!((strays(&disks.first), strays(&disks.second)), (0, 1));
 }
-
-#[test]
-fn the_copy_of_a_log_that_is_gone_is_kept() {
-    // Whether the controller had been told of the move decides if the copy is known to be complete.
-    for (id, assigned, next_offset, set_aside) in [(TOPIC, FIRST, 3, 0), (TOPIC, SECOND, 0, 1), (Uuid::from_u128(2000), FIRST, 0, 1)] {
-        let disks = Disks::with_records();
-        let (it, name) = (disks.start(TOPIC, SECOND), TopicPartition::new("t", 0));
-        let log_dirs = it.replicas.log_dirs();
-        log_dirs.begin_move(&name, &disks.first).expect("begun");
-        while log_dirs.copy_to_future(&name, 1000).expect("copied") > 0 {}
-        drop(it);
-        let mut without = open(&disks.first);
-        without.publish(&[topic(id), replica(id, assigned, BROKER)]);
-        assert_eq!((without.append().expect("appended"), strays(&disks.first)), (next_offset, set_aside));
-        assert!(without.replicas.log_dirs().future_replicas().is_empty());
-    }
-}
