@@ -279,6 +279,7 @@ async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
     let cluster = Cluster::start(2, &[1], &[1], &[]).await;
+    cluster.elect(1);
     cluster.append(1, 5, 1).expect("appended");
     let committed = bytes(&cluster.log(1));
     let (replicas, directories, isr) = (Some(vec![1, 2]), Some(vec![Uuid::ZERO; 2]), Some(vec![2]));
