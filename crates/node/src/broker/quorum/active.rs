@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::QuorumError;
 use super::feed::{ReplayedBatch, WaitingResponse};
 use super::handle::SubmittedOperation;
+use super::metadata_log::MetadataLog;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::controller::operation::{Operation, OperationResponse, PeriodicTask};
@@ -29,47 +30,47 @@ const RETRY_MS: u64 = 1000;
 
 /// How often the controller does what no client asks for.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Intervals {
+pub(super) struct Intervals {
     /// `leader.imbalance.check.interval.seconds`, or `None` if `auto.leader.rebalance.enable` is
     /// off.
-    pub(crate) balance_ms: Option<u64>,
+    pub(super) balance_ms: Option<u64>,
     /// `unclean.leader.election.interval.ms`.
-    pub(crate) unclean_election_ms: u64,
+    pub(super) unclean_election_ms: u64,
     /// `metadata.max.idle.interval.ms`; 0 for never.
-    pub(crate) max_idle_ms: u64,
+    pub(super) max_idle_ms: u64,
 }
 
 /// What a new controller starts with, besides the image.
-pub(crate) struct ControllerParameters {
-    pub(crate) cluster_id: String,
-    pub(crate) schema: Arc<dyn ConfigSchema>,
+pub(super) struct ControllerParameters {
+    pub(super) cluster_id: String,
+    pub(super) schema: Arc<dyn ConfigSchema>,
     /// `broker.session.timeout.ms`.
-    pub(crate) session_timeout_ms: u64,
-    pub(crate) intervals: Intervals,
+    pub(super) session_timeout_ms: u64,
+    pub(super) intervals: Intervals,
     /// The first records of a new cluster.
-    pub(crate) bootstrap: Vec<VersionedRecord>,
-    pub(crate) registration: ControllerRegistrationRequest,
+    pub(super) bootstrap: Vec<VersionedRecord>,
+    pub(super) registration: ControllerRegistrationRequest,
 }
 
 /// The leadership for which a controller starts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Leadership {
-    pub(crate) epoch: i32,
-    pub(crate) kraft_version: i16,
+pub(super) struct Leadership {
+    pub(super) epoch: i32,
+    pub(super) kraft_version: i16,
 }
 
 impl ControllerParameters {
     /// Starts the controller of this leader's epoch from the committed image, and completes what the
     /// previous controller did not finish. `in_transaction` says that a metadata transaction is open,
     /// none of whose records are in the image.
-    pub(crate) fn start(
+    pub(super) fn start(
         &self,
         leadership: Leadership,
         image: Arc<MetadataImage>,
         in_transaction: bool,
         random: Random,
         clock: Arc<dyn Clock>,
-        log: &mut dyn RaftLog,
+        log: &mut MetadataLog,
     ) -> Result<ActiveController, QuorumError> {
         let mut controller = Controller::new(ControllerOptions {
             node_id: self.registration.controller_id,
@@ -95,7 +96,7 @@ impl ControllerParameters {
 }
 
 /// What this node does as the controller.
-pub(crate) enum Controlling {
+pub(super) enum Controlling {
     /// Nothing, because it does not lead.
     No,
     /// It was elected. Its controller starts once all records before its epoch are committed and
@@ -110,16 +111,16 @@ pub(crate) enum Controlling {
 
 /// What can be published after a commit.
 #[derive(Default)]
-pub(crate) struct Taken {
-    pub(crate) batches: Vec<ReplayedBatch>,
-    pub(crate) responses: Vec<WaitingResponse>,
+pub(super) struct Taken {
+    pub(super) batches: Vec<ReplayedBatch>,
+    pub(super) responses: Vec<WaitingResponse>,
     /// The epoch of this node's controller if it waits for the image from now on.
-    pub(crate) awaited_in: Option<i32>,
+    pub(super) awaited_in: Option<i32>,
 }
 
 impl Controlling {
     /// Takes what waits for the records below `high_watermark`.
-    pub(crate) fn take_committed(&mut self, high_watermark: i64) -> Taken {
+    pub(super) fn take_committed(&mut self, high_watermark: i64) -> Taken {
         match self {
             Controlling::Active(active) => active.take_committed(high_watermark),
             Controlling::Elected { epoch, epoch_start_offset, is_image_awaited }
@@ -134,8 +135,8 @@ impl Controlling {
 }
 
 /// The active controller.
-pub(crate) struct ActiveController {
-    pub(crate) controller: Controller,
+pub(super) struct ActiveController {
+    pub(super) controller: Controller,
     clock: Arc<dyn Clock>,
     epoch: i32,
     /// Batches that are in the log but not committed yet.
@@ -171,7 +172,7 @@ impl ActiveController {
 
     /// Executes an operation that was submitted. A refusal is sent at once, any other answer after
     /// everything before it is committed.
-    pub(crate) fn serve(&mut self, submitted: SubmittedOperation, log: &mut dyn RaftLog) -> Result<(), QuorumError> {
+    pub(super) fn serve(&mut self, submitted: SubmittedOperation, log: &mut MetadataLog) -> Result<(), QuorumError> {
         let SubmittedOperation { operation, quota, deadline_ms, reply } = submitted;
         let refusal = if deadline_ms.is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms) {
             ErrorCode::RequestTimedOut
@@ -206,12 +207,12 @@ impl ActiveController {
     ///
     /// If the error concerns the records themselves or the space for them, nothing has changed. Any
     /// other error is fatal.
-    pub(crate) fn execute(
+    pub(super) fn execute(
         &mut self,
         operation: &Operation,
         quota: &mut dyn FnMut(usize) -> bool,
         max_batch_bytes: usize,
-        log: &mut dyn RaftLog,
+        log: &mut MetadataLog,
     ) -> Result<OperationResponse, QuorumError> {
         self.controller.set_time(self.clock.monotonic_ms());
         let ControllerResult { records, response } = self.controller.execute(operation, quota);
@@ -223,11 +224,11 @@ impl ActiveController {
     }
 
     /// Appends records as one batch, and replays them in the controller.
-    pub(crate) fn append(
+    pub(super) fn append(
         &mut self,
         records: Vec<VersionedRecord>,
         max_batch_bytes: usize,
-        log: &mut dyn RaftLog,
+        log: &mut MetadataLog,
     ) -> Result<(), QuorumError> {
         if records.is_empty() {
             return Ok(());
@@ -249,7 +250,7 @@ impl ActiveController {
 
     /// Returns when [`ActiveController::tick`] is due, in monotonic milliseconds. `has_followers`
     /// says whether other nodes copy the log.
-    pub(crate) fn next_deadline_ms(&self, has_followers: bool) -> u64 {
+    pub(super) fn next_deadline_ms(&self, has_followers: bool) -> u64 {
         let fencing = self.controller.next_session_expiry_ms().map_or(u64::MAX, |expiry_ms| expiry_ms.max(self.next_fencing_ms));
         fencing.min(self.next_balance_ms).min(self.next_unclean_election_ms).min(self.next_no_op_ms(has_followers))
     }
@@ -262,7 +263,7 @@ impl ActiveController {
     }
 
     /// Runs the periodic tasks that are due.
-    pub(crate) fn tick(&mut self, has_followers: bool, log: &mut dyn RaftLog) -> Result<(), QuorumError> {
+    pub(super) fn tick(&mut self, has_followers: bool, log: &mut MetadataLog) -> Result<(), QuorumError> {
         let now = self.clock.monotonic_ms();
         self.controller.set_time(now);
         if now >= self.next_fencing_ms && self.controller.next_session_expiry_ms().is_some_and(|expiry_ms| now >= expiry_ms) {
@@ -288,7 +289,7 @@ impl ActiveController {
     }
 
     /// Runs one pass of a periodic task. Returns whether the next pass should follow at once.
-    fn run_periodic(&mut self, task: PeriodicTask, log: &mut dyn RaftLog) -> Result<bool, QuorumError> {
+    fn run_periodic(&mut self, task: PeriodicTask, log: &mut MetadataLog) -> Result<bool, QuorumError> {
         match self.execute(&Operation::Periodic(task), &mut unlimited, usize::MAX, log) {
             Ok(response) => Ok(response == OperationResponse::Periodic(true)),
             // The disk had no space for the records. The task tries again after its interval.
@@ -307,7 +308,7 @@ impl ActiveController {
     }
 
     /// Ends the controller: the operations that still wait get this error.
-    pub(crate) fn end(self, error: ErrorCode) {
+    pub(super) fn end(self, error: ErrorCode) {
         for (_, WaitingResponse { reply, .. }) in self.responses {
             let _ = reply.send(Err(error));
         }

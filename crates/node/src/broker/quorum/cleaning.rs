@@ -4,18 +4,14 @@
 //! is never deleted. Source: `KafkaRaftLog.maybeClean`.
 
 use super::QuorumError;
+use super::metadata_log::MetadataLog;
 use super::snapshot_files::SnapshotFiles;
 use crate::raft::log::RaftLog;
 use crate::raft::snapshot::{SnapshotPolicy, StoredSnapshot};
 
 /// Deletes the snapshots that the policy does not keep, oldest first. With each snapshot it deletes
 /// the segments before the next one, because nothing else needs them.
-pub(super) fn clean<L: RaftLog + ?Sized>(
-    policy: &SnapshotPolicy,
-    snapshots: &SnapshotFiles,
-    log: &mut L,
-    now_ms: i64,
-) -> Result<(), QuorumError> {
+pub(super) fn clean(policy: &SnapshotPolicy, snapshots: &SnapshotFiles, log: &mut MetadataLog, now_ms: i64) -> Result<(), QuorumError> {
     let mut stored = Vec::new();
     for (id, size_bytes) in snapshots.list()? {
         stored.push(StoredSnapshot { id, size_bytes, last_timestamp_ms: 0 });
@@ -49,7 +45,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::broker::quorum::metadata_log::{METADATA_DIR, MetadataLog, MetadataLogConfig};
+    use crate::broker::quorum::metadata_log::{METADATA_DIR, MetadataLogConfig};
     use crate::common::clock::{Clock, ManualClock, SystemClock};
     use crate::raft::control::data_batch;
     use crate::raft::snapshot::{Snapshot, SnapshotId};

@@ -36,18 +36,18 @@ const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 1 << 20;
 
 /// A batch of the metadata log that the controller has replayed.
-pub(crate) struct ReplayedBatch {
-    pub(crate) base_offset: i64,
-    pub(crate) epoch: i32,
-    pub(crate) timestamp_ms: i64,
-    pub(crate) size_bytes: u64,
-    pub(crate) records: Vec<MetadataRecord>,
+pub(super) struct ReplayedBatch {
+    pub(super) base_offset: i64,
+    pub(super) epoch: i32,
+    pub(super) timestamp_ms: i64,
+    pub(super) size_bytes: u64,
+    pub(super) records: Vec<MetadataRecord>,
 }
 
 /// An answer that waits until the records before it are published.
-pub(crate) struct WaitingResponse {
-    pub(crate) response: OperationResponse,
-    pub(crate) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
+pub(super) struct WaitingResponse {
+    pub(super) response: OperationResponse,
+    pub(super) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
 }
 
 /// What the quorum's thread tells the feed.

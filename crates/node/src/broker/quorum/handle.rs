@@ -33,15 +33,15 @@ use crate::protocol::messages::*;
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An operation that waits for the controller.
-pub(crate) struct SubmittedOperation {
-    pub(crate) operation: Operation,
+pub(super) struct SubmittedOperation {
+    pub(super) operation: Operation,
     /// The quota of the client that sent the request, or `None` if it has no quota.
-    pub(crate) quota: Option<PartitionChangeQuota>,
+    pub(super) quota: Option<PartitionChangeQuota>,
     /// The controller refuses the operation if it cannot begin before this time, in monotonic
     /// milliseconds.
-    pub(crate) deadline_ms: Option<u64>,
+    pub(super) deadline_ms: Option<u64>,
     /// Receives the response when the operation's records are committed and published.
-    pub(crate) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
+    pub(super) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
 }
 
 /// A message to the quorum's thread.

@@ -27,21 +27,21 @@
 //! Differs: the controller does not write a NoOpRecord while nothing happens and no other node
 //! copies the log, because that would cost an idle node two fsyncs a second.
 
-pub(crate) mod active;
+mod active;
 mod cleaning;
 mod description;
-pub(crate) mod feed;
-pub(crate) mod handle;
+mod feed;
+mod handle;
 mod messages;
 mod metadata_log;
 mod peer_requests;
-pub(crate) mod peers;
-pub(crate) mod recovery;
+mod peers;
+mod recovery;
 pub mod refusal;
 mod snapshot_files;
 pub mod sole_node;
 mod stored;
-pub(crate) mod thread;
+mod thread;
 
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
@@ -444,7 +444,7 @@ impl Quorum {
     }
 }
 
-pub(crate) fn controller_registration(node_id: i32, endpoint: &VoterEndpoint, random: &mut Random) -> ControllerRegistrationRequest {
+fn controller_registration(node_id: i32, endpoint: &VoterEndpoint, random: &mut Random) -> ControllerRegistrationRequest {
     let features = features::SUPPORTED.iter().map(|&(name, range)| controller_registration_request::Feature {
         name: name.to_owned(),
         min_supported_version: range.min,

@@ -47,7 +47,7 @@ pub(super) struct PeerOptions {
 
 /// Something that a voter should know or decide about.
 #[derive(Debug, Clone)]
-pub(crate) enum Notice {
+pub(super) enum Notice {
     Vote(VoteAsked),
     /// This node leads.
     Leading {

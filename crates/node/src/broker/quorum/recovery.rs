@@ -26,39 +26,36 @@ use crate::storage::inspect::{InspectError, LogFile};
 
 /// The state that the records lead to.
 #[derive(Clone)]
-pub(crate) struct RecoveredMetadata {
-    pub(crate) voters: VoterHistory,
+pub(super) struct RecoveredMetadata {
+    pub(super) voters: VoterHistory,
     /// The newest election in the log.
-    pub(crate) last_election: Option<LeaderChangeMessage>,
-    pub(crate) loader: MetadataLoader,
+    pub(super) last_election: Option<LeaderChangeMessage>,
+    pub(super) loader: MetadataLoader,
 }
 
 /// The part of the log that was read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ReadLog {
+pub(super) struct ReadLog {
     /// The offset after the last record that was read.
-    pub(crate) end_offset: i64,
+    pub(super) end_offset: i64,
     /// The size of the batches that were loaded.
-    pub(crate) size_bytes: u64,
+    pub(super) size_bytes: u64,
 }
 
 impl RecoveredMetadata {
     /// Returns the state before the first record.
-    pub(crate) fn new() -> RecoveredMetadata {
+    pub(super) fn new() -> RecoveredMetadata {
         RecoveredMetadata { voters: VoterHistory::default(), last_election: None, loader: MetadataLoader::new(Arc::default()) }
     }
 
     /// Returns the offset after the last record that was loaded.
-    pub(crate) fn next_offset(&self) -> i64 {
+    pub(super) fn next_offset(&self) -> i64 {
         self.loader.last_offset() + 1
     }
 
-    pub(super) fn load_snapshot(&mut self, snapshots: &SnapshotFiles, id: SnapshotId) -> Result<(), QuorumError> {
-        self.restore(id, snapshots.read(id)?)
-    }
-
     /// Replaces the state by the one in a snapshot.
-    pub(crate) fn restore(&mut self, id: SnapshotId, snapshot: Snapshot) -> Result<(), QuorumError> {
+    pub(super) fn load_snapshot(&mut self, snapshots: &SnapshotFiles, id: SnapshotId) -> Result<(), QuorumError> {
+        let snapshot = snapshots.read(id)?;
         let mut records = Vec::with_capacity(snapshot.values.len());
         for value in snapshot.values {
             let record = MetadataRecord::from_value(value);
@@ -75,7 +72,7 @@ impl RecoveredMetadata {
 
     /// Returns a snapshot of everything that is published, or `None` while a metadata transaction is
     /// open and before the first record.
-    pub(crate) fn snapshot(&self) -> Result<Option<(SnapshotId, Snapshot)>, QuorumError> {
+    pub(super) fn snapshot(&self) -> Result<Option<(SnapshotId, Snapshot)>, QuorumError> {
         let image = self.loader.image();
         if self.loader.in_transaction() || image.provenance.offset < 0 {
             return Ok(None);
@@ -93,7 +90,7 @@ impl RecoveredMetadata {
     }
 
     /// Replays the log in `dir` from `start_offset` on.
-    pub(crate) fn load_log(&mut self, dir: &Path, start_offset: i64) -> Result<ReadLog, QuorumError> {
+    pub(super) fn load_log(&mut self, dir: &Path, start_offset: i64) -> Result<ReadLog, QuorumError> {
         let mut read = ReadLog { end_offset: start_offset, size_bytes: 0 };
         let segments = segments(dir)?;
         // Segments that end before the start offset are not read.
@@ -131,7 +128,7 @@ impl RecoveredMetadata {
         Ok(read)
     }
 
-    pub(crate) fn load_batch(&mut self, batch: LogBatch) -> Result<(), QuorumError> {
+    pub(super) fn load_batch(&mut self, batch: LogBatch) -> Result<(), QuorumError> {
         note_voters(&mut self.voters, &batch);
         match batch.content {
             BatchContent::Control(records) => {

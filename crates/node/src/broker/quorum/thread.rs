@@ -12,7 +12,7 @@
 //! and for nothing else, or the other voters would think that it is dead.
 
 mod answering;
-pub(crate) mod following;
+mod following;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};

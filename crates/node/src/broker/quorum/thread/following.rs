@@ -256,7 +256,7 @@ fn log_refusal(error: ErrorCode) {
 
 /// Returns what a voter's answer to a fetch in `epoch` says about the leader, if the voter does not
 /// lead this epoch. `asked` is the voter.
-pub(crate) fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Option<Event> {
+fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Option<Event> {
     match (asked, answer.leader_id) {
         _ if answer.error != ErrorCode::NotLeaderOrFollower || answer.epoch != epoch => None,
         (Some(voter_id), None) => Some(Event::NoLeaderKnownTo { voter_id, epoch }),
@@ -267,7 +267,7 @@ pub(crate) fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswe
 
 /// What the leader must correct in the voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Correction {
+enum Correction {
     /// This voter listens elsewhere.
     Update,
     /// This node had another disk when it became a voter.
@@ -277,12 +277,7 @@ pub(crate) enum Correction {
 }
 
 /// Returns what is wrong with the voters for the node `local`, which listens at `endpoint`.
-pub(crate) fn own_vote_correction(
-    voters: &VoterHistory,
-    local: ReplicaKey,
-    endpoint: &VoterEndpoint,
-    auto_join: bool,
-) -> Option<Correction> {
+fn own_vote_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<Correction> {
     let set = voters.latest().filter(|_| voters.kraft_version() > 0)?;
     match set.get(local.id) {
         Some(voter) if voter.key == local => (!voter.endpoints.contains(endpoint)).then_some(Correction::Update),
