@@ -24,11 +24,11 @@ pub(super) fn clean(policy: &SnapshotPolicy, snapshots: &SnapshotFiles, log: &mu
                 i64::MAX
             }
         };
-        let (oldest, next) = (oldest.id, next.id);
+        let next = next.id;
         if !policy.is_surplus(&stored, log.size_bytes(), now_ms) {
             break;
         }
-        snapshots.delete(oldest)?;
+        snapshots.delete_before(next.end_offset)?;
         if next.end_offset > log.start_offset() {
             log.delete_before(next.end_offset)?;
         }

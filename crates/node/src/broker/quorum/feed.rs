@@ -94,6 +94,10 @@ impl Feed {
     pub(super) fn publish(&mut self, committed: Committed) -> Result<(), QuorumError> {
         for ReplayedBatch { base_offset, epoch, timestamp_ms, size_bytes, records } in committed.batches {
             self.read_log(base_offset)?;
+            if base_offset < self.metadata.next_offset() {
+                // A snapshot that holds the batch has replaced the log while the batch waited here.
+                continue;
+            }
             let batch = CommittedBatch { base_offset, epoch, timestamp_ms, records: &records };
             self.metadata.loader.load(&batch).map_err(|source| QuorumError::Replay { offset: base_offset, source })?;
             self.bytes_since_snapshot += size_bytes;

@@ -38,6 +38,7 @@ mod peer_requests;
 mod peers;
 mod recovery;
 pub mod refusal;
+mod segments;
 mod snapshot_files;
 pub mod sole_node;
 mod stored;
@@ -273,13 +274,12 @@ impl Quorum {
         // From here on this node may change the directory.
         fs::create_dir_all(&metadata_dir)?;
         snapshots.remove_unfinished()?;
-        let oldest = snapshot_ids.first().map_or(0, |id| id.end_offset);
+        read.remove_the_rest(&metadata_dir)?;
+        snapshots.delete_before(read.start_offset)?;
+        let oldest = snapshot_ids.iter().map(|id| id.end_offset).find(|&offset| offset >= read.start_offset).unwrap_or(0);
         let mut log = MetadataLog::open(dir, oldest, &options.log_config, Arc::clone(&options.clock))?;
-        if log.start_offset() > start_offset {
-            return Err(QuorumError::NoSnapshot { start_offset: log.start_offset() });
-        }
-        if log.end_offset() < start_offset {
-            // The node had installed the snapshot and then died before it truncated the log.
+        if log.end_offset() == start_offset && ![0, newest.map_or(0, |id| id.epoch)].contains(&log.last_epoch()) {
+            // The leader epochs are still those of the log that the snapshot has replaced.
             log.truncate_fully_and_start_at(start_offset)?;
         }
         // A snapshot holds committed records only.

@@ -4,25 +4,21 @@
 //! recovered, and stops where recovery would truncate the log. So a directory that this build cannot
 //! serve does not change.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::QuorumError;
+use super::segments::{self, ReadLog};
 use super::snapshot_files::SnapshotFiles;
 use crate::metadata::image::Provenance;
 use crate::metadata::loader::{CommittedBatch, MetadataLoader};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
 use crate::metadata::snapshot;
 use crate::protocol::messages::LeaderChangeMessage;
-use crate::raft::control::{BatchContent, LogBatch, RaftRecord, read_batches};
+use crate::raft::control::{BatchContent, LogBatch, RaftRecord};
 use crate::raft::fetching::note_voters;
 use crate::raft::snapshot::{Snapshot, SnapshotId};
 use crate::raft::voters::VoterHistory;
-use crate::storage::errors::StorageError;
-use crate::storage::fs;
-use crate::storage::inspect::{InspectError, LogFile};
 
 /// The state that the records lead to.
 #[derive(Clone)]
@@ -31,15 +27,6 @@ pub(super) struct RecoveredMetadata {
     /// The newest election in the log.
     pub(super) last_election: Option<LeaderChangeMessage>,
     pub(super) loader: MetadataLoader,
-}
-
-/// The part of the log that was read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ReadLog {
-    /// The offset after the last record that was read.
-    pub(super) end_offset: i64,
-    /// The size of the batches that were loaded.
-    pub(super) size_bytes: u64,
 }
 
 impl RecoveredMetadata {
@@ -89,43 +76,10 @@ impl RecoveredMetadata {
         Ok(Some((id, snapshot)))
     }
 
-    /// Replays the log in `dir` from `start_offset` on.
-    pub(super) fn load_log(&mut self, dir: &Path, start_offset: i64) -> Result<ReadLog, QuorumError> {
-        let mut read = ReadLog { end_offset: start_offset, size_bytes: 0 };
-        let segments = segments(dir)?;
-        // Segments that end before the start offset are not read.
-        let first = segments.iter().rposition(|&(base_offset, _)| base_offset <= start_offset).unwrap_or(0);
-        for (_, path) in &segments[first..] {
-            let file = LogFile::open(path)?;
-            let mut batches = file.batches(0, file.size_bytes());
-            loop {
-                let found = match batches.next_batch() {
-                    Ok(Some(found)) if batches.is_valid(&found)? => found,
-                    Err(InspectError::Storage(error)) => return Err(error.into()),
-                    // Recovery deletes this batch and everything after it.
-                    Err(_) | Ok(Some(_)) => return Ok(read),
-                    Ok(None) if batches.position() < file.size_bytes() => return Ok(read),
-                    Ok(None) => break,
-                };
-                if found.header.last_offset() < start_offset {
-                    continue;
-                }
-                let bytes = match batches.bytes(&found) {
-                    Ok(bytes) => Bytes::from(bytes),
-                    Err(InspectError::Storage(error)) => return Err(error.into()),
-                    Err(_) => return Ok(read),
-                };
-                for batch in read_batches(&bytes) {
-                    let batch = batch?;
-                    if read.end_offset > start_offset && batch.base_offset != read.end_offset {
-                        return Ok(read);
-                    }
-                    read = ReadLog { end_offset: batch.last_offset + 1, size_bytes: read.size_bytes + batch.size_bytes as u64 };
-                    self.load_batch(batch)?;
-                }
-            }
-        }
-        Ok(read)
+    /// Replays the log in `dir` that follows `snapshot`, which must be loaded. `None` if the log has
+    /// no snapshot.
+    pub(super) fn load_log(&mut self, dir: &Path, snapshot: Option<SnapshotId>) -> Result<ReadLog, QuorumError> {
+        segments::read(dir, snapshot.unwrap_or(SnapshotId { end_offset: 0, epoch: 0 }), |batch| self.load_batch(batch))
     }
 
     pub(super) fn load_batch(&mut self, batch: LogBatch) -> Result<(), QuorumError> {
@@ -153,15 +107,4 @@ impl RecoveredMetadata {
         }
         Ok(())
     }
-}
-
-/// Returns the log's segments with their base offsets, oldest first.
-fn segments(dir: &Path) -> Result<Vec<(i64, PathBuf)>, StorageError> {
-    if !fs::is_dir(dir) {
-        return Ok(Vec::new());
-    }
-    let base_offset = |path: &PathBuf| path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok();
-    let mut segments: Vec<_> = fs::list(dir)?.into_iter().filter_map(|path| Some((base_offset(&path)?, path))).collect();
-    segments.sort_unstable();
-    Ok(segments)
 }

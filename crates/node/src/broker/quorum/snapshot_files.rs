@@ -8,10 +8,14 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use crate::raft::control::{BatchContent, LogBatch, RaftRecord, read_batches};
 use crate::raft::fetching::SnapshotRange;
 use crate::raft::snapshot::{Snapshot, SnapshotError, SnapshotId};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
+
+/// The first batch of a snapshot, which names the voters too, is not larger than this.
+const MAX_HEADER_BYTES: usize = 64 << 10;
 
 /// The snapshots in one directory.
 #[derive(Debug, Clone)]
@@ -66,9 +70,19 @@ impl SnapshotFiles {
         read_snapshot(&self.dir.join(id.file_name()))
     }
 
-    /// Returns the time of the last record that a snapshot covers, in milliseconds.
+    /// Returns the time of the last record that a snapshot covers, in milliseconds. Only the header
+    /// is read, because the quorum's thread must not wait for a large file.
     pub(super) fn last_contained_log_timestamp_ms(&self, id: SnapshotId) -> Result<i64, SnapshotFileError> {
-        Ok(self.read(id)?.last_contained_log_timestamp_ms)
+        let path = self.dir.join(id.file_name());
+        let mut bytes = vec![0; MAX_HEADER_BYTES];
+        let size_bytes = fs::read_at(&fs::open(&path)?, &path, &mut bytes, 0)?;
+        bytes.truncate(size_bytes);
+        if let Some(Ok(LogBatch { content: BatchContent::Control(records), .. })) = read_batches(&bytes.into()).next()
+            && let Some(&RaftRecord::SnapshotHeader { last_contained_log_timestamp_ms }) = records.first()
+        {
+            return Ok(last_contained_log_timestamp_ms);
+        }
+        Err(SnapshotFileError::Malformed { path, source: SnapshotError::NoHeader })
     }
 
     /// Returns the oldest and the newest snapshot.
@@ -99,8 +113,15 @@ impl SnapshotFiles {
         Ok(PartialSnapshot { id, file: fs::open_or_create(&part)?, path, part, size_bytes: 0, is_finished: false })
     }
 
-    pub(super) fn delete(&self, id: SnapshotId) -> Result<(), StorageError> {
-        fs::remove_file(&self.dir.join(id.file_name()))
+    /// Deletes the snapshots that end before `offset`. A leader takes its oldest snapshot for the
+    /// one at the start of its log, so it must have none that the log does not continue.
+    pub(super) fn delete_before(&self, offset: i64) -> Result<(), StorageError> {
+        let older: Vec<_> = self.list()?.into_iter().filter(|(id, _)| id.end_offset < offset).collect();
+        if !older.is_empty() {
+            // The snapshot that replaces them may have just got its name.
+            fs::sync_dir(&self.dir)?;
+        }
+        older.into_iter().try_for_each(|(id, _)| fs::remove_file(&self.dir.join(id.file_name())))
     }
 }
 
@@ -119,6 +140,11 @@ impl PartialSnapshot {
         fs::write_at(&self.file, &self.part, content, self.size_bytes)?;
         self.size_bytes += content.len() as u64;
         Ok(())
+    }
+
+    /// Reads what has arrived.
+    pub(super) fn read(&self) -> Result<Snapshot, SnapshotFileError> {
+        read_snapshot(&self.part)
     }
 
     /// Gives the snapshot its name; durable on return.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::metadata_log::METADATA_DIR;
-use super::recovery::{ReadLog, RecoveredMetadata};
+use super::recovery::RecoveredMetadata;
+use super::segments::ReadLog;
 use super::snapshot_files::{SnapshotFiles, read_snapshot};
 use super::{QuorumError, QuorumOptions, refusal, sole_node};
 use crate::common::uuid::Uuid;
@@ -73,7 +74,7 @@ impl StoredQuorum {
             whole.load_snapshot(&snapshots, id)?;
         }
         let mut committed = whole.clone();
-        let read = whole.load_log(&metadata_dir, start_offset)?;
+        let read = whole.load_log(&metadata_dir, newest)?;
         if whole.voters.latest().is_none() {
             let voters = configured_voters(options, &whole, was_voter)?;
             whole.voters.load_snapshot(start_offset, 0, voters);

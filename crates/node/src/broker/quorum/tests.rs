@@ -1,3 +1,5 @@
+mod interrupted;
+
 use std::path::Path;
 use std::sync::Mutex;
 

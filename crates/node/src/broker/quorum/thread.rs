@@ -568,6 +568,8 @@ impl QuorumThread {
     }
 
     fn note_snapshots(&mut self) -> Result<(), QuorumError> {
+        // The feed may have finished a snapshot after a newer one from the leader replaced the log.
+        self.snapshots.delete_before(self.log.start_offset())?;
         self.engine.set_snapshots(self.snapshots.range()?);
         Ok(())
     }

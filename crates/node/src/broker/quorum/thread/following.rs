@@ -9,9 +9,10 @@ use crate::broker::quorum::snapshot_files::PartialSnapshot;
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::engine::{Event, FetchTarget};
 use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchError};
-use crate::raft::log::{RaftLog, RaftLogError};
+use crate::raft::log::RaftLogError;
 use crate::raft::snapshot::SnapshotId;
 use crate::raft::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
+use crate::storage::errors::StorageError;
 use crate::storage::meta_properties::META_PROPERTIES;
 
 /// The longest pause between two fetches that fail.
@@ -180,8 +181,22 @@ impl QuorumThread {
     pub(super) fn begin_snapshot(&mut self, id: SnapshotId) -> Result<(), QuorumError> {
         if self.fetching.snapshot.as_ref().is_none_or(|snapshot| snapshot.id != id) {
             tracing::info!(end_offset = id.end_offset, epoch = id.epoch, "fetching a metadata snapshot from the leader");
-            self.fetching.snapshot = Some(self.snapshots.begin(id)?);
+            match self.snapshots.begin(id) {
+                Ok(snapshot) => self.fetching.snapshot = Some(snapshot),
+                Err(error) => return self.give_up_snapshot(error),
+            }
         }
+        Ok(())
+    }
+
+    /// Tries the snapshot again later if the disk had no space for it. Any other error is fatal.
+    fn give_up_snapshot(&mut self, error: StorageError) -> Result<(), QuorumError> {
+        if !error.is_full() {
+            return Err(error.into());
+        }
+        tracing::error!(%error, "no space for a metadata snapshot, trying again");
+        self.fetching.snapshot = None;
+        self.fetch_failed();
         Ok(())
     }
 
@@ -201,14 +216,8 @@ impl QuorumThread {
         self.fetching.failures = 0;
         self.handle(Event::SnapshotPartFetched { epoch: part.leader.epoch })?;
         let Some(snapshot) = &mut self.fetching.snapshot else { return Ok(()) };
-        match snapshot.append(&part.content) {
-            Err(error) if error.is_full() => {
-                tracing::error!(%error, "no space for a metadata snapshot, trying again");
-                self.fetching.snapshot = None;
-                self.fetch_failed();
-                return Ok(());
-            }
-            appended => appended?,
+        if let Err(error) = snapshot.append(&part.content) {
+            return self.give_up_snapshot(error);
         }
         if snapshot.size_bytes >= part.size_bytes { self.install_snapshot() } else { Ok(()) }
     }
@@ -218,23 +227,20 @@ impl QuorumThread {
     fn install_snapshot(&mut self) -> Result<(), QuorumError> {
         let Some(snapshot) = self.fetching.snapshot.take() else { return Ok(()) };
         let id = snapshot.id;
-        snapshot.finish()?;
-        let content = match self.snapshots.read(id) {
+        // A start trusts the newest snapshot, so the file gets its name only after the checks.
+        let content = match snapshot.read() {
             Ok(content) => content,
             Err(error) => {
                 tracing::error!(%error, "the leader's metadata snapshot is damaged, fetching it again");
-                self.snapshots.delete(id)?;
                 self.fetch_failed();
                 return Ok(());
             }
         };
+        if let Err(error) = snapshot.finish() {
+            return self.give_up_snapshot(error);
+        }
         let voters = (content.kraft_version, content.voters.or_else(|| self.static_voters.clone()));
         let commands = self.engine.install_snapshot(id, voters, &mut self.log, self.clock.monotonic_ms())?;
-        if self.log.start_offset() == id.end_offset {
-            for (older, _) in self.snapshots.list()?.into_iter().filter(|(older, _)| *older < id) {
-                self.snapshots.delete(older)?;
-            }
-        }
         self.note_snapshots()?;
         self.carry_out(commands)
     }

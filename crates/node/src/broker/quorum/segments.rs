@@ -1,0 +1,148 @@
+//! Finds the part of the metadata log on disk that continues the newest snapshot, and removes the
+//! rest.
+//!
+//! A kill or a power cut can interrupt the installation of a snapshot, a truncation or the cleaning
+//! of the log, and keep any subset of the segments that were to go. So neither the length of the
+//! log nor the names of its files prove that it belongs to the snapshot. Source:
+//! `KafkaRaftLog.truncateToLatestSnapshot`.
+//!
+//! Invariant: a record after the snapshot counts only if the log has the snapshot's last record,
+//! with the same epoch, or begins where the snapshot ends. Invariant: [`read`] changes nothing.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::QuorumError;
+use crate::raft::control::{LogBatch, read_batches};
+use crate::raft::snapshot::SnapshotId;
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::inspect::{InspectError, LogFile};
+
+/// The part of the log that continues a snapshot.
+#[derive(Debug)]
+pub(super) struct ReadLog {
+    /// The base offset of its first segment, or the snapshot's end if it has none.
+    pub(super) start_offset: i64,
+    /// The offset after its last record.
+    pub(super) end_offset: i64,
+    /// The size of the batches after the snapshot.
+    pub(super) size_bytes: u64,
+    /// The segments that do not belong to it, oldest first.
+    surplus: Vec<PathBuf>,
+    /// The segments before its last one that have bytes after their last batch, each with the size
+    /// without those bytes.
+    overlong: Vec<(PathBuf, u64)>,
+}
+
+impl ReadLog {
+    /// Removes from `dir` what does not belong to the log. Recovery would take it for a part of the
+    /// log, or cut the log there.
+    pub(super) fn remove_the_rest(&self, dir: &Path) -> Result<(), StorageError> {
+        for (path, size_bytes) in &self.overlong {
+            let file = fs::open_for_writing(path)?;
+            fs::set_len(&file, path, *size_bytes)?;
+            fs::sync(&file, path)?;
+        }
+        if self.surplus.is_empty() {
+            return Ok(());
+        }
+        // The last process may have ended before the name of its newest snapshot was durable.
+        fs::sync_dir(dir)?;
+        for path in self.surplus.iter().rev() {
+            tracing::info!(path = %path.display(), "deleting a segment that does not continue the newest metadata snapshot");
+            fs::remove_file(path)?;
+        }
+        fs::sync_dir(dir)
+    }
+}
+
+/// Segments that follow each other without a gap.
+struct Run {
+    /// The index of the first one.
+    first: usize,
+    start_offset: i64,
+    end_offset: i64,
+    /// Whether the records from the snapshot's end on follow from the snapshot.
+    continues: bool,
+    /// For each segment, the size of its whole batches if the file is longer.
+    lengths: Vec<Option<u64>>,
+}
+
+impl Run {
+    fn new(first: usize, start_offset: i64, snapshot: SnapshotId) -> Run {
+        Run { first, start_offset, end_offset: start_offset, continues: start_offset == snapshot.end_offset, lengths: Vec::new() }
+    }
+}
+
+/// Reads the log in `dir`, and passes the batches that follow `snapshot` to `load`.
+pub(super) fn read(
+    dir: &Path,
+    snapshot: SnapshotId,
+    mut load: impl FnMut(LogBatch) -> Result<(), QuorumError>,
+) -> Result<ReadLog, QuorumError> {
+    let mut segments = list(dir)?;
+    let mut run = Run::new(0, segments.first().map_or(snapshot.end_offset, |(base_offset, _)| *base_offset), snapshot);
+    let (mut size_bytes, mut is_stale) = (0, false);
+    for (index, (base_offset, path)) in segments.iter().enumerate() {
+        if *base_offset != run.end_offset {
+            if *base_offset > snapshot.end_offset || size_bytes > 0 {
+                break;
+            }
+            // The snapshot holds everything up to this segment, so nothing is missing.
+            (run, is_stale) = (Run::new(index, *base_offset, snapshot), false);
+        }
+        let file = LogFile::open(path)?;
+        let (mut batches, mut length) = (file.batches(0, file.size_bytes()), 0);
+        loop {
+            let found = match batches.next_batch() {
+                Ok(Some(found)) if found.header.base_offset == run.end_offset && batches.is_valid(&found)? => found,
+                Err(InspectError::Storage(error)) => return Err(error.into()),
+                // Recovery cuts the segment here.
+                _ => break,
+            };
+            let (epoch, end_offset) = (found.header.partition_leader_epoch, found.header.last_offset() + 1);
+            if end_offset == snapshot.end_offset {
+                run.continues = epoch == snapshot.epoch;
+            } else if end_offset > snapshot.end_offset {
+                is_stale |= epoch < snapshot.epoch;
+                run.continues &= !is_stale;
+                if run.continues {
+                    let bytes = match batches.bytes(&found) {
+                        Ok(bytes) => Bytes::from(bytes),
+                        Err(InspectError::Storage(error)) => return Err(error.into()),
+                        Err(_) => break,
+                    };
+                    size_bytes += bytes.len() as u64;
+                    read_batches(&bytes).try_for_each(|batch| load(batch?))?;
+                }
+            }
+            (run.end_offset, length) = (end_offset, batches.position());
+        }
+        run.lengths.push((length < file.size_bytes()).then_some(length));
+    }
+    if run.start_offset > snapshot.end_offset && !is_stale {
+        return Err(QuorumError::NoSnapshot { start_offset: run.start_offset });
+    }
+    if !run.continues {
+        run = Run::new(0, snapshot.end_offset, snapshot);
+    }
+    let kept: Vec<_> = segments.drain(run.first..run.first + run.lengths.len()).collect();
+    // Recovery cuts the last segment itself.
+    run.lengths.pop();
+    let overlong = kept.into_iter().zip(run.lengths).filter_map(|((_, path), length)| Some((path, length?))).collect();
+    let surplus = segments.into_iter().map(|(_, path)| path).collect();
+    Ok(ReadLog { start_offset: run.start_offset, end_offset: run.end_offset, size_bytes, surplus, overlong })
+}
+
+/// Returns the log's segments with their base offsets, oldest first.
+fn list(dir: &Path) -> Result<Vec<(i64, PathBuf)>, StorageError> {
+    if !fs::is_dir(dir) {
+        return Ok(Vec::new());
+    }
+    let base_offset = |path: &PathBuf| path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok();
+    let mut segments: Vec<_> = fs::list(dir)?.into_iter().filter_map(|path| Some((base_offset(&path)?, path))).collect();
+    segments.sort_unstable();
+    Ok(segments)
+}
