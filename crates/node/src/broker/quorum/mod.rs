@@ -293,6 +293,18 @@ impl Quorum {
             .into());
         }
 
+        // A killed process leaves records and a vote that are readable but perhaps not durable, and
+        // the other nodes will take them for promises. The only voter syncs with its first commit.
+        let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
+        if !is_alone {
+            log.flush()?;
+            fs::sync_dir(&metadata_dir)?;
+        }
+        // The format step creates the log's directory only if it writes a snapshot there.
+        if quorum_state.is_none() && newest.is_none() {
+            fs::sync_dir(dir)?;
+        }
+
         let mut random = options.random;
         let last_epoch = log.last_epoch().max(newest.map_or(0, |id| id.epoch));
         let log_end = LogEnd { last_epoch, end_offset: log.end_offset() };
