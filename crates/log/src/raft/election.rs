@@ -41,6 +41,10 @@ impl Engine {
     pub fn vote(&mut self, asked: VoteAsked, now_ms: u64) -> (VoteAnswer, Vec<Command>) {
         let mut commands = Vec::new();
         let VoteAsked { epoch, candidate, voter, log_end, pre_vote } = asked;
+        if self.is_asked_by_other_quorum(voter) {
+            // Neither quorum may learn the other's epoch or leader.
+            return (VoteAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None, granted: false }, commands);
+        }
         // A candidate has raised its epoch above that of its log; a prospective one has not yet.
         let is_illegal = if pre_vote { log_end.last_epoch > epoch } else { log_end.last_epoch >= epoch };
         if is_illegal || log_end.end_offset < 0 || log_end.last_epoch < 0 {
@@ -157,7 +161,9 @@ impl Engine {
         now_ms: u64,
         commands: &mut Vec<Command>,
     ) -> bool {
-        if epoch < self.epoch || error == ErrorCode::UnknownLeaderEpoch {
+        // Differs: Kafka also learns from a node that is not the voter which it has asked. Such a
+        // node may lead a quorum of its own.
+        if epoch < self.epoch || matches!(error, ErrorCode::UnknownLeaderEpoch | ErrorCode::InvalidVoterKey) {
             return true;
         }
         let was_out_of_date = epoch > self.epoch || matches!(error, ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower);
@@ -265,6 +271,10 @@ impl Engine {
         if !self.is_voter() {
             // It was one when it asked for votes; the voters have changed since.
             self.state = EpochState::Unattached { leader_id: self.leader_id(), voted: self.voted(), election_deadline_ms: NEVER };
+            return;
+        }
+        if self.is_only_voter() {
+            self.become_candidate(now_ms, commands);
             return;
         }
         let (leader_id, voted) = (self.leader_id(), self.voted());

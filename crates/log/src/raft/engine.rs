@@ -142,6 +142,8 @@ pub struct Engine {
     pub(super) hurried_epoch: i32,
     /// The voters that know no leader of `.0` either.
     pub(super) leaderless: (i32, BTreeSet<i32>),
+    /// Whether this replica has had no [`Event::Tick`] yet.
+    is_starting: bool,
     random: Random,
 }
 
@@ -191,6 +193,7 @@ impl Engine {
             high_watermark: None,
             hurried_epoch: -1,
             leaderless: (epoch, BTreeSet::new()),
+            is_starting: true,
             random,
         }
     }
@@ -305,6 +308,13 @@ impl Engine {
         self.voters.latest().is_some_and(|voters| voters.is_only(self.options.local))
     }
 
+    /// Returns whether a request to `voter` comes from another quorum than this replica's: this one
+    /// is the only voter, and the sender does not know it by its directory.
+    #[doc(hidden)]
+    pub fn is_asked_by_other_quorum(&self, voter: Option<ReplicaKey>) -> bool {
+        self.is_only_voter() && voter != Some(self.options.local)
+    }
+
     pub(super) fn election_deadline(&mut self, now_ms: u64) -> u64 {
         now_ms + self.options.election_timeout_ms + self.random.below(self.options.election_timeout_ms.max(1))
     }
@@ -355,8 +365,9 @@ impl Engine {
     }
 
     fn tick(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
-        // Nobody else could be elected, and nobody must be asked: no reason to wait.
-        if self.is_only_voter() && !self.is_leader() {
+        // The only voter has nobody to ask, so it does not wait at its start. Later it does: another
+        // node has deposed it, and must not be deposed in turn while it leads.
+        if std::mem::take(&mut self.is_starting) && self.is_only_voter() && !self.is_leader() {
             self.become_candidate(now_ms, commands);
             return;
         }

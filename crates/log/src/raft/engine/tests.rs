@@ -435,3 +435,29 @@ fn voters_that_know_no_leader_elect_one_at_once() {
         assert_eq!(engine.next_deadline_ms(), Some(deadline));
     }
 }
+
+#[test]
+fn the_only_voter_does_not_depose_a_leader_that_it_follows() {
+    let mut engine = engine(1, &[1], None, EMPTY);
+    engine.handle(Event::Tick, 0);
+    engine.handle(Event::LeaderAnnounced { leader_id: 2, epoch: 7 }, 10);
+    assert_eq!(engine.handle(Event::Tick, 11), []);
+    assert_eq!(engine.leader_id(), Some(2));
+    engine.handle(Event::Tick, 2010);
+    assert_eq!((engine.is_leader(), engine.epoch()), (true, 8), "that leader has not answered");
+}
+
+#[test]
+fn two_quorums_learn_nothing_from_each_other() {
+    let other_disk = ReplicaKey { id: 1, directory_id: Uuid::from_u128(5) };
+    let mut alone = engine(1, &[1], None, LogEnd { last_epoch: 4, end_offset: 10 });
+    alone.handle(Event::Tick, 0);
+    for (epoch, voter) in [(2, other_disk), (9, other_disk), (9, ReplicaKey { id: 1, directory_id: Uuid::ZERO })] {
+        let asked = VoteAsked { epoch, candidate: key(2), voter: Some(voter), log_end: EMPTY, pre_vote: false };
+        let (answer, commands) = alone.vote(asked, 0);
+        assert_eq!((answer.error, answer.leader_id, commands), (ErrorCode::InvalidVoterKey, None, vec![]));
+    }
+    let (mut leader, _, now) = leader_of_three();
+    leader.handle(Event::AnnouncementAnswered { error: ErrorCode::InvalidVoterKey, epoch: 9, leader_id: Some(2) }, now);
+    assert!(leader.is_leader());
+}

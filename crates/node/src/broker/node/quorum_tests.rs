@@ -1,6 +1,8 @@
 //! Several nodes in one process, whose controllers talk over loopback: elections, followers that
 //! were away, records that never became committed.
 
+mod faults;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,7 +16,7 @@ use crate::broker::context::{Node, Role};
 use crate::broker::controller_link::link::connection_options;
 use crate::broker::dispatch;
 use crate::broker::net::connection;
-use crate::broker::quorum::{MetadataLogConfig, Quorum, QuorumOptions};
+use crate::broker::quorum::{MetadataLogConfig, Quorum, QuorumError, QuorumOptions};
 use crate::broker::request_context::{ListenerKind, Peer, Principal};
 use crate::client::conn::Connection;
 use crate::common::clock::SystemClock;
@@ -22,6 +24,7 @@ use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use crate::metadata::image::MetadataImage;
+use crate::metadata::publisher::Publisher;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::AlterClientQuotasRequest;
 use crate::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -121,6 +124,17 @@ impl Cluster {
     }
 
     fn start_node(&mut self, index: usize) {
+        self.start_publishing(index, Vec::new());
+    }
+
+    fn start_publishing(&mut self, index: usize, publishers: Vec<Arc<dyn Publisher>>) {
+        let (parts, quorum) = self.open(index).expect("opened");
+        let node = parts.start(quorum, None, publishers).expect("started");
+        self.ports[index].lead_to(Some(Arc::clone(&node)));
+        self.nodes[index] = Some(node);
+    }
+
+    fn open(&self, index: usize) -> Result<(NodeParts, Quorum), QuorumError> {
         let is_voter = index < self.voters;
         let port = self.ports[index].number;
         let servers: Vec<String> = self.ports[..self.voters].iter().map(|port| format!("127.0.0.1:{}", port.number)).collect();
@@ -147,10 +161,7 @@ impl Cluster {
         let parts = NodeParts::new(dynamic_config, clock);
         let options = parts.quorum_options(Random::from_entropy());
         let log_config = MetadataLogConfig { segment_bytes: 2000, ..options.log_config };
-        let quorum = Quorum::open(QuorumOptions { joins_others: true, log_config, ..options }).expect("opened");
-        let node = parts.start(quorum, None, Vec::new()).expect("started");
-        self.ports[index].lead_to(Some(Arc::clone(&node)));
-        self.nodes[index] = Some(node);
+        Ok((parts, Quorum::open(QuorumOptions { joins_others: true, log_config, ..options })?))
     }
 
     /// Ends a node in good order.

@@ -57,7 +57,7 @@ use self::metadata_log::MetadataLog;
 pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig};
 use self::peers::{PeerOptions, Peers};
 pub use self::snapshot_files::SnapshotFileError;
-use self::stored::{QUORUM_STATE, StoredQuorum};
+use self::stored::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::broker::controller_link::link::ControllerLink;
 use crate::client::nodes::NodeConnections;
@@ -336,7 +336,7 @@ impl Quorum {
                 metadata: committed,
                 snapshots,
                 policy: options.snapshot_policy,
-                quorum_state_path: metadata_dir.join(QUORUM_STATE),
+                dir: metadata_dir,
                 controller: ControllerParameters {
                     cluster_id: meta.cluster_id,
                     schema: options.schema,

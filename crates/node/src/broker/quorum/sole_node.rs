@@ -1,6 +1,7 @@
-//! Checks that a node which runs without `process.roles` is its whole cluster. Such a node listens to
-//! no other controllers, so it could not be one of several: it would wait for votes for ever, or go
-//! on alone in the metadata log that it shares with others.
+//! Checks that a node which would be its whole quorum may be that. A node without `process.roles`
+//! listens to no other controllers, so it could not be one of several: it would wait for votes for
+//! ever, or go on alone in the metadata log that it shares with others. And no node may found a
+//! cluster that exists already.
 //!
 //! The quorum refuses the metadata directory before it writes anything there.
 
@@ -10,6 +11,11 @@ use std::path::Path;
 use crate::metadata::image::MetadataImage;
 use crate::protocol::messages::LeaderChangeMessage;
 use crate::raft::quorum_state::QuorumState;
+use crate::storage::fs;
+
+/// The file in the log's directory which says that the cluster has another quorum. Apache Kafka
+/// ignores it.
+const OTHER_QUORUM: &str = "other-quorum";
 
 /// The node belongs to a cluster of several nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +31,32 @@ impl OtherNodes {
         let advice = "start this node with the properties file that it has in its cluster (--config FILE), or a new cluster in an empty \
                       directory (--data DIR)";
         OtherNodes { found, advice: advice.to_owned() }
+    }
+}
+
+/// Returns why the only voter of the log in `dir` must stop: `leader_id` leads the cluster's real
+/// quorum. The reason is stored, because with each restart the node would serve an empty cluster for
+/// a moment, and raise its epoch towards that of the real one.
+pub(super) fn note_other_quorum(dir: &Path, leader_id: i32) -> OtherNodes {
+    if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
+        tracing::error!(%error, "cannot note that the cluster has another quorum");
+    }
+    other_quorum(dir)
+}
+
+/// Checks that no leader of another quorum has claimed the node whose log is in `dir`.
+pub(super) fn check_no_other_quorum(dir: &Path) -> Result<(), OtherNodes> {
+    if fs::exists(&dir.join(OTHER_QUORUM)) { Err(other_quorum(dir)) } else { Ok(()) }
+}
+
+fn other_quorum(dir: &Path) -> OtherNodes {
+    OtherNodes {
+        found: "this node was formatted as the only controller, but its cluster has a quorum that knows it with another disk".to_owned(),
+        advice: format!(
+            "to join that quorum, empty this node's directories and run kafka-storage format without --standalone (with \
+             --no-initial-controllers unless controller.quorum.voters is set); if the other quorum is the wrong one, stop it and delete {}",
+            dir.join(OTHER_QUORUM).display()
+        ),
     }
 }
 

@@ -46,6 +46,7 @@ impl StoredQuorum {
         let metadata_dir = dir.join(METADATA_DIR);
         let local = ReplicaKey { id: node_id, directory_id };
 
+        sole_node::check_no_other_quorum(&metadata_dir)?;
         let quorum_state_path = metadata_dir.join(QUORUM_STATE);
         // A node that waits for its cluster's controllers has this file too, but without a leader,
         // a vote or voters.

@@ -35,6 +35,7 @@ use super::metadata_log::MetadataLog;
 use super::peers::{Notice, Peers};
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
+use super::stored::QUORUM_STATE;
 use super::{BrokerOptions, QuorumError};
 use crate::common::clock::Clock;
 use crate::common::histogram::Histogram;
@@ -90,7 +91,8 @@ pub(super) struct QuorumThread {
     pub(super) published_offset: watch::Receiver<i64>,
     snapshots: SnapshotFiles,
     policy: SnapshotPolicy,
-    quorum_state_path: PathBuf,
+    /// The directory of the log.
+    dir: PathBuf,
     pub(super) leader: watch::Sender<QuorumLeader>,
     pub(super) kraft_version: Arc<AtomicI16>,
     pub(super) failure: watch::Sender<Option<String>>,
@@ -144,7 +146,8 @@ pub(super) struct OpenedQuorum {
     pub(super) metadata: RecoveredMetadata,
     pub(super) snapshots: SnapshotFiles,
     pub(super) policy: SnapshotPolicy,
-    pub(super) quorum_state_path: PathBuf,
+    /// The directory of the log.
+    pub(super) dir: PathBuf,
     pub(super) bytes_since_snapshot: u64,
     pub(super) controller: ControllerParameters,
     pub(super) endpoint: VoterEndpoint,
@@ -187,7 +190,7 @@ impl QuorumThread {
             published_offset,
             snapshots: parts.snapshots,
             policy: parts.policy,
-            quorum_state_path: parts.quorum_state_path,
+            dir: parts.dir,
             leader: watch::Sender::new(QuorumLeader { id: -1, epoch: -1, address: None }),
             kraft_version: Arc::new(AtomicI16::new(kraft_version)),
             failure: watch::Sender::new(None),
@@ -464,7 +467,7 @@ impl QuorumThread {
         let state = self.unwritten_state.take();
         if state.is_some() || !self.engine.is_flushed() {
             let state = state.map(|state| self.state_text(&state));
-            let (log, path) = (&mut self.log, &self.quorum_state_path);
+            let (log, path) = (&mut self.log, &self.dir.join(QUORUM_STATE));
             let persist = || {
                 std::thread::scope(|scope| {
                     let persisted = state.map(|text| scope.spawn(move || fs::write_atomically(path, text.as_bytes())));
@@ -557,7 +560,7 @@ impl QuorumThread {
     /// what is in it.
     fn persist(&mut self, state: QuorumState) -> Result<(), QuorumError> {
         self.unwritten_state = None;
-        fs::write_atomically(&self.quorum_state_path, self.state_text(&state).as_bytes())?;
+        fs::write_atomically(&self.dir.join(QUORUM_STATE), self.state_text(&state).as_bytes())?;
         Ok(())
     }
 

@@ -2,8 +2,8 @@
 //! requests in Kafka's `KafkaRaftClient`.
 
 use super::QuorumThread;
-use crate::broker::quorum::QuorumError;
 use crate::broker::quorum::messages::{Address, Announcement, Answered, LeaderAnswer, PeerRequest, Reply};
+use crate::broker::quorum::{QuorumError, sole_node};
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::engine::Event;
 use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
@@ -49,11 +49,17 @@ impl QuorumThread {
                 self.reply_with_leader(reply, error);
             }
             PeerRequest::LeaderAnnounced { announcement, reply } => {
+                if self.engine.is_asked_by_other_quorum(announcement.voter) {
+                    return self.answer_other_quorum(&announcement, reply);
+                }
                 let event = Event::LeaderAnnounced { leader_id: announcement.leader_id, epoch: announcement.epoch };
                 let error = self.hear_of_leader(&announcement, event)?;
                 self.reply_with_leader(reply, error);
             }
             PeerRequest::LeaderResigned { announcement, successors, reply } => {
+                if self.engine.is_asked_by_other_quorum(successors.iter().copied().find(|voter| voter.id == self.node_id)) {
+                    return self.answer_other_quorum(&announcement, reply);
+                }
                 let event = Event::LeaderResigned { leader_id: announcement.leader_id, epoch: announcement.epoch, successors };
                 let error = self.hear_of_leader(&announcement, event)?;
                 self.reply_with_leader(reply, error);
@@ -86,6 +92,18 @@ impl QuorumThread {
         };
         if let Some((_, reply)) = self.voter_change.take() {
             let _ = reply.send(result);
+        }
+    }
+
+    /// Answers the leader of another quorum with this cluster's ID, without a word about this one.
+    /// If that leader counts this node among its voters, this node should never have founded a
+    /// quorum, and stops.
+    fn answer_other_quorum(&self, announcement: &Announcement, reply: Reply<LeaderAnswer>) -> Result<(), QuorumError> {
+        self.reply(reply, None, LeaderAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None });
+        let is_meant = announcement.voter.is_some_and(|voter| voter.id == self.node_id);
+        match is_meant && announcement.leader_id >= 0 && announcement.leader_id != self.node_id {
+            true => Err(sole_node::note_other_quorum(&self.dir, announcement.leader_id).into()),
+            false => Ok(()),
         }
     }
 
