@@ -204,7 +204,7 @@ fn what_was_aborted_stays_so_without_the_index_of_it() {
 }
 
 #[test]
-fn a_torn_metadata_log_is_cut_and_the_logs_that_it_no_longer_knows_are_kept() {
+fn a_damaged_metadata_log_is_cut_only_on_request_and_the_logs_that_it_no_longer_knows_are_kept() {
     let (_keep, dir) = killed_broker();
     let metadata = dir.join("__cluster_metadata-0/00000000000000000000.log");
     let batches = batches(&metadata);
@@ -220,6 +220,10 @@ fn a_torn_metadata_log_is_cut_and_the_logs_that_it_no_longer_knows_are_kept() {
             fs::write(damaged.join("__cluster_metadata-0/00000000000000000000.log"), torn).expect("written");
             // A snapshot that was being written.
             fs::write(damaged.join("__cluster_metadata-0/00000000000000000009-0000000001.checkpoint.part"), b"half").expect("written");
+            let error = refused(&damaged);
+            assert!(error.contains("delete its file committed-offset"), "{error}");
+            // Without that file the log looks as if the batch had been torn before its sync.
+            fs::remove_file(damaged.join("__cluster_metadata-0/committed-offset")).expect("removed");
             let broker = Broker::start_in(&damaged);
             let mut connection = broker.connect();
             let known = connection

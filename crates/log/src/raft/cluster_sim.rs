@@ -84,12 +84,14 @@ struct Replica {
     epoch: i32,
     /// The last high watermark that this process has told.
     high_watermark: i64,
+    /// What its last process knew to be committed.
+    committed: i64,
 }
 
 impl Replica {
     fn new(key: ReplicaKey) -> Replica {
         let (log, snapshots) = (MemoryLog::default(), Vec::new());
-        Replica { key, log, snapshots, quorum_state: None, engine: None, fetches: 0, epoch: 0, high_watermark: 0 }
+        Replica { key, log, snapshots, quorum_state: None, engine: None, fetches: 0, epoch: 0, high_watermark: 0, committed: 0 }
     }
 
     fn tell_snapshots(&mut self) {
@@ -205,7 +207,8 @@ impl Sim {
         voters.load_snapshot(latest.end_offset, 1, Some(self.snapshot_voters.get(&latest).unwrap_or(&self.voters).clone()));
         replica.log.batches().for_each(|batch| note_voters(&mut voters, batch));
         let log_end = LogEnd { last_epoch: replica.log.last_epoch().max(latest.epoch), end_offset: replica.log.end_offset() };
-        let engine = Engine::new(RaftOptions::new(replica.key), replica.quorum_state, log_end, voters, Random::new(seed), self.now_ms);
+        let mut engine = Engine::new(RaftOptions::new(replica.key), replica.quorum_state, log_end, voters, Random::new(seed), self.now_ms);
+        engine.set_committed_offset(replica.committed);
         assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} fell over a restart");
         (replica.engine, replica.high_watermark) = (Some(engine), 0);
         replica.tell_snapshots();
@@ -217,7 +220,8 @@ impl Sim {
 
     fn crash(&mut self, id: i32) {
         let replica = self.replicas.get_mut(&id).expect("a replica");
-        if replica.engine.take().is_some() {
+        if let Some(engine) = replica.engine.take() {
+            replica.committed = engine.committed_offset();
             replica.log.crash(&mut self.random);
             match self.broken {
                 Some(BrokenDisk::ForgetsVotes) => {

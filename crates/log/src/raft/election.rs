@@ -173,7 +173,7 @@ impl Engine {
 
     /// Takes over a newer epoch, or the leader of this one if none was known.
     pub(super) fn learn_epoch(&mut self, leader_id: Option<i32>, epoch: i32, now_ms: u64, commands: &mut Vec<Command>) {
-        if epoch < self.epoch {
+        if epoch < self.epoch || leader_id.is_some_and(|id| self.refused_leader == Some((id, epoch))) {
             return;
         }
         if leader_id == Some(self.options.local.id) {
@@ -236,6 +236,23 @@ impl Engine {
         if let EpochState::Follower { fetch_deadline_ms, has_fetched, .. } = &mut self.state {
             (*fetch_deadline_ms, *has_fetched) = ((*fetch_deadline_ms).min(turn_ms), false);
         }
+    }
+
+    /// Leaves a leader that lacks committed records, and looks for another one or stands for
+    /// election. A replica that can never vote also leaves that leader's epoch, which the right
+    /// leader may not have reached.
+    #[doc(hidden)]
+    pub fn refuse_leader(&mut self, may_vote: bool, now_ms: u64) -> Vec<Command> {
+        let mut commands = Vec::new();
+        let EpochState::Follower { leader_id, voted, .. } = self.state else { return commands };
+        self.refused_leader = Some((leader_id, self.epoch));
+        if !may_vote {
+            self.epoch = self.log_end.last_epoch;
+        }
+        let election_deadline_ms = if self.is_voter() { self.election_deadline(now_ms) } else { NEVER };
+        self.state = EpochState::Unattached { leader_id: None, voted, election_deadline_ms };
+        self.persist(&mut commands);
+        commands
     }
 
     /// Another voter knows no leader either. Once this holds for a majority, nobody has to wait for

@@ -10,8 +10,8 @@
 //! or before a record that is. The high watermark is the first offset that is not committed.
 //!
 //! Invariant: at most one vote an epoch, persisted before it is sent. Invariant: the high watermark
-//! never falls, and passes only committed records. Source: Kafka's `KafkaRaftClient` and
-//! `QuorumState`.
+//! never falls, and passes only committed records. Invariant: no leader makes a replica give up a
+//! record that it knows to be committed. Source: Kafka's `KafkaRaftClient` and `QuorumState`.
 
 use std::collections::BTreeSet;
 
@@ -137,6 +137,11 @@ pub struct Engine {
     /// `None` until this replica knows of a committed record, and again from an election on until
     /// the new leader has committed one.
     pub(super) high_watermark: Option<i64>,
+    /// The highest high watermark that this replica has known, also before a restart. The log is
+    /// never cut or replaced below it.
+    pub(super) committed: i64,
+    /// The leader that lacks committed records, and its epoch. This replica does not follow it.
+    pub(super) refused_leader: Option<(i32, i32)>,
     /// The last epoch whose leader ended, or that began without one. This replica stands for election
     /// early once in it.
     pub(super) hurried_epoch: i32,
@@ -191,6 +196,8 @@ impl Engine {
             log_end,
             flushed: log_end.end_offset,
             high_watermark: None,
+            committed: 0,
+            refused_leader: None,
             hurried_epoch: -1,
             leaderless: (epoch, BTreeSet::new()),
             is_starting: true,
@@ -208,6 +215,20 @@ impl Engine {
     /// sent to the latest.
     pub fn set_snapshots(&mut self, snapshots: SnapshotRange) {
         self.snapshots = snapshots;
+        self.set_committed_offset(snapshots.latest.map_or(0, |latest| latest.end_offset));
+    }
+
+    /// Tells that everything below `offset` was known to be committed before the start.
+    #[doc(hidden)]
+    pub fn set_committed_offset(&mut self, offset: i64) {
+        self.committed = self.committed.max(offset);
+    }
+
+    /// Returns the offset below which everything is committed and on this replica's disk. Unlike the
+    /// high watermark, it survives an election.
+    #[doc(hidden)]
+    pub fn committed_offset(&self) -> i64 {
+        self.committed.min(self.flushed)
     }
 
     /// Returns this replica's own key.
@@ -429,6 +450,7 @@ impl Engine {
     pub(super) fn raise_high_watermark(&mut self, offset: i64, commands: &mut Vec<Command>) {
         if self.high_watermark.is_none_or(|known| offset > known) {
             self.high_watermark = Some(offset);
+            self.set_committed_offset(offset);
             commands.push(Command::HighWatermark(offset));
         }
     }

@@ -132,7 +132,9 @@ impl Engine {
         }
     }
 
-    /// Takes over what another node answered to `asked`, this replica's fetch.
+    /// Takes over what another node answered to `asked`, this replica's fetch. If the leader lacks
+    /// committed records, the log stays as it is and the result is
+    /// [`FetchError::TruncationBelowHighWatermark`].
     pub fn take_fetched(
         &mut self,
         asked: &FetchAsked,
@@ -153,11 +155,22 @@ impl Engine {
         }
         match answer.content {
             FetchedContent::Diverging(end) => self.truncate(end, log)?,
-            FetchedContent::Snapshot(id) => commands.push(Command::FetchSnapshot(id)),
+            FetchedContent::Snapshot(id) if self.holds(id, log)? => {
+                tracing::debug!(end_offset = id.end_offset, epoch = id.epoch, "the leader offers a snapshot of what this replica has");
+                return Ok(commands);
+            }
+            FetchedContent::Snapshot(id) => {
+                // Committed records are the same everywhere, so their epochs grow with their offsets.
+                if id.end_offset <= self.committed || Some(id.epoch) < self.epoch_before(self.committed, log)? {
+                    return Err(FetchError::TruncationBelowHighWatermark { offset: id.end_offset, high_watermark: self.committed });
+                }
+                commands.push(Command::FetchSnapshot(id));
+            }
             FetchedContent::Records(records) => {
                 if !self.append_fetched(&records, log)? {
                     return Ok(commands);
                 }
+                self.refused_leader = None;
                 if let Some(offset) = answer.high_watermark {
                     self.raise_high_watermark(offset.min(self.log_end.end_offset), &mut commands);
                 }
@@ -165,6 +178,21 @@ impl Engine {
         }
         self.leader_answered(now_ms);
         Ok(commands)
+    }
+
+    /// Returns whether this replica has the last record of a snapshot, and so all records in it.
+    fn holds(&self, id: SnapshotId, log: &impl RaftLog) -> Result<bool, RaftLogError> {
+        Ok(self.epoch_before(id.end_offset, log)? == Some(id.epoch))
+    }
+
+    /// Returns the epoch of the record before `offset`; `None` if this replica does not know it.
+    fn epoch_before(&self, offset: i64, log: &impl RaftLog) -> Result<Option<i32>, RaftLogError> {
+        if offset <= log.start_offset() || offset > log.end_offset() {
+            let snapshots = [self.snapshots.earliest, self.snapshots.latest];
+            return Ok(snapshots.into_iter().flatten().find(|id| id.end_offset == offset).map(|id| id.epoch));
+        }
+        let bytes = log.read(offset - 1, 1)?;
+        Ok(read_batches(&bytes).next().and_then(Result::ok).map(|batch| batch.epoch))
     }
 
     /// Notes that a follower's leader is there.
@@ -183,8 +211,8 @@ impl Engine {
             epoch if local.last_epoch == epoch => end.end_offset.min(local.end_offset),
             _ => local.end_offset,
         };
-        if let Some(high_watermark) = self.high_watermark.filter(|&high_watermark| offset < high_watermark) {
-            return Err(FetchError::TruncationBelowHighWatermark { offset, high_watermark });
+        if offset < self.committed {
+            return Err(FetchError::TruncationBelowHighWatermark { offset, high_watermark: self.committed });
         }
         tracing::info!(offset, "cutting the metadata log: it differs from the leader's");
         log.truncate_to(offset)?;
@@ -246,7 +274,7 @@ impl Engine {
     ) -> Result<Vec<Command>, RaftLogError> {
         let mut commands = Vec::new();
         let end = LogEnd { last_epoch: id.epoch, end_offset: id.end_offset };
-        if self.is_leader() || end <= self.log_end {
+        if self.is_leader() || id.end_offset <= self.committed || self.holds(id, log)? {
             return Ok(commands);
         }
         log.truncate_fully_and_start_at(id.end_offset)?;

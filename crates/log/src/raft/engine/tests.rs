@@ -461,3 +461,58 @@ fn two_quorums_learn_nothing_from_each_other() {
     leader.handle(Event::AnnouncementAnswered { error: ErrorCode::InvalidVoterKey, epoch: 9, leader_id: Some(2) }, now);
     assert!(leader.is_leader());
 }
+
+/// Node 3 after a restart, with five records of epoch 1 and five of epoch 4. It knows that the first
+/// `committed` are committed, and follows node 1 in epoch 9.
+fn restarted_follower(voters: &[i32], committed: i64) -> (Engine, MemoryLog) {
+    let mut log = MemoryLog::default();
+    for offset in 0..10 {
+        log.append_as_follower(&data_batch(offset, if offset < 5 { 1 } else { 4 }, 0, [vec![1].into()]).expect("a batch"))
+            .expect("appended");
+    }
+    let mut follower = engine(3, voters, None, end(&log));
+    follower.set_committed_offset(committed);
+    follower.handle(Event::LeaderAnnounced { leader_id: 1, epoch: 9 }, 0);
+    (follower, log)
+}
+
+fn offer(follower: &mut Engine, log: &mut MemoryLog, content: FetchedContent) -> Result<Vec<Command>, FetchError> {
+    let answer = FetchAnswer { error: ErrorCode::None, epoch: 9, leader_id: Some(1), high_watermark: None, content };
+    follower.take_fetched(&follower.fetch(1000), answer, log, 0)
+}
+
+#[test]
+fn committed_records_stay_after_a_restart() {
+    let snapshot = |end_offset, epoch| FetchedContent::Snapshot(SnapshotId { end_offset, epoch });
+    let cut = |end_offset| FetchedContent::Diverging(LogEnd { last_epoch: 4, end_offset });
+    for content in [cut(7), snapshot(7, 9), snapshot(8, 9), snapshot(50, 3)] {
+        let (mut follower, mut log) = restarted_follower(&[1, 2, 3], 8);
+        let refused = offer(&mut follower, &mut log, content.clone());
+        assert!(matches!(refused, Err(FetchError::TruncationBelowHighWatermark { high_watermark: 8, .. })), "{content:?}: {refused:?}");
+        assert_eq!(log.end_offset(), 10);
+    }
+    for content in [cut(8), snapshot(9, 5), snapshot(50, 4), snapshot(7, 4)] {
+        let (mut follower, mut log) = restarted_follower(&[1, 2, 3], 8);
+        offer(&mut follower, &mut log, content).expect("nothing committed is lost");
+    }
+}
+
+#[test]
+fn a_snapshot_replaces_an_uncommitted_tail_of_a_later_epoch() {
+    let (mut follower, mut log) = restarted_follower(&[1, 2, 3], 5);
+    let id = SnapshotId { end_offset: 50, epoch: 3 };
+    assert_eq!(offer(&mut follower, &mut log, FetchedContent::Snapshot(id)).expect("taken"), [Command::FetchSnapshot(id)]);
+    assert_eq!(follower.install_snapshot(id, (1, None), &mut log, 0).expect("installed"), [Command::HighWatermark(50)]);
+}
+
+#[test]
+fn a_refused_leader_is_not_followed_again() {
+    for (voters, may_vote, epoch) in [([1, 2, 3], true, 9), ([1, 2, 4], false, 4)] {
+        let (mut follower, _) = restarted_follower(&voters, 8);
+        assert_eq!(follower.refuse_leader(may_vote, 0), [Command::Persist(QuorumState { epoch, leader_id: None, voted: None })]);
+        follower.handle(Event::LeaderAnnounced { leader_id: 1, epoch: 9 }, 0);
+        assert_eq!((follower.leader_id(), follower.next_deadline_ms().is_some()), (None, may_vote));
+        follower.handle(Event::LeaderAnnounced { leader_id: 2, epoch: epoch + 1 }, 0);
+        assert_eq!(follower.leader_id(), Some(2));
+    }
+}

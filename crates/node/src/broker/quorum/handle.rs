@@ -1,7 +1,7 @@
 //! The handle through which the rest of the node asks the controller for changes.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -70,6 +70,7 @@ pub struct ControllerHandle {
     pub(super) broker_epoch: Arc<AtomicI64>,
     pub(super) link: ControllerLink,
     pub(super) failure: watch::Receiver<Option<String>>,
+    pub(super) refused_leaders: Arc<AtomicU64>,
 }
 
 impl std::fmt::Debug for ControllerHandle {
@@ -345,6 +346,12 @@ impl ControllerHandle {
         self.failure.borrow().is_some()
     }
 
+    /// Returns how many leaders of the quorum this node has refused because they lack committed
+    /// metadata.
+    pub(crate) fn refused_leaders(&self) -> u64 {
+        self.refused_leaders.load(Ordering::Relaxed)
+    }
+
     /// Waits until the controller has failed and cannot continue, and returns the reason: a disk
     /// error, for example, or a record that it does not understand. The node must then stop. If the
     /// controller is closed without a failure, this function never returns.
@@ -391,6 +398,7 @@ impl ControllerHandle {
             broker_epoch: Arc::new(AtomicI64::new(-1)),
             link: ControllerLink::new(node_id, leader, connections, published_offset),
             failure: watch::channel(None).1,
+            refused_leaders: Arc::default(),
         }
     }
 }

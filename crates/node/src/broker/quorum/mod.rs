@@ -29,6 +29,7 @@
 
 mod active;
 mod cleaning;
+mod committed_offset;
 mod description;
 mod feed;
 mod handle;
@@ -265,8 +266,19 @@ impl Quorum {
 
     /// Loads the metadata log and recovers it.
     pub fn open(options: QuorumOptions) -> Result<Quorum, QuorumError> {
-        let StoredQuorum { meta, metadata_dir, local, snapshots, snapshot_ids, whole, committed, read, bootstrap, quorum_state } =
-            StoredQuorum::read(&options)?;
+        let StoredQuorum {
+            meta,
+            metadata_dir,
+            local,
+            snapshots,
+            snapshot_ids,
+            whole,
+            committed,
+            committed_offset,
+            read,
+            bootstrap,
+            quorum_state,
+        } = StoredQuorum::read(&options)?;
         let dir = &options.metadata_log_dir;
         let newest = snapshot_ids.last().copied();
         let start_offset = newest.map_or(0, |id| id.end_offset);
@@ -318,6 +330,7 @@ impl Quorum {
         let mut engine = Engine::new(raft, quorum_state, log_end, whole.voters, engine_random, now_ms);
         engine.set_local_endpoints(vec![options.controller_endpoint.clone()]);
         engine.set_snapshots(snapshots.range()?);
+        engine.set_committed_offset(committed_offset.get());
         let registration = controller_registration(options.node_id, &options.controller_endpoint, &mut random);
 
         Ok(Quorum {
@@ -331,6 +344,7 @@ impl Quorum {
                 random,
                 engine,
                 log,
+                committed_offset,
                 // The feed counts what it reads itself.
                 bytes_since_snapshot: if committed.next_offset() < read.end_offset { 0 } else { read.size_bytes },
                 metadata: committed,
@@ -354,6 +368,7 @@ impl Quorum {
                 static_voters: Some(options.static_voters).filter(|voters| !voters.is_empty()),
                 election_timeout: Duration::from_millis(options.timeouts.election_timeout_ms),
                 retry_backoff_ms: options.timeouts.retry_backoff_ms.max(1),
+                is_controller: options.is_controller,
                 auto_join: options.auto_join && options.is_controller,
             },
         })
@@ -445,6 +460,7 @@ impl Quorum {
             broker_epoch: Arc::clone(&thread.broker_epoch),
             link: ControllerLink::new(thread.node_id, thread.leader.subscribe(), self.connections, thread.published_offset.clone()),
             failure: thread.failure.subscribe(),
+            refused_leaders: Arc::clone(&thread.refused_leaders),
         };
         let run = move || {
             let _inside = runtime.as_ref().map(|runtime| runtime.enter());

@@ -1,8 +1,9 @@
 //! Reads and checks the whole metadata directory before anything in it changes.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use super::committed_offset::{COMMITTED_OFFSET, CommittedOffset};
 use super::metadata_log::METADATA_DIR;
 use super::recovery::RecoveredMetadata;
 use super::segments::ReadLog;
@@ -11,6 +12,7 @@ use super::{QuorumError, QuorumOptions, refusal, sole_node};
 use crate::common::uuid::Uuid;
 use crate::metadata::format;
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
+use crate::raft::log::RaftLogError;
 use crate::raft::quorum_state::QuorumState;
 use crate::raft::snapshot::SnapshotId;
 use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
@@ -33,6 +35,7 @@ pub(super) struct StoredQuorum {
     /// The newest state that is known to be committed. In a quorum of several that is the one in the
     /// newest snapshot, because a leader may still cut off the records after it.
     pub(super) committed: RecoveredMetadata,
+    pub(super) committed_offset: CommittedOffset,
     pub(super) read: ReadLog,
     pub(super) bootstrap: Vec<VersionedRecord>,
     pub(super) quorum_state: Option<QuorumState>,
@@ -76,6 +79,10 @@ impl StoredQuorum {
         }
         let mut committed = whole.clone();
         let read = whole.load_log(&metadata_dir, newest)?;
+        let committed_offset = CommittedOffset::read(&metadata_dir)?;
+        if read.end_offset < committed_offset.get() {
+            return Err(lacks_committed_records(&metadata_dir, read.end_offset, committed_offset.get()));
+        }
         if whole.voters.latest().is_none() {
             let voters = configured_voters(options, &whole, was_voter)?;
             whole.voters.load_snapshot(start_offset, 0, voters);
@@ -94,8 +101,31 @@ impl StoredQuorum {
             false => format::bootstrap_records(),
         };
         refusal::check_bootstrap(&bootstrap)?;
-        Ok(StoredQuorum { meta, metadata_dir, local, snapshots, snapshot_ids, whole, committed, read, bootstrap, quorum_state })
+        Ok(StoredQuorum {
+            meta,
+            metadata_dir,
+            local,
+            snapshots,
+            snapshot_ids,
+            whole,
+            committed,
+            committed_offset,
+            read,
+            bootstrap,
+            quorum_state,
+        })
     }
+}
+
+/// Returns the refusal of a log that has lost committed records. No crash takes those, so the disk
+/// or somebody has damaged the log, and recovery would cut off all that follows the damage.
+fn lacks_committed_records(dir: &Path, end_offset: i64, committed_offset: i64) -> QuorumError {
+    QuorumError::Log(RaftLogError::Failed(format!(
+        "the metadata log in {} is damaged or incomplete at offset {end_offset}, but was committed up to {committed_offset}; restore the \
+         directory, or delete its file {COMMITTED_OFFSET} to cut the log there (a node of a cluster then fetches the rest again, a single \
+         node loses it)",
+        dir.display()
+    )))
 }
 
 /// Returns the voters of a cluster of kraft.version 0, whose log does not name them. `None` if this
@@ -140,7 +170,7 @@ fn check_voters(options: &QuorumOptions, local: ReplicaKey, metadata: &Recovered
 }
 
 /// Returns the records that the format step wrote for a new cluster.
-fn bootstrap_records(path: &std::path::Path) -> Result<Vec<VersionedRecord>, QuorumError> {
+fn bootstrap_records(path: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
     let file = || path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let values = read_snapshot(path)?.values.into_iter();
     let records = values.map(|value| match MetadataRecord::from_value(value) {

@@ -13,9 +13,10 @@
 
 mod answering;
 mod following;
+mod refusing;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -27,6 +28,7 @@ use self::answering::WaitingFetch;
 use self::following::Fetching;
 use super::active::{ControllerParameters, Controlling, Leadership, Taken};
 use super::cleaning;
+use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
 use super::feed::{Committed, Feed};
 use super::handle::{Message, QuorumLeader};
@@ -87,6 +89,7 @@ pub(super) struct QuorumThread {
     random: Random,
     engine: Engine,
     log: MetadataLog,
+    committed_offset: CommittedOffset,
     feed: FeedHandle,
     pub(super) published_offset: watch::Receiver<i64>,
     snapshots: SnapshotFiles,
@@ -96,6 +99,8 @@ pub(super) struct QuorumThread {
     pub(super) leader: watch::Sender<QuorumLeader>,
     pub(super) kraft_version: Arc<AtomicI16>,
     pub(super) failure: watch::Sender<Option<String>>,
+    /// How many leaders this node has refused because they lack committed records.
+    pub(super) refused_leaders: Arc<AtomicU64>,
 
     controlling: Controlling,
     controller: ControllerParameters,
@@ -111,6 +116,8 @@ pub(super) struct QuorumThread {
     election_timeout: Duration,
     /// The pause after the first fetch that fails (`controller.quorum.retry.backoff.ms`).
     retry_backoff_ms: u64,
+    /// Whether the node has the role in which it may vote.
+    is_controller: bool,
     auto_join: bool,
     /// When this node next asks the leader to correct what the voters say about it, in monotonic
     /// milliseconds.
@@ -142,6 +149,7 @@ pub(super) struct OpenedQuorum {
     pub(super) random: Random,
     pub(super) engine: Engine,
     pub(super) log: MetadataLog,
+    pub(super) committed_offset: CommittedOffset,
     /// Contains only records that are committed.
     pub(super) metadata: RecoveredMetadata,
     pub(super) snapshots: SnapshotFiles,
@@ -155,6 +163,7 @@ pub(super) struct OpenedQuorum {
     pub(super) static_voters: Option<VoterSet>,
     pub(super) election_timeout: Duration,
     pub(super) retry_backoff_ms: u64,
+    pub(super) is_controller: bool,
     /// `controller.quorum.auto.join.enable`, which only controllers have.
     pub(super) auto_join: bool,
 }
@@ -186,6 +195,7 @@ impl QuorumThread {
             random: parts.random,
             engine: parts.engine,
             log: parts.log,
+            committed_offset: parts.committed_offset,
             feed: FeedHandle::Starting(Box::new(feed)),
             published_offset,
             snapshots: parts.snapshots,
@@ -194,6 +204,7 @@ impl QuorumThread {
             leader: watch::Sender::new(QuorumLeader { id: -1, epoch: -1, address: None }),
             kraft_version: Arc::new(AtomicI16::new(kraft_version)),
             failure: watch::Sender::new(None),
+            refused_leaders: Arc::default(),
             controlling: Controlling::No,
             controller: parts.controller,
             broker_epoch: Arc::new(AtomicI64::new(-1)),
@@ -203,6 +214,7 @@ impl QuorumThread {
             static_voters: parts.static_voters,
             election_timeout: parts.election_timeout,
             retry_backoff_ms: parts.retry_backoff_ms,
+            is_controller: parts.is_controller,
             auto_join: parts.auto_join,
             next_vote_check_ms: now,
             named_leader: None,
@@ -272,7 +284,7 @@ impl QuorumThread {
         let published = self.close_feed();
         match served.and_then(|reply| published.map(|()| reply)) {
             Ok(reply) => {
-                let closed = self.log.close();
+                let closed = self.close_log();
                 if let Err(error) = &closed {
                     tracing::error!(%error, "the metadata log could not be closed cleanly");
                 }
@@ -286,6 +298,14 @@ impl QuorumThread {
                 fail(&self.failure, &error);
             }
         }
+    }
+
+    fn close_log(&mut self) -> Result<(), QuorumError> {
+        if !self.engine.is_only_voter() {
+            // The log syncs the directory when it closes.
+            self.committed_offset.sync()?;
+        }
+        Ok(self.log.close()?)
     }
 
     /// Moves the feed to a thread of its own.
@@ -481,6 +501,7 @@ impl QuorumThread {
             self.handle(Event::Flushed { end_offset })?;
             self.answer_waiting_fetches()?;
         }
+        self.committed_offset.raise(self.engine.committed_offset())?;
         self.publish()
     }
 
@@ -560,6 +581,11 @@ impl QuorumThread {
     /// what is in it.
     fn persist(&mut self, state: QuorumState) -> Result<(), QuorumError> {
         self.unwritten_state = None;
+        // Only a new leader can ask for a cut, so this is when the offset must survive a power cut.
+        self.committed_offset.raise(self.engine.committed_offset())?;
+        if state.leader_id.is_some() {
+            self.committed_offset.sync()?;
+        }
         fs::write_atomically(&self.dir.join(QUORUM_STATE), self.state_text(&state).as_bytes())?;
         Ok(())
     }

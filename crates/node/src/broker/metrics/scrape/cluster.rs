@@ -29,7 +29,14 @@ pub(super) fn cluster(out: &mut Exposition, broker: &Broker, image: &MetadataIma
     );
     gauge("activebrokercount", "Brokers that are not fenced.", active.len());
     gauge("fencedbrokercount", "Brokers that are fenced.", fenced.len());
-    gauge("metadataerrorcount", "1 once the controller has failed.", usize::from(broker.controller.has_failed()));
+    let refused_leaders = broker.controller.refused_leaders();
+    let errors = usize::from(broker.controller.has_failed()) + refused_leaders as usize;
+    gauge("metadataerrorcount", "Failures of the controller, and leaders of the quorum that this node has refused.", errors);
+    out.count(
+        "kafka_server_raftmetrics_refused_leaders",
+        "Leaders of the metadata quorum that this node has refused because they lack committed metadata.",
+        refused_leaders as f64,
+    );
 
     out.value("kafka_brokers", "Brokers of the cluster.", active.len() as f64);
     let info = image.cluster.brokers.values().map(|broker| {

@@ -1,6 +1,11 @@
 //! Quorums whose operator makes a mistake, or whose nodes hang or go silent.
 
+use std::collections::BTreeSet;
+
 use super::*;
+use crate::broker::quorum::BrokerOptions;
+use crate::protocol::messages::create_topics_request::CreatableTopic;
+use crate::protocol::messages::{BrokerHeartbeatRequest, CreateTopicsRequest};
 
 impl Cluster {
     fn node(&self, index: usize) -> &Arc<Node> {
@@ -31,4 +36,81 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
     assert_eq!(cluster.open(lost).err().map(|error| error.to_string()), Some(reason), "it does not start again");
     cluster.write("after").await;
     assert_eq!(users(&*cluster.settled().await), ["after", "before", "without"]);
+}
+
+/// Creates a topic on a cluster without brokers, by registering one that does not exist.
+async fn create_topic(node: &Node) {
+    let options = BrokerOptions {
+        cluster_id: node.cluster_id.clone(),
+        listeners: Vec::new(),
+        rack: None,
+        directories: vec![Uuid::from_u128(1 << 100)],
+        previous_broker_epoch: -1,
+        incarnation_id: Uuid::from_u128(1 << 101),
+    };
+    let broker_epoch = node.controller.register_broker(options.registration_request(9)).await.broker_epoch;
+    let heartbeat = BrokerHeartbeatRequest { broker_id: 9, broker_epoch, current_metadata_offset: i64::MAX, ..Default::default() };
+    node.controller.heartbeat(heartbeat).await;
+    let topic = CreatableTopic { name: "t".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+    let response = node.controller.create_topics(CreateTopicsRequest { topics: vec![topic], ..Default::default() }, None).await;
+    assert_eq!(response.topics[0].error_code, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_keeps_its_metadata_from_a_quorum_that_was_founded_again() {
+    // The new quorum asks for a cut, offers a short snapshot, or offers one that is further than the
+    // broker's log.
+    for (has_snapshots, writes) in [(false, 0), (true, 0), (true, 100)] {
+        let mut cluster = Cluster::start(1, 1, &[("metadata.max.idle.interval.ms", "0")]).await;
+        create_topic(cluster.node(0)).await;
+        for index in 0..20 {
+            cluster.write(&format!("user-{index}")).await;
+        }
+        cluster.settled().await;
+        cluster.drop_node(1).await;
+        let log = cluster.path(1).join("__cluster_metadata-0");
+        let files = || {
+            let paths = std::fs::read_dir(&log).expect("listed").map(|entry| entry.expect("a file").path());
+            let paths = paths.filter(|path| path.extension().is_some_and(|suffix| suffix == "log" || suffix == "checkpoint"));
+            paths.map(|path| (std::fs::metadata(&path).expect("a file").len(), path)).collect::<BTreeSet<_>>()
+        };
+
+        cluster.close(0).await;
+        let copy = cluster.dir.path().join("copy");
+        std::fs::rename(cluster.path(0), &copy).expect("renamed");
+        std::fs::create_dir(cluster.path(0)).expect("created");
+        cluster.format_standalone(0).await;
+        for _ in 0..3 {
+            cluster.start_node(0);
+            cluster.close(0).await;
+        }
+        let usual = cluster.properties.clone();
+        if has_snapshots {
+            cluster.properties.extend([("metadata.log.max.record.bytes.between.snapshots", "1"), ("metadata.max.retention.bytes", "1")]);
+        }
+        cluster.start_node(0);
+        for _ in 0..writes {
+            cluster.write("other").await;
+        }
+        let first = cluster.path(0).join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
+        eventually("cleaning", || (first.exists() != has_snapshots).then_some(())).await;
+        cluster.properties = usual;
+
+        let before = files();
+        for _ in 0..2 {
+            cluster.drop_node(1).await;
+            cluster.start_node(1);
+            let broker = cluster.node(1);
+            eventually("decision", || (broker.controller.refused_leaders() > 0 || broker.image().provenance.offset > 0).then_some(()))
+                .await;
+            assert_eq!((broker.controller.refused_leaders(), files()), (1, before.clone()), "{has_snapshots}, {writes}");
+        }
+
+        // The right controller comes back, in a lower epoch than the wrong one had.
+        cluster.close(0).await;
+        std::fs::remove_dir_all(cluster.path(0)).expect("removed");
+        std::fs::rename(&copy, cluster.path(0)).expect("renamed");
+        cluster.start_node(0);
+        assert_eq!(users(&*cluster.settled().await).len(), 20);
+    }
 }

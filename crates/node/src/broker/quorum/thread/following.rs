@@ -8,7 +8,7 @@ use crate::broker::quorum::messages::{Address, AnswerContent, LeaderAnswer, NoAn
 use crate::broker::quorum::snapshot_files::PartialSnapshot;
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::engine::{Event, FetchTarget};
-use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchError};
+use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchError, FetchedContent};
 use crate::raft::log::RaftLogError;
 use crate::raft::snapshot::SnapshotId;
 use crate::raft::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
@@ -134,21 +134,34 @@ impl QuorumThread {
             }
         };
         let news = news_of_leader(self.fetching.asked, asked.epoch, &answer);
-        if answer.error.is_error() {
+        let (has_failed, high_watermark) = (answer.error.is_error(), answer.high_watermark);
+        if has_failed {
             if answer.epoch < 0 && self.fetching.failures == 0 {
                 log_refusal(answer.error);
             }
             self.fetch_failed();
-        } else {
-            self.fetching.failures = 0;
-            self.first_image_offset = self.first_image_offset.or(answer.high_watermark);
-            self.check_own_vote();
         }
+        let has_records = matches!(answer.content, FetchedContent::Records(_));
         match self.engine.take_fetched(asked, answer, &mut self.log, self.clock.monotonic_ms()) {
             Ok(commands) => {
+                if !has_failed && self.engine.leader_id().is_none() {
+                    // A leader that this node has refused goes on answering.
+                    self.fetch_failed();
+                } else if !has_failed {
+                    self.fetching.failures = 0;
+                    self.first_image_offset = self.first_image_offset.or(high_watermark);
+                    if has_records {
+                        self.check_own_vote();
+                    } else if commands.is_empty() {
+                        // A leader that keeps offering a snapshot which this node has is not asked
+                        // in a tight loop.
+                        self.fetching.next_ms = self.clock.monotonic_ms() + self.retry_backoff_ms;
+                    }
+                }
                 self.carry_out(commands)?;
                 news.map_or(Ok(()), |event| self.handle(event))
             }
+            Err(FetchError::TruncationBelowHighWatermark { .. }) => self.refuse_leader(),
             Err(FetchError::Log(RaftLogError::Full(error))) => {
                 tracing::error!(%error, "no space for new metadata, trying again");
                 self.fetch_failed();
@@ -236,6 +249,9 @@ impl QuorumThread {
                 return Ok(());
             }
         };
+        if self.is_of_other_history(&content)? {
+            return self.refuse_leader();
+        }
         if let Err(error) = snapshot.finish() {
             return self.give_up_snapshot(error);
         }
