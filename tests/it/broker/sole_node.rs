@@ -145,3 +145,19 @@ fn apaches_example_file_starts() {
     broker.connect().create_topic("t", 1);
     assert_eq!(broker.terminate(), Some(0));
 }
+
+#[test]
+fn partitions_without_their_metadata_log_are_refused() {
+    // The partitions are all in the other directory.
+    let node = Node::new(&["a", "b"]);
+    for partition in ["orders-0", "orders-1"].into_iter().filter(|partition| node.path("a").join(partition).exists()) {
+        std::fs::rename(node.path("a").join(partition), node.path("b").join(partition)).expect("moved");
+    }
+    std::fs::rename(node.path("a/__cluster_metadata-0"), node.path("lost")).expect("moved");
+    let said = "the metadata log DIR/a/__cluster_metadata-0 is missing or empty, but there are partitions such as DIR/b/orders-0; put the \
+                metadata log back (is a disk not mounted?), or move the partitions away to start an empty cluster";
+    assert_eq!(node.refuses(&[]), said);
+    assert_eq!(node.refuses(&["controller.quorum.voters=1@localhost:9093"]), said);
+    std::fs::rename(node.path("lost"), node.path("a/__cluster_metadata-0")).expect("moved");
+    assert_eq!(Broker::start_with(&["--config", &node.config(&[])]).terminate(), Some(0));
+}

@@ -93,10 +93,10 @@ impl Server {
         if !is_new && LogDirs::is_first_opening(&log_dirs)? {
             // If this node refuses to serve a directory, the directory must not change. Even the
             // lock file must not be created.
-            Quorum::check(quorum.clone())?;
+            Quorum::check_beside(&quorum, &config.log_dirs)?;
         }
         let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
-        let mut quorum = Quorum::open(quorum)?;
+        let mut quorum = Quorum::open_beside(quorum, &config.log_dirs)?;
         let image = quorum.image();
         dynamic_config.update(image);
         log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));

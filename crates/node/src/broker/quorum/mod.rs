@@ -261,11 +261,22 @@ impl Quorum {
     /// Checks whether [`Quorum::open`] would accept the directory. The function reads all of it and
     /// changes nothing.
     pub fn check(options: QuorumOptions) -> Result<(), QuorumError> {
-        StoredQuorum::read(&options).map(drop)
+        Quorum::check_beside(&options, std::slice::from_ref(&options.metadata_log_dir))
+    }
+
+    /// As [`Quorum::check`], for a node that keeps its partitions in `log_dirs`.
+    pub(crate) fn check_beside(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<(), QuorumError> {
+        StoredQuorum::read(options, log_dirs).map(drop)
     }
 
     /// Loads the metadata log and recovers it.
     pub fn open(options: QuorumOptions) -> Result<Quorum, QuorumError> {
+        let log_dirs = [options.metadata_log_dir.clone()];
+        Quorum::open_beside(options, &log_dirs)
+    }
+
+    /// As [`Quorum::open`], for a node that keeps its partitions in `log_dirs`.
+    pub(crate) fn open_beside(options: QuorumOptions, log_dirs: &[PathBuf]) -> Result<Quorum, QuorumError> {
         let StoredQuorum {
             meta,
             metadata_dir,
@@ -278,7 +289,7 @@ impl Quorum {
             read,
             bootstrap,
             quorum_state,
-        } = StoredQuorum::read(&options)?;
+        } = StoredQuorum::read(&options, log_dirs)?;
         let dir = &options.metadata_log_dir;
         let newest = snapshot_ids.last().copied();
         let start_offset = newest.map_or(0, |id| id.end_offset);

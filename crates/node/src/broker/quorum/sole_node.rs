@@ -6,12 +6,14 @@
 //! The quorum refuses the metadata directory before it writes anything there.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use super::metadata_log::METADATA_DIR;
 use crate::metadata::image::MetadataImage;
 use crate::protocol::messages::LeaderChangeMessage;
 use crate::raft::quorum_state::QuorumState;
 use crate::storage::fs;
+use crate::storage::log::parse_topic_partition_name;
 
 /// The file in the log's directory which says that the cluster has another quorum. Apache Kafka
 /// ignores it.
@@ -98,6 +100,20 @@ pub(super) fn no_voters(dir: &Path, node_id: i32) -> OtherNodes {
              controller.quorum.voters={node_id}@localhost:9093"
         ),
     }
+}
+
+/// Checks that a node whose metadata log in `dir` is empty holds no partitions in `log_dirs`. It
+/// would found a new cluster, which knows none of them and sets them all aside.
+pub(super) fn check_no_partitions(dir: &Path, log_dirs: &[PathBuf]) -> Result<(), OtherNodes> {
+    // A directory that cannot be listed goes offline later.
+    let mut paths = log_dirs.iter().flat_map(|log_dir| fs::list_dirs(log_dir).unwrap_or_default());
+    let Some(partition) = paths.find(|path| !path.ends_with(METADATA_DIR) && parse_topic_partition_name(path).is_some()) else {
+        return Ok(());
+    };
+    Err(OtherNodes {
+        found: format!("the metadata log {} is missing or empty, but there are partitions such as {}", dir.display(), partition.display()),
+        advice: "put the metadata log back (is a disk not mounted?), or move the partitions away to start an empty cluster".to_owned(),
+    })
 }
 
 /// Checks that the cluster has no other brokers. A broker that is fenced and has no replicas does

@@ -42,7 +42,8 @@ pub(super) struct StoredQuorum {
 }
 
 impl StoredQuorum {
-    pub(super) fn read(options: &QuorumOptions) -> Result<StoredQuorum, QuorumError> {
+    /// `log_dirs` are the directories for partitions.
+    pub(super) fn read(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredQuorum, QuorumError> {
         let (dir, node_id) = (&options.metadata_log_dir, options.node_id);
         let meta = MetaProperties::read(dir)?.ok_or_else(|| QuorumError::NotFormatted(dir.clone()))?;
         let directory_id = meta.directory_id.unwrap_or(Uuid::ZERO);
@@ -82,6 +83,9 @@ impl StoredQuorum {
         let committed_offset = CommittedOffset::read(&metadata_dir)?;
         if read.end_offset < committed_offset.get() {
             return Err(lacks_committed_records(&metadata_dir, read.end_offset, committed_offset.get()));
+        }
+        if read.end_offset == 0 && !has_other_controllers(options, local, &whole) {
+            sole_node::check_no_partitions(&metadata_dir, log_dirs)?;
         }
         if whole.voters.latest().is_none() {
             let voters = configured_voters(options, &whole, was_voter)?;
@@ -126,6 +130,14 @@ fn lacks_committed_records(dir: &Path, end_offset: i64, committed_offset: i64) -
          node loses it)",
         dir.display()
     )))
+}
+
+/// Returns whether a node with an empty log can get the metadata from others.
+fn has_other_controllers(options: &QuorumOptions, local: ReplicaKey, metadata: &RecoveredMetadata) -> bool {
+    match metadata.voters.latest().or(Some(&options.static_voters).filter(|voters| !voters.is_empty())) {
+        Some(voters) => !voters.is_only(local),
+        None => options.joins_others && !options.bootstrap_servers.is_empty(),
+    }
 }
 
 /// Returns the voters of a cluster of kraft.version 0, whose log does not name them. `None` if this
