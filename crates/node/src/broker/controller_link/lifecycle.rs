@@ -31,6 +31,9 @@ use crate::protocol::messages::BrokerHeartbeatRequest;
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(500);
 /// How often a fenced broker asks to be unfenced.
 const FENCED_INTERVAL: Duration = Duration::from_millis(100);
+/// A heartbeat gets a new connection after one heartbeat interval without a response, but not before
+/// this time, because the response waits for a commit.
+const SHORTEST_RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Returns the log directories that take no new replicas (`cordoned.log.dirs`).
 pub(crate) type CordonedDirectories = Box<dyn Fn() -> Vec<Uuid> + Send + Sync>;
@@ -84,10 +87,11 @@ impl Drop for Lifecycle {
 
 impl Lifecycle {
     pub(crate) fn start(controller: &ControllerHandle, metadata: Arc<MetadataCache>, options: LifecycleOptions) -> Lifecycle {
-        let controller = controller.within(options.heartbeat_timeout);
+        let response_limit = options.heartbeat_interval.max(SHORTEST_RESPONSE_LIMIT).min(options.heartbeat_timeout);
+        let controller = controller.within(options.heartbeat_timeout, response_limit);
         let is_unfenced = metadata.image().cluster.is_active(controller.node_id()) && controller.broker_epoch() >= 0;
         let (sender, state) = watch::channel(if is_unfenced { State::Running } else { State::Starting });
-        let task = Task { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender };
+        let task = Task { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
         Lifecycle { controller, metadata, state, heartbeats: tokio::spawn(task.run()) }
     }
 
@@ -96,7 +100,11 @@ impl Lifecycle {
     pub(crate) async fn unfenced(&self) -> Result<(), ErrorCode> {
         let mut state = self.state.clone();
         // An error means that the task has ended, which it only does in the other state.
-        let reached = state.wait_for(|state| *state != State::Starting).await.map_or(State::Starting, |state| *state);
+        let reached = tokio::select! {
+            reached = state.wait_for(|state| *state != State::Starting) => reached.map_or(State::Starting, |state| *state),
+            // Without its metadata log the broker would never catch up.
+            _ = self.controller.failed() => State::Starting,
+        };
         match reached {
             State::Running => {
                 let id = self.controller.node_id();
@@ -134,10 +142,12 @@ struct Task {
     metadata: Arc<MetadataCache>,
     options: LifecycleOptions,
     state: watch::Sender<State>,
+    /// Whether the last heartbeat got no response.
+    is_unanswered: bool,
 }
 
 impl Task {
-    async fn run(self) {
+    async fn run(mut self) {
         let started = Instant::now();
         let (mut images, mut leader) = (self.metadata.subscribe(), self.controller.leader());
         let mut refusal = None;
@@ -219,11 +229,18 @@ impl Task {
     }
 
     /// Sends a heartbeat, and returns how long to wait before the next one.
-    async fn send_heartbeat(&self, news: &News, current_metadata_offset: i64) -> Duration {
+    async fn send_heartbeat(&mut self, news: &News, current_metadata_offset: i64) -> Duration {
         let cordoned_log_dirs = news.cordoned.clone();
         let request = BrokerHeartbeatRequest { current_metadata_offset, cordoned_log_dirs, ..self.controller.heartbeat_request() };
         let response = self.controller.heartbeat(request).await;
-        match ErrorCode::from_code(response.error_code) {
+        let code = ErrorCode::from_code(response.error_code);
+        let is_unanswered = code == ErrorCode::RequestTimedOut;
+        match (std::mem::replace(&mut self.is_unanswered, is_unanswered), is_unanswered) {
+            (false, true) => warn!("no controller answers the heartbeats of this broker, which may be fenced; check the controllers"),
+            (true, false) => info!("the controller answers the heartbeats of this broker again"),
+            _ => {}
+        }
+        match code {
             ErrorCode::None if response.is_fenced => FENCED_INTERVAL,
             ErrorCode::None => {
                 if self.state.send_if_modified(|state| std::mem::replace(state, State::Running) != State::Running) {

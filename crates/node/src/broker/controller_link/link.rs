@@ -4,6 +4,9 @@
 //! A request is sent again after NOT_CONTROLLER, after a lost connection, and when another node has
 //! become the leader, until its time is up. So a change may be made twice, as in Kafka: a client
 //! can be told that the topic exists which its own request has created.
+//!
+//! Invariant: a connection closes when a response is overdue, even if nobody waits for it any more.
+//! All later requests would queue behind it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -94,6 +97,8 @@ pub(crate) struct ControllerLink {
     pub(crate) published_offset: watch::Receiver<i64>,
     /// How long a request without a time limit of its own is tried.
     pub(crate) time_limit: Duration,
+    /// How long the controller may take to respond before the request goes over a new connection.
+    pub(crate) response_limit: Duration,
     /// The request of a client that is passed on; `None` for requests of the node itself.
     pub(crate) client: Option<Arc<RequestContext>>,
 }
@@ -127,6 +132,7 @@ impl ControllerLink {
             last_connection: Arc::default(),
             published_offset,
             time_limit: TIME_LIMIT,
+            response_limit: SOCKET_TIMEOUT,
             client: None,
         }
     }
@@ -181,8 +187,8 @@ impl ControllerLink {
             }
             sleep(OLD_LEADER_PATIENCE).await;
         };
-        // A caller that gives up leaves the connection open, because others wait for responses on
-        // it.
+        // A caller that gives up leaves the connection open until the response is overdue, because
+        // others wait for responses on it.
         let response = tokio::select! {
             biased;
             response = self.exchange(address, request) => response?,
@@ -208,7 +214,7 @@ impl ControllerLink {
         let connection = self.connections.connection(self.purpose::<Q>(), host, port).await.map_err(NodeError::from)?;
         *self.last_connection.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection.clone());
         let Some(client) = &self.client else {
-            return Ok(connection.send_within(request, SOCKET_TIMEOUT).await.map_err(NodeError::from)?);
+            return Ok(connection.send_within(request, self.response_limit).await.map_err(NodeError::from)?);
         };
         // What the client sent goes on as it came. A request that the broker made out of another
         // one has the highest common version.
@@ -217,7 +223,7 @@ impl ControllerLink {
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
         };
         let sealed = envelope::seal(client, request, version).map_err(|_| Unanswered::Refused(ErrorCode::UnknownServerError))?;
-        let response = connection.send_within(&sealed, SOCKET_TIMEOUT).await.map_err(NodeError::from)?;
+        let response = connection.send_within(&sealed, self.response_limit).await.map_err(NodeError::from)?;
         envelope::open_response::<Q>(response, version).map_err(|code| match code {
             ErrorCode::NotController => Unanswered::Lost("it is not the active controller".to_owned()),
             code => Unanswered::Refused(code),
@@ -245,7 +251,7 @@ impl ControllerLink {
                 ..Default::default()
             };
             let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-            let Ok(response) = self.connections.call(Purpose::Changes, (host, *port), &request, SOCKET_TIMEOUT).await else { return };
+            let Ok(response) = self.connections.call(Purpose::Changes, (host, *port), &request, self.response_limit).await else { return };
             let partition = response.topics.first().and_then(|topic| topic.partitions.first());
             let high_watermark = partition.map_or(-1, |partition| partition.high_watermark);
             let mut published = self.published_offset.clone();

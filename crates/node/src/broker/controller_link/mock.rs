@@ -17,6 +17,8 @@ pub(crate) struct Asked {
     header: RequestHeader,
     body: Reader,
     response: Option<Bytes>,
+    /// Set this to leave the connection open and never answer on it again.
+    pub(crate) stalls: bool,
 }
 
 impl Asked {
@@ -60,9 +62,12 @@ async fn serve(mut stream: TcpStream, answer: impl Fn(&mut Asked)) -> std::io::R
         stream.read_exact(&mut frame).await?;
         let mut body = Reader::new(Bytes::from(frame));
         let header = decode_request_header(&mut body).expect("a header");
-        let mut asked = Asked { header, body, response: None };
+        let mut asked = Asked { header, body, response: None, stalls: false };
         asked.on(|_: ApiVersionsRequest| ApiVersionsResponse { api_keys: served(), ..Default::default() });
         answer(&mut asked);
+        if asked.stalls {
+            return tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop);
+        }
         let Some(response) = asked.response else { return Ok(()) };
         stream.write_all(&response).await?;
     }

@@ -240,3 +240,21 @@ async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
     lifecycle.controlled_shutdown(Duration::from_secs(60)).await;
     assert_eq!(log.lock().expect("not poisoned").last(), Some(&true));
 }
+
+#[tokio::test]
+async fn a_connection_that_stays_silent_is_given_up_although_its_caller_has_left() {
+    let heartbeats = Arc::new(AtomicUsize::new(0));
+    let mock = Mock::start(2, move |asked: &mut Asked| {
+        let mut is_first = false;
+        asked.on(|_: BrokerHeartbeatRequest| {
+            is_first = heartbeats.fetch_add(1, Ordering::SeqCst) == 0;
+            BrokerHeartbeatResponse::default()
+        });
+        asked.stalls = is_first;
+    });
+    let mock = mock.await;
+    // Each heartbeat gives up long before its response is overdue.
+    let controller = node(&mock.leader).controller.within(Duration::from_millis(100), Duration::from_millis(500));
+    let answered = async { while controller.heartbeat(controller.heartbeat_request()).await.error_code != ErrorCode::None.code() {} };
+    tokio::time::timeout(Duration::from_secs(20), answered).await.expect("a heartbeat goes over a new connection");
+}

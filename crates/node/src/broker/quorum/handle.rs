@@ -95,10 +95,11 @@ impl ControllerHandle {
         handle
     }
 
-    /// Returns a handle for requests that fail after `time_limit`.
-    pub(crate) fn within(&self, time_limit: Duration) -> ControllerHandle {
+    /// Returns a handle for requests that fail after `time_limit`, and that go over a new connection
+    /// when the controller has not responded within `response_limit`.
+    pub(crate) fn within(&self, time_limit: Duration, response_limit: Duration) -> ControllerHandle {
         let mut handle = self.clone();
-        handle.link.time_limit = time_limit;
+        (handle.link.time_limit, handle.link.response_limit) = (time_limit, response_limit);
         handle
     }
 
