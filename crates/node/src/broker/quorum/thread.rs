@@ -14,6 +14,7 @@
 mod answering;
 mod following;
 mod refusing;
+mod search;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};

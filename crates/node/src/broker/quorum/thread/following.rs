@@ -3,8 +3,9 @@
 //! `pollFollower` and `pollUnattached` on.
 
 use super::QuorumThread;
+use super::search::Search;
 use crate::broker::quorum::QuorumError;
-use crate::broker::quorum::messages::{Address, AnswerContent, LeaderAnswer, NoAnswer, PeerAnswer, SnapshotPart};
+use crate::broker::quorum::messages::{AnswerContent, LeaderAnswer, NoAnswer, PeerAnswer, SnapshotPart};
 use crate::broker::quorum::snapshot_files::PartialSnapshot;
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::engine::{Event, FetchTarget};
@@ -27,8 +28,7 @@ pub(super) struct Fetching {
     target: Option<(FetchTarget, i32)>,
     /// The number of the last fetch. Answers to earlier ones are ignored.
     number: u64,
-    /// How often some server was asked because the leader was not known or not there.
-    searches: usize,
+    search: Search,
     is_under_way: bool,
     /// The voter that was asked last, unless that was a bootstrap server.
     asked: Option<i32>,
@@ -45,8 +45,8 @@ impl QuorumThread {
         let target = self.engine.fetch_target().map(|target| (target, self.engine.epoch()));
         if target != self.fetching.target {
             // The answer to the last fetch says nothing about the new leader.
-            let Fetching { number, searches, .. } = self.fetching;
-            self.fetching = Fetching { target, number: number + 1, searches, ..Fetching::default() };
+            let Fetching { number, search, .. } = self.fetching;
+            self.fetching = Fetching { target, number: number + 1, search: search.restarted(), ..Fetching::default() };
         }
         let Some((target, epoch)) = target else { return };
         let now = self.clock.monotonic_ms();
@@ -54,12 +54,16 @@ impl QuorumThread {
             return;
         }
         let leader = match target {
-            // While the leader cannot be reached, others may know of a new one.
-            FetchTarget::Leader(id) if self.fetching.failures % 3 != 2 => self.address_of(id).map(|address| (Some(id), address)),
-            _ => None,
+            FetchTarget::Leader(id) => self.address_of(id).map(|address| (Some(id), address)),
+            FetchTarget::AnyBootstrapServer => None,
         };
-        let is_leader = leader.is_some();
-        let (Some((asked, address)), Some(peers)) = (leader.or_else(|| self.next_server()), &self.peers) else {
+        let voters = self.engine.voters().latest().into_iter().flat_map(VoterSet::iter).filter(|voter| voter.key.id != self.node_id);
+        let voters = voters.filter_map(|voter| {
+            let endpoint = voter.endpoints.first()?;
+            Some((Some(voter.key.id), (endpoint.host.clone(), endpoint.port)))
+        });
+        let servers = voters.chain(self.bootstrap_servers.iter().map(|address| (None, address.clone())));
+        let (Some(((asked, address), is_leader)), Some(peers)) = (self.fetching.search.next(leader, servers), &self.peers) else {
             self.fetching.next_ms = now + MAX_BACKOFF_MS;
             return;
         };
@@ -75,19 +79,6 @@ impl QuorumThread {
     /// Returns when the next fetch is due, in monotonic milliseconds.
     pub(super) fn next_following_ms(&self) -> u64 {
         if self.fetching.target.is_none() || self.fetching.is_under_way { u64::MAX } else { self.fetching.next_ms }
-    }
-
-    /// Returns a node that may know the leader, and its ID if it is a voter: each time the next one.
-    fn next_server(&mut self) -> Option<(Option<i32>, Address)> {
-        let voters = self.engine.voters().latest().into_iter().flat_map(VoterSet::iter).filter(|voter| voter.key.id != self.node_id);
-        let voters = voters.filter_map(|voter| {
-            let endpoint = voter.endpoints.first()?;
-            Some((Some(voter.key.id), (endpoint.host.clone(), endpoint.port)))
-        });
-        let servers: Vec<_> = voters.chain(self.bootstrap_servers.iter().map(|address| (None, address.clone()))).collect();
-        self.fetching.searches += 1;
-        let index = self.fetching.searches % servers.len().max(1);
-        servers.into_iter().nth(index)
     }
 
     pub(super) fn take_answer(&mut self, answer: PeerAnswer) -> Result<(), QuorumError> {
@@ -126,6 +117,7 @@ impl QuorumThread {
         let answer = match answer {
             Ok(answer) => answer,
             Err(reason) => {
+                self.fetching.search.unanswered();
                 self.fetch_failed();
                 return match self.fetching.asked {
                     Some(leader_id) if reason == NoAnswer::Refused => self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch }),
@@ -135,6 +127,7 @@ impl QuorumThread {
         };
         let news = news_of_leader(self.fetching.asked, asked.epoch, &answer);
         let (has_failed, high_watermark) = (answer.error.is_error(), answer.high_watermark);
+        self.fetching.search.answered(has_failed);
         if has_failed {
             if answer.epoch < 0 && self.fetching.failures == 0 {
                 log_refusal(answer.error);
@@ -216,6 +209,7 @@ impl QuorumThread {
     fn take_snapshot_part(&mut self, part: Option<SnapshotPart>) -> Result<(), QuorumError> {
         self.fetching.is_under_way = false;
         let Some(part) = part else {
+            self.fetching.search.unanswered();
             self.fetch_failed();
             return Ok(());
         };
