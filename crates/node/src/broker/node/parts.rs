@@ -291,6 +291,7 @@ mod tests {
         let (broker_epoch, current_metadata_offset) = (response.broker_epoch, i64::MAX);
         let heartbeat = BrokerHeartbeatRequest { broker_id: 2, broker_epoch, current_metadata_offset, ..Default::default() };
         let _: BrokerHeartbeatResponse = ask(node, &heartbeat, 1).await.expect("served");
+        node.metadata.wait_for(|image| image.cluster.broker(2).is_some_and(|it| it.epoch >= broker_epoch && !it.fenced)).await;
         ErrorCode::from_code(response.error_code)
     }
 

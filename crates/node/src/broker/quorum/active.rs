@@ -100,7 +100,7 @@ pub(super) enum Controlling {
     /// Nothing, because it does not lead.
     No,
     /// It was elected. Its controller starts once all records before its epoch are committed and
-    /// published.
+    /// loaded into an image.
     Elected {
         epoch: i32,
         epoch_start_offset: i64,
@@ -173,7 +173,7 @@ impl ActiveController {
     /// Executes an operation that was submitted. A refusal is sent at once, any other answer after
     /// everything before it is committed.
     pub(super) fn serve(&mut self, submitted: SubmittedOperation, log: &mut MetadataLog) -> Result<(), QuorumError> {
-        let SubmittedOperation { operation, quota, deadline_ms, reply } = submitted;
+        let SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply } = submitted;
         let refusal = if deadline_ms.is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms) {
             ErrorCode::RequestTimedOut
         } else {
@@ -184,7 +184,7 @@ impl ActiveController {
             match executed {
                 // Even an answer without records may depend on records that are not committed yet.
                 Ok(response) => {
-                    self.responses.push_back((log.end_offset(), WaitingResponse { response, reply }));
+                    self.responses.push_back((log.end_offset(), WaitingResponse { response, awaits_publication, reply }));
                     return Ok(());
                 }
                 Err(QuorumError::Log(RaftLogError::Full(_))) => ErrorCode::KafkaStorageError,

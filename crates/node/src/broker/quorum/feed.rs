@@ -4,7 +4,7 @@
 //! quorum's thread must not wait for either, because other voters think that a leader is dead if it
 //! does not answer.
 //!
-//! Invariant: an answer is sent after its records are published, and after the answers before it.
+//! Invariant: an answer that comes here is sent after its records are published.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
@@ -44,10 +44,19 @@ pub(super) struct ReplayedBatch {
     pub(super) records: Vec<MetadataRecord>,
 }
 
-/// An answer that waits until the records before it are published.
+/// An answer that waits until the records before it are committed.
 pub(super) struct WaitingResponse {
     pub(super) response: OperationResponse,
+    /// Whether it also waits until they are published.
+    pub(super) awaits_publication: bool,
     pub(super) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
+}
+
+impl WaitingResponse {
+    pub(super) fn send(self) {
+        // The receiver no longer exists if the client has disconnected.
+        let _ = self.reply.send(Ok(self.response));
+    }
 }
 
 /// What the quorum's thread tells the feed.
@@ -109,10 +118,7 @@ impl Feed {
             }
             self.published_offset.send_replace(image.provenance.offset);
         }
-        for WaitingResponse { response, reply } in committed.responses {
-            // The receiver no longer exists if the client has disconnected.
-            let _ = reply.send(Ok(response));
-        }
+        committed.responses.into_iter().for_each(WaitingResponse::send);
         if let Some(epoch) = committed.awaited_in {
             let (image, in_transaction) = (Arc::clone(self.metadata.loader.image()), self.metadata.loader.in_transaction());
             self.tell(RaftMessage::ImagePublished { epoch, image, in_transaction });

@@ -31,6 +31,8 @@ use crate::protocol::messages::*;
 
 /// How often a broker that wants to stop asks whether it may.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long the response to a change that came on a controller's listener waits for its publication.
+const PUBLICATION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// An operation that waits for the controller.
 pub(super) struct SubmittedOperation {
@@ -40,7 +42,9 @@ pub(super) struct SubmittedOperation {
     /// The controller refuses the operation if it cannot begin before this time, in monotonic
     /// milliseconds.
     pub(super) deadline_ms: Option<u64>,
-    /// Receives the response when the operation's records are committed and published.
+    /// Whether the response waits until the operation's records are also published on this node.
+    pub(super) awaits_publication: bool,
+    /// Receives the response when the operation's records are committed.
     pub(super) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
 }
 
@@ -108,7 +112,11 @@ impl ControllerHandle {
     async fn submit(&self, operation: Operation, quota: Option<PartitionChangeQuota>) -> Result<OperationResponse, ErrorCode> {
         let (reply, response) = oneshot::channel();
         let deadline_ms = operation.timeout_ms().map(|timeout_ms| self.clock.monotonic_ms().saturating_add(timeout_ms));
-        let submitted = SubmittedOperation { operation, quota, deadline_ms, reply };
+        // Publishers wait for the disks of this node's broker. Other nodes must not, nor must the
+        // changes by which the cluster gets around a broker that hangs.
+        let is_urgent = matches!(operation, Operation::AlterPartition(_) | Operation::AllocateProducerIds(_) | Operation::EndSession(_));
+        let awaits_publication = self.link.may_forward() && !is_urgent;
+        let submitted = SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply };
         self.sender.send(Message::Operation(submitted)).map_err(|_| ErrorCode::BrokerNotAvailable)?;
         response.await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
     }
@@ -157,10 +165,18 @@ impl ControllerHandle {
         let Answer { response, is_remote } = self.ask(request, quota, operation).await;
         let mut has_succeeded = false;
         response.each_error_code(&mut |code| has_succeeded |= code == ErrorCode::None.code());
-        if is_remote && has_succeeded && self.link.may_forward() {
-            self.link.catch_up().await;
+        match (has_succeeded, is_remote, self.link.may_forward()) {
+            (true, true, true) => self.link.catch_up().await,
+            (true, false, false) => drop(tokio::time::timeout(PUBLICATION_PATIENCE, self.published()).await),
+            _ => {}
         }
         response
+    }
+
+    /// Waits until this node has published all that it knows to be committed.
+    async fn published(&self) {
+        let Some(quorum) = self.describe_quorum().await else { return };
+        let _ = self.link.published_offset.clone().wait_for(|&offset| offset + 1 >= quorum.high_watermark).await;
     }
 
     /// Returns the active controller's response to `request`, or `None` if this node is the active

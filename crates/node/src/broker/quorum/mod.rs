@@ -4,8 +4,8 @@
 //! quorum's leader, or leads itself and then has the controller too (`active.rs`): that receives
 //! operations as data ([`crate::controller::operation`]), and the records that it decides on are
 //! committed with one fsync for all operations that have waited. A second thread (`feed.rs`)
-//! publishes the new image and only then sends the answers. Tasks talk to the other nodes
-//! (`peers.rs`).
+//! publishes the new image and only then answers this node's own clients; other nodes are answered
+//! at the commit. Tasks talk to the other nodes (`peers.rs`).
 //!
 //! How a node starts:
 //! 1. [`format::format_if_new`] formats a new directory, and

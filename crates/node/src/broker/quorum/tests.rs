@@ -267,7 +267,7 @@ async fn an_operation_whose_time_is_up_changes_nothing() {
     let topic = CreatableTopic { name: "late".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
     let (reply, response) = tokio::sync::oneshot::channel();
-    let submitted = SubmittedOperation { operation: request.into(), quota: None, deadline_ms: Some(0), reply };
+    let submitted = SubmittedOperation { operation: request.into(), quota: None, deadline_ms: Some(0), awaits_publication: true, reply };
     assert!(node.handle.sender.send(Message::Operation(submitted)).is_ok());
     assert_eq!(response.await.expect("answered"), Err(ErrorCode::RequestTimedOut));
     assert!(node.cache.image().topics.topic("late").is_none());

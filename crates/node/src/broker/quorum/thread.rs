@@ -4,13 +4,14 @@
 //! "Committed" has the same meaning as in Raft: a majority of the voters has synced the record to
 //! disk. If this node is the only voter, a record is committed when this node's fsync has returned.
 //!
-//! Invariant: an answer is sent after its records are committed and published, and after the
-//! records of every earlier operation. Invariant: operations that wait at the same time share one
+//! Invariant: an answer is sent after its records and those of every earlier operation are
+//! committed. Invariant: operations that wait at the same time share one
 //! fsync. Invariant: only an append may fail because the disk is full. Its operation is then
 //! refused with KAFKA_STORAGE_ERROR, and nothing has changed. After any other disk error the
 //! content of the disk is unknown, so the node stops. Invariant: the thread waits for its own disk
 //! and for nothing else, or the other voters would think that it is dead.
 
+mod activation;
 mod answering;
 mod following;
 mod refusing;
@@ -27,11 +28,11 @@ use tokio::sync::{oneshot, watch};
 
 use self::answering::WaitingFetch;
 use self::following::Fetching;
-use super::active::{ControllerParameters, Controlling, Leadership, Taken};
+use super::active::{ControllerParameters, Controlling, Taken};
 use super::cleaning;
 use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
-use super::feed::{Committed, Feed};
+use super::feed::{Committed, Feed, WaitingResponse};
 use super::handle::{Message, QuorumLeader};
 use super::messages::{Address, RaftMessage};
 use super::metadata_log::MetadataLog;
@@ -45,7 +46,6 @@ use crate::common::histogram::Histogram;
 use crate::common::random::Random;
 use crate::controller::operation::OperationResponse;
 use crate::controller::unlimited;
-use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::Publisher;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::*;
@@ -135,6 +135,10 @@ pub(super) struct QuorumThread {
     /// Nothing is published before this offset is committed, so that the first image is not an old
     /// one. `None` until a leader has named its high watermark.
     first_image_offset: Option<i64>,
+    /// When a new leader stops waiting for the feed's image, in monotonic milliseconds.
+    image_deadline_ms: Option<u64>,
+    /// Sends messages to this thread.
+    own_sender: Weak<Sender<Message>>,
     /// The next commit writes this state to disk.
     unwritten_state: Option<QuorumState>,
     next_cleaning_ms: u64,
@@ -185,7 +189,7 @@ impl QuorumThread {
             snapshots: parts.snapshots.clone(),
             policy: parts.policy,
             clock: Arc::clone(&parts.clock),
-            thread,
+            thread: thread.clone(),
             published_offset: publishing,
             bytes_since_snapshot: parts.bytes_since_snapshot,
             last_snapshot_ms: now,
@@ -224,6 +228,8 @@ impl QuorumThread {
             voter_change: None,
             published_high_watermark: 0,
             first_image_offset: None,
+            image_deadline_ms: None,
+            own_sender: thread,
             unwritten_state: None,
             next_cleaning_ms: now + CLEANING_INTERVAL_MS,
             commit_times: Histogram::default(),
@@ -428,6 +434,7 @@ impl QuorumThread {
         {
             deadline = deadline.min(active.next_deadline_ms(self.has_followers()));
         }
+        deadline = deadline.min(self.image_deadline_ms.unwrap_or(u64::MAX));
         if let Some(closing) = &self.closing {
             deadline = deadline.min(closing.deadline_ms);
         }
@@ -443,6 +450,7 @@ impl QuorumThread {
     fn tick(&mut self) -> Result<(), QuorumError> {
         self.handle(Event::Tick)?;
         let now = self.clock.monotonic_ms();
+        self.load_image_if_late(now)?;
         let has_followers = self.has_followers();
         if let Controlling::Active(active) = &mut self.controlling
             && self.closing.is_none()
@@ -456,22 +464,6 @@ impl QuorumThread {
             self.note_snapshots()?;
         }
         self.commit()
-    }
-
-    /// Starts the controller of this leader's epoch from the committed image.
-    fn activate(&mut self, epoch: i32, image: Arc<MetadataImage>, in_transaction: bool) -> Result<(), QuorumError> {
-        let leadership = Leadership { epoch, kraft_version: self.engine.voters().kraft_version() };
-        let random = Random::new(self.random.next_u64());
-        let active = self.controller.start(leadership, image, in_transaction, random, Arc::clone(&self.clock), &mut self.log)?;
-        self.controlling = Controlling::Active(Box::new(active));
-        self.appended()
-    }
-
-    /// Ends the controller. The operations that still wait get `error`.
-    fn end_controller(&mut self, error: ErrorCode) {
-        if let Controlling::Active(active) = std::mem::replace(&mut self.controlling, Controlling::No) {
-            active.end(error);
-        }
     }
 
     /// Tells the engine where the log of this leader ends now.
@@ -611,7 +603,11 @@ impl QuorumThread {
         if !self.engine.is_leader() && self.first_image_offset.is_none_or(|offset| high_watermark < offset) {
             return Ok(());
         }
-        let Taken { batches, responses, awaited_in } = self.controlling.take_committed(high_watermark);
+        let Taken { batches, mut responses, awaited_in } = self.controlling.take_committed(high_watermark);
+        responses.extract_if(.., |response| !response.awaits_publication).for_each(WaitingResponse::send);
+        if awaited_in.is_some() {
+            self.await_image();
+        }
         if high_watermark <= self.published_high_watermark && responses.is_empty() && awaited_in.is_none() {
             return Ok(());
         }

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::broker::quorum::BrokerOptions;
+use crate::metadata::delta::MetadataDelta;
+use crate::metadata::image::Endpoint;
 use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::{BrokerHeartbeatRequest, CreateTopicsRequest};
+use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest};
 
 impl Cluster {
     fn node(&self, index: usize) -> &Arc<Node> {
@@ -38,17 +40,23 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
     assert_eq!(users(&*cluster.settled().await), ["after", "before", "without"]);
 }
 
-/// Creates a topic on a cluster without brokers, by registering one that does not exist.
-async fn create_topic(node: &Node) {
+/// Returns the registration of a broker that has no process, and listens on `port` if any.
+fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRequest {
+    let endpoint = |port| Endpoint { name: "INTERNAL".to_owned(), host: "127.0.0.1".to_owned(), port, security_protocol: 0 };
     let options = BrokerOptions {
         cluster_id: node.cluster_id.clone(),
-        listeners: Vec::new(),
+        listeners: port.map(endpoint).into_iter().collect(),
         rack: None,
-        directories: vec![Uuid::from_u128(1 << 100)],
+        directories: vec![Uuid::from_u128((id as u128) << 100)],
         previous_broker_epoch: -1,
-        incarnation_id: Uuid::from_u128(1 << 101),
+        incarnation_id: Uuid::from_u128((id as u128) << 101),
     };
-    let broker_epoch = node.controller.register_broker(options.registration_request(9)).await.broker_epoch;
+    options.registration_request(id)
+}
+
+/// Creates a topic on a cluster without brokers, by registering one that does not exist.
+async fn create_topic(node: &Node) {
+    let broker_epoch = node.controller.register_broker(registration(node, 9, None)).await.broker_epoch;
     let heartbeat = BrokerHeartbeatRequest { broker_id: 9, broker_epoch, current_metadata_offset: i64::MAX, ..Default::default() };
     node.controller.heartbeat(heartbeat).await;
     let topic = CreatableTopic { name: "t".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };
@@ -113,4 +121,33 @@ async fn a_broker_keeps_its_metadata_from_a_quorum_that_was_founded_again() {
         cluster.start_node(0);
         assert_eq!(users(&*cluster.settled().await).len(), 20);
     }
+}
+
+/// A publisher whose disk hangs until the sender is dropped.
+struct Hanging(Mutex<std::sync::mpsc::Receiver<()>>);
+
+impl Publisher for Hanging {
+    fn name(&self) -> &str {
+        "Hanging"
+    }
+
+    fn publish(&self, _: &MetadataDelta, _: &Arc<MetadataImage>) {
+        let _ = self.0.lock().expect("not poisoned").recv();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nodes() {
+    let mut cluster = Cluster::format(3, 1, &[]).await;
+    let mut disks = Vec::new();
+    for index in 0..3 {
+        let (disk, hanging) = std::sync::mpsc::channel();
+        cluster.start_publishing(index, vec![Arc::new(Hanging(Mutex::new(hanging)))]);
+        disks.push(disk);
+    }
+    cluster.start_node(3);
+    tokio::time::timeout(PATIENCE, create_topic(cluster.node(3))).await.expect("answered");
+    assert!((0..3).all(|index| cluster.node(index).image().topics.is_empty()));
+    drop(disks);
+    eventually("topic everywhere", || cluster.running().all(|(_, node)| node.image().topics.topic("t").is_some()).then_some(())).await;
 }
