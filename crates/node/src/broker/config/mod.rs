@@ -38,6 +38,9 @@ pub(crate) const METRICS_LISTENER: &str = "metrics.listener";
 /// The config that lets the header of a compressed batch stand for its records. Kafka does not have
 /// this one either.
 const TRUST_COMPRESSED_BATCHES: &str = "log.trust.compressed.batches";
+/// The config with which a controller stops connecting to brokers to notice their death early. Kafka
+/// does not have this config either.
+pub(crate) const DEATH_WATCH_ENABLE: &str = "controller.death.watch.enable";
 
 /// The role of a node in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -411,6 +414,11 @@ impl BrokerConfig {
         self.process_roles.contains(&ProcessRole::Controller)
     }
 
+    /// Returns `controller.death.watch.enable`.
+    pub(crate) fn has_death_watch(&self) -> bool {
+        self.originals.get(DEATH_WATCH_ENABLE).is_none_or(|text| !text.trim().eq_ignore_ascii_case("false"))
+    }
+
     /// Returns the listeners for clients and brokers.
     pub fn broker_listeners(&self) -> impl Iterator<Item = &Endpoint> {
         self.listeners.iter().filter(|endpoint| !self.controller_listener_names.contains(&endpoint.listener))
@@ -461,6 +469,11 @@ impl BrokerConfig {
 
     /// Refuses settings that need what this program does not have, or that contradict each other.
     fn validate(&self) -> Result<(), ConfigError> {
+        if let Some(text) = self.originals.get(DEATH_WATCH_ENABLE)
+            && !["true", "false"].iter().any(|valid| text.trim().eq_ignore_ascii_case(valid))
+        {
+            return Err(ConfigError::Config(format!("{DEATH_WATCH_ENABLE}={text}: expected true or false")));
+        }
         self.originals.iter().try_for_each(|(name, text)| definition(name).map_or(Ok(()), |definition| definition.check_effect(text)))?;
         let require = |holds: bool, text: &str| if holds { Ok(()) } else { Err(ConfigError::Requirement(text.to_owned())) };
         if self.value("broker.id") != self.value("node.id") {
@@ -554,7 +567,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 /// elsewhere.
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
-    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES].contains(&name)
+    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, DEATH_WATCH_ENABLE].contains(&name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()
         || prefixes.iter().any(|prefix| name.starts_with(prefix))

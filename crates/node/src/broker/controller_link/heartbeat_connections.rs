@@ -7,37 +7,47 @@ use tokio::sync::Notify;
 
 use crate::broker::request_context::ConnectionFacts;
 
-/// The open connection of each broker, by the broker's id.
+/// The connection of each broker, by the broker's id.
 #[derive(Debug, Default)]
 pub(crate) struct HeartbeatConnections {
-    open: Mutex<BTreeMap<i32, Weak<ConnectionFacts>>>,
+    /// `None` if the connection has ended.
+    known: Mutex<BTreeMap<i32, Option<Weak<ConnectionFacts>>>>,
     /// Notified when one of them has ended.
     ended: Notify,
 }
 
 impl HeartbeatConnections {
-    fn open(&self) -> MutexGuard<'_, BTreeMap<i32, Weak<ConnectionFacts>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    fn known(&self) -> MutexGuard<'_, BTreeMap<i32, Option<Weak<ConnectionFacts>>>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes that a heartbeat of this broker has come over `connection`.
     pub(crate) fn heard(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
-        self.open().insert(broker_id, Arc::downgrade(connection));
+        self.known().insert(broker_id, Some(Arc::downgrade(connection)));
     }
 
     /// Notes that `connection` has ended, whatever it was used for.
     pub(crate) fn closed(&self, connection: &Arc<ConnectionFacts>) {
-        let mut open = self.open();
-        let before = open.len();
-        open.retain(|_, known| known.as_ptr() != Arc::as_ptr(connection));
-        if open.len() < before {
-            self.ended.notify_one();
+        for known in self.known().values_mut() {
+            if known.take_if(|known| known.as_ptr() == Arc::as_ptr(connection)).is_some() {
+                self.ended.notify_one();
+            }
         }
     }
 
     /// Returns whether the connection for this broker's heartbeats is open.
     pub(crate) fn has(&self, broker_id: i32) -> bool {
-        self.open().contains_key(&broker_id)
+        matches!(self.known().get(&broker_id), Some(Some(_)))
+    }
+
+    /// Returns whether this broker had a connection for its heartbeats, and has none now.
+    pub(crate) fn is_lost(&self, broker_id: i32) -> bool {
+        matches!(self.known().get(&broker_id), Some(None))
+    }
+
+    /// Forgets the connections that have ended. After a change of the leader they prove nothing.
+    pub(crate) fn forget_lost(&self) {
+        self.known().retain(|_, known| known.is_some());
     }
 
     /// Waits until a connection ends. One that ended since the last call counts.
@@ -60,7 +70,7 @@ mod tests {
         connections.closed(&other);
         assert!(connections.has(1) && !connections.has(2));
         connections.closed(&new);
-        assert!(!connections.has(1));
+        assert!(!connections.has(1) && connections.is_lost(1) && !connections.is_lost(2));
         connections.ended().await;
     }
 }

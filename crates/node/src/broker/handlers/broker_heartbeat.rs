@@ -9,8 +9,13 @@ use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse}
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
     let broker_id = request.broker_id;
+    // A broker whose response waits for a slow commit is alive too.
+    let is_registered = node.image().cluster.broker(broker_id).is_some_and(|broker| broker.epoch == request.broker_epoch);
+    if is_registered {
+        node.heartbeat_connections.heard(broker_id, &ctx.connection);
+    }
     let response = node.controller.on_behalf_of(ctx).heartbeat(request).await;
-    if response.error_code == ErrorCode::None.code() {
+    if !is_registered && response.error_code == ErrorCode::None.code() {
         node.heartbeat_connections.heard(broker_id, &ctx.connection);
     }
     response
