@@ -596,4 +596,8 @@ pub fn java_date(now_ms: i64) -> String {
 }
 
 #[cfg(test)]
+mod checkpoint_tests;
+#[cfg(test)]
+mod move_tests;
+#[cfg(test)]
 mod tests;

@@ -227,6 +227,14 @@ impl Disk {
         self.root.path().join("disk")
     }
 
+    /// Makes all changes durable, as the system does in time.
+    pub(crate) fn sync(&self) {
+        let mut unsynced = self.unsynced.lock().unwrap_or_else(PoisonError::into_inner);
+        unsynced.files.clear();
+        unsynced.known.clear();
+        unsynced.changes.clear();
+    }
+
     /// Loses a random part of the unsynced changes. No file here may stay open across this call.
     pub(crate) fn cut_power(&self, random: &mut Random) {
         Found(Arc::clone(&self.unsynced)).lock().cut(random);
@@ -256,6 +264,17 @@ enum Change {
 }
 
 impl Change {
+    fn is_inside(&self, dir: &Path) -> bool {
+        self.names().iter().all(|name| name.parent() == Some(dir))
+    }
+
+    fn names_mut(&mut self) -> Vec<&mut PathBuf> {
+        match self {
+            Change::Created(path) | Change::Removed { path, .. } => vec![path],
+            Change::Renamed { from, to, .. } => vec![from, to],
+        }
+    }
+
     fn names(&self) -> Vec<&Path> {
         match self {
             Change::Created(path) | Change::Removed { path, .. } => vec![path],
@@ -321,13 +340,20 @@ impl Unsynced {
         if let Some(aside) = &replaced {
             fs::hard_link(to, aside).expect("linked");
         }
+        // Unsynced changes inside a directory move with it.
+        let mut inside: Vec<Change> = self.changes.extract_if(.., |change| change.is_inside(from)).collect();
+        for name in inside.iter_mut().flat_map(Change::names_mut) {
+            *name = to.join(name.strip_prefix(from).expect("inside"));
+        }
         self.changes.push(Change::Renamed { from: from.to_owned(), to: to.to_owned(), replaced });
+        self.changes.append(&mut inside);
     }
 
     /// Removes a file by a rename. The caller then finds the file gone, which counts as success.
     fn removes(&mut self, path: &Path) {
         if path.exists() {
             self.known.retain(|known| !known.starts_with(path));
+            self.changes.retain(|change| !change.is_inside(path));
             let aside = self.next_aside();
             fs::rename(path, &aside).expect("renamed");
             self.changes.push(Change::Removed { path: path.to_owned(), aside });

@@ -3,13 +3,13 @@ use super::*;
 use crate::common::clock::ManualClock;
 use crate::storage::log::tests::{START_MS, plain_batch, produce};
 
-struct Node {
-    dirs: Vec<tempfile::TempDir>,
+pub(super) struct Node {
+    pub(super) dirs: Vec<tempfile::TempDir>,
     clock: Arc<ManualClock>,
 }
 
 impl Node {
-    fn new(count: u64) -> Node {
+    pub(super) fn new(count: u64) -> Node {
         let dirs: Vec<_> = (0..count).map(|_| tempfile::tempdir().expect("temporary directory")).collect();
         for (n, dir) in dirs.iter().enumerate() {
             let directory_id = Some(Uuid::from_u128(1000 + n as u128));
@@ -31,18 +31,18 @@ impl Node {
         }
     }
 
-    fn start(&self) -> LogDirs {
+    pub(super) fn start(&self) -> LogDirs {
         let dirs = LogDirs::open(self.options()).expect("opened");
         dirs.load(&|_| Arc::new(LogConfig::default()));
         dirs
     }
 
-    fn create(&self, dirs: &LogDirs, partition: i32) -> Arc<Log> {
+    pub(super) fn create(&self, dirs: &LogDirs, partition: i32) -> Arc<Log> {
         dirs.create(&tp(partition), Uuid::from_u128(5), None, Arc::new(LogConfig::default())).expect("created")
     }
 }
 
-fn tp(partition: i32) -> TopicPartition {
+pub(super) fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
@@ -327,7 +327,7 @@ fn directories_of_others_are_refused() {
     assert!(matches!(LogDirs::open(node.options()), Err(OpenError::NotFormatted { .. })));
 }
 
-fn move_all(dirs: &LogDirs, partition: i32) -> Arc<Log> {
+pub(super) fn move_all(dirs: &LogDirs, partition: i32) -> Arc<Log> {
     while dirs.copy_to_future(&tp(partition), 300).expect("copied") > 0 {}
     dirs.promote_future(&tp(partition)).expect("promoted").expect("it has caught up")
 }

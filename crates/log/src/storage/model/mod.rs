@@ -7,7 +7,9 @@
 //! is full for some steps while the log stays in use ([`stops`]). After each reopening, and
 //! sometimes in between, every invariant is checked ([`invariants`], one function each). [`flips`]
 //! inverts a bit of a closed file, and explains which check covers which bits. [`found`] has a
-//! separate test for each bug that the model found.
+//! separate test for each bug that the model found. [`gaps`] is about missing offsets,
+//! [`operations`] interrupts single operations at every point, and [`replica`] plays histories of a
+//! whole node, with its checkpoints and moves.
 //!
 //! The injected faults are counted, so that a kind that never happens fails the test: I/O errors, a
 //! full disk with a write that is cut short, short reads, unsynced writes that are lost or torn,
@@ -48,7 +50,10 @@ use crate::protocol::compression::Compression;
 
 mod flips;
 mod found;
+mod gaps;
 mod invariants;
+mod operations;
+mod replica;
 mod stops;
 mod written;
 
@@ -100,8 +105,6 @@ struct Model {
     /// recovery point.
     cutting_at: Option<i64>,
     came_back_to: i64,
-    /// Whether the log had unsynced rolled segments at the last stop.
-    has_unsynced_rolled: bool,
     /// The number of steps that found the disk full.
     refused: u64,
     /// The steps so far, printed after a failure.
@@ -154,7 +157,6 @@ impl Model {
             may_end_at: 0,
             cutting_at: None,
             came_back_to: 0,
-            has_unsynced_rolled: false,
             refused: 0,
             story: Vec::new(),
         };

@@ -12,7 +12,6 @@ use crate::storage::log::Log;
 impl Model {
     pub(super) fn stop_cleanly(&mut self) {
         self.flush().expect("flushed");
-        self.has_unsynced_rolled = false;
         let log = self.log.take().expect("open");
         log.close().expect("closed");
         self.expected.checkpointed_start = self.expected.log_start_offset;
@@ -39,9 +38,6 @@ impl Model {
     }
 
     pub(super) fn lose_power(&mut self) {
-        if self.is_compacted() {
-            self.log().flush_rolled().expect("flushed");
-        }
         let (recovery_point, cleaned_to) = self.close_abruptly();
         self.cut_power();
         self.reopen(recovery_point, cleaned_to, false, false);
@@ -107,13 +103,7 @@ impl Model {
         self.reopen(recovery_point, cleaned_to, false, false);
     }
 
-    /// Cuts the power, unless a compacted log has unsynced rolled segments, which it has only
-    /// briefly. The power cut could then lose one segment and keep the next, and nothing tells such
-    /// a gap from those that Apache Kafka's compaction leaves.
     fn cut_power(&mut self) {
-        if self.is_compacted() && self.has_unsynced_rolled {
-            return;
-        }
         self.disk.cut_power(&mut self.random);
         self.came_back_to = self.came_back_to.max(std::mem::take(&mut self.may_end_at));
     }
@@ -123,10 +113,6 @@ impl Model {
     fn close_abruptly(&mut self) -> (i64, Option<i64>) {
         let log = self.log.take().expect("open");
         let reached = log.recovery_point();
-        // Found by the files, because a failed roll may have left one that the log does not know.
-        let bases = fs::list(&log.dir()).expect("listed").into_iter().filter(|path| path.extension().is_some_and(|it| it == "log"));
-        let newest: Option<i64> = bases.filter_map(|path| path.file_stem()?.to_str()?.parse().ok()).max();
-        self.has_unsynced_rolled = newest.is_some_and(|base_offset| reached < base_offset);
         let safe = reached.min(self.expected.log_end_offset).min(self.cutting_at.take().unwrap_or(i64::MAX));
         self.expected.synced_end = self.expected.synced_end.max(safe);
         let recovery_point = if self.random.one_in(3) { 0 } else { reached };

@@ -1,5 +1,6 @@
 //! Tests of one log: its ordinary operations, and its recovery after a crash.
 
+mod files;
 mod golden;
 mod transactions;
 

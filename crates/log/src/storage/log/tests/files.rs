@@ -1,0 +1,63 @@
+//! Tests of a log whose files are renamed, lost, or more than it may keep open.
+
+use super::*;
+use crate::storage::cleaner::tests::{batch, committed, end_transaction};
+use crate::storage::segment::{TXN_INDEX_SUFFIX, segment_path};
+
+/// Returns the number of this process's descriptors that belong to files below `dir`.
+fn descriptors_below(dir: &Path) -> usize {
+    let links = std::fs::read_dir("/proc/self/fd").expect("listed").filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+    links.filter(|target| target.starts_with(dir)).count()
+}
+
+#[test]
+fn deleted_segments_stay_readable_without_holding_descriptors() {
+    let fixture = Fixture::new(LogConfig { retention_bytes: 0, file_delete_delay_ms: 0, ..LogConfig::default() });
+    let log = fixture.open();
+    for _ in 0..30 {
+        produce(&log, &plain_batch(START_MS, &["a"]));
+        log.roll().expect("rolled");
+    }
+    let held = log.all_segments();
+    assert_eq!(log.delete_old_segments().expect("deleted"), 30);
+    log.remove_deleted_files().expect("removed");
+    for segment in &held[..30] {
+        assert_eq!(segment.read_next_offset().expect("read"), segment.base_offset() + 1);
+    }
+    let open = descriptors_below(fixture.dir.path());
+    assert!(open < 15, "{open} files are open");
+    drop(held);
+    log.remove_deleted_files().expect("removed");
+    assert!(!fs::list(&log.dir()).expect("listed").iter().any(|path| path.to_string_lossy().ends_with(".log.deleted")));
+}
+
+#[test]
+fn a_reader_of_a_deleted_partition_never_gets_the_records_of_its_successor() {
+    let fixture = Fixture::new(LogConfig::default());
+    produce(&fixture.open(), &plain_batch(START_MS, &["old"]));
+    let (old, aside) = (fixture.open(), fixture.dir.path().join("t-0.0-delete"));
+    old.mark_closed(aside.clone());
+    fs::rename(&fixture.options().dir, &aside).expect("renamed");
+    produce(&fixture.open(), &plain_batch(START_MS, &["new"]));
+    assert_eq!(values(&old), ["old"]);
+}
+
+#[test]
+fn a_lost_transaction_index_is_rebuilt() {
+    for (is_clean, is_rolled, is_emptied) in (0..8).map(|n| (n & 1 > 0, n & 2 > 0, n & 4 > 0)) {
+        let fixture = Fixture::new(LogConfig::default());
+        let log = fixture.open();
+        produce(&log, &batch(1, 0, true, &[("key", Some("aborted"))]));
+        end_transaction(&log, 1, false);
+        if is_rolled {
+            log.roll().expect("rolled");
+        }
+        produce(&log, &batch(2, 0, false, &[("key", Some("valid"))]));
+        log.flush().and_then(|()| if is_clean { log.close() } else { Ok(()) }).expect("flushed");
+        let path = segment_path(&log.dir(), 0, TXN_INDEX_SUFFIX, "");
+        if is_emptied { fs::write(&path, b"") } else { fs::remove_file(&path) }.expect("lost");
+        let log = Log::open(LogOptions { recovery_point: 3, had_clean_shutdown: is_clean, ..fixture.options() }).expect("opened");
+        log.update_high_watermark(3);
+        assert_eq!(committed(&log, 1000).len(), 1, "clean: {is_clean}, rolled: {is_rolled}, emptied: {is_emptied}");
+    }
+}

@@ -1,0 +1,105 @@
+//! Tests of moves on a bad day: repeated batches, failed disks, and copies that were left behind.
+
+use std::io::ErrorKind;
+
+use super::tests::{Node, move_all, tp};
+use super::*;
+use crate::storage::cleaner::tests::batch;
+use crate::storage::log::tests::{START_MS, plain_batch, produce};
+
+/// Returns a node with a replica of five records, which is copied to the second disk but not
+/// replaced yet.
+fn copied() -> (Node, LogDirs) {
+    let node = Node::new(2);
+    let dirs = node.start();
+    let log = node.create(&dirs, 0);
+    for sequence in 0..5 {
+        produce(&log, &batch(1, sequence, false, &[("key", Some("value"))]));
+    }
+    assert!(dirs.begin_move(&tp(0), node.dirs[1].path()).expect("begun"));
+    while dirs.copy_to_future(&tp(0), 1000).expect("copied") > 0 {}
+    (node, dirs)
+}
+
+fn fail(dirs: &LogDirs, dir: &Path) {
+    dirs.fail(dir, &StorageError::new(dir, ErrorKind::Other.into()));
+}
+
+/// Returns the number of directories with this suffix that hold records.
+fn kept(dir: &Path, suffix: &str) -> usize {
+    let has_records = |path: &Path| fs::size(&path.join(format!("{:020}.log", 0))).expect("read").is_some_and(|size| size > 0);
+    fs::list_dirs(dir).expect("listed").iter().filter(|path| path.to_string_lossy().ends_with(suffix) && has_records(path)).count()
+}
+
+#[test]
+fn a_moved_replica_knows_the_last_five_batches_of_a_producer() {
+    let (_node, dirs) = copied();
+    let moved = move_all(&dirs, 0);
+    for sequence in 0..5 {
+        let info = produce(&moved, &batch(1, sequence, false, &[("key", Some("value"))]));
+        assert_eq!((info.duplicate, info.first_offset), (true, i64::from(sequence)));
+    }
+}
+
+#[test]
+fn a_moved_replica_knows_producers_whose_records_were_deleted() {
+    let node = Node::new(2);
+    let dirs = node.start();
+    let log = node.create(&dirs, 0);
+    produce(&log, &batch(1, 0, false, &[("key", Some("value"))]));
+    log.delete_records_before(1).expect("deleted");
+    produce(&log, &plain_batch(START_MS, &["a"]));
+    dirs.begin_move(&tp(0), node.dirs[1].path()).expect("begun");
+    assert_eq!(move_all(&dirs, 0).active_producers(), log.active_producers());
+}
+
+#[test]
+fn the_start_and_the_high_watermark_survive_a_kill_after_a_move() {
+    let (node, dirs) = copied();
+    dirs.log(&tp(0)).expect("there").delete_records_before(3).expect("deleted");
+    move_all(&dirs, 0);
+    drop(dirs);
+    let log = node.start().log(&tp(0)).expect("there");
+    assert_eq!((log.log_start_offset(), log.high_watermark()), (3, 5));
+}
+
+#[test]
+fn the_copy_stays_when_the_source_disk_fails() {
+    let (node, dirs) = copied();
+    fail(&dirs, node.dirs[0].path());
+    assert_eq!(dirs.copy_to_future(&tp(0), 1000).expect("nothing to copy"), 0);
+    assert!(dirs.promote_future(&tp(0)).expect("looked at").is_none());
+    assert_eq!(kept(node.dirs[1].path(), FUTURE_DIR_SUFFIX), 1);
+}
+
+#[test]
+fn a_move_ends_when_its_destination_fails() {
+    let (node, dirs) = copied();
+    fail(&dirs, node.dirs[1].path());
+    let _ = dirs.copy_to_future(&tp(0), 1000);
+    assert!(dirs.future_replicas().is_empty() && dirs.log(&tp(0)).expect("there").cleaning().is_idle());
+}
+
+#[test]
+fn the_copy_of_a_lost_replica_replaces_it_or_is_set_aside() {
+    for (assigned, end, strays) in [(1001, 5, 0), (1000, 0, 1)] {
+        let (node, dirs) = copied();
+        drop(dirs);
+        fs::remove_dir_all(&node.dirs[0].path().join("t-0")).expect("removed");
+        let dirs = node.start();
+        let log = dirs.create(&tp(0), Uuid::from_u128(5), Some(Uuid::from_u128(assigned)), Arc::default()).expect("created");
+        dirs.copy_to_future(&tp(0), 1000).expect("nothing to copy");
+        assert_eq!((log.log_end_offset(), kept(node.dirs[1].path(), STRAY_DIR_SUFFIX)), (end, strays));
+    }
+}
+
+#[test]
+fn the_copy_of_an_older_topic_is_not_continued() {
+    let (node, dirs) = copied();
+    drop(dirs);
+    crate::storage::partition_metadata::write(&node.dirs[0].path().join("t-0"), Uuid::from_u128(6)).expect("written");
+    let dirs = node.start();
+    dirs.copy_to_future(&tp(0), 1000).expect("nothing to copy");
+    assert!(dirs.promote_future(&tp(0)).expect("looked at").is_none());
+    assert_eq!(kept(node.dirs[1].path(), STRAY_DIR_SUFFIX), 1);
+}

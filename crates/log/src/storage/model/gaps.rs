@@ -1,0 +1,120 @@
+//! Tests that recovery tells a hole, which a power cut leaves, from a gap, which compaction leaves.
+
+use crate::common::random::Random;
+use crate::storage::cleaner::tests::compacted;
+use crate::storage::config::LogConfig;
+use crate::storage::fs;
+use crate::storage::fs::faults::Disk;
+use crate::storage::log::tests::{Fixture, START_MS, plain_batch, records_from};
+use crate::storage::log::{FetchIsolation, Log, LogOptions};
+use crate::storage::segment::{LOG_SUFFIX, segment_path};
+
+/// Returns a batch with one record, as a leader sends it.
+pub(super) fn replicated(offset: i64, leader_epoch: i32, value: &str) -> Vec<u8> {
+    let mut batch = plain_batch(START_MS, &[value]);
+    batch[..8].copy_from_slice(&offset.to_be_bytes());
+    batch[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
+    batch
+}
+
+fn copy(log: &Log, offsets: &[i64]) {
+    for offset in offsets {
+        log.append_as_follower(&replicated(*offset, 0, "value")).expect("appended");
+    }
+}
+
+fn offsets(log: &Log) -> Vec<i64> {
+    records_from(log, log.log_start_offset(), 1000, FetchIsolation::LogEnd).iter().map(|record| record.offset).collect()
+}
+
+/// Returns a log that is not compacted, with two batches in each segment.
+fn small() -> Fixture {
+    Fixture::new(LogConfig { segment_bytes: 200, ..LogConfig::default() })
+}
+
+#[test]
+fn a_power_cut_after_rolls_leaves_a_prefix() {
+    let dense: Vec<i64> = (0..9).collect();
+    let sparse: Vec<i64> = (0..9).map(|n| n * 7 + 3).collect();
+    for (fixture, written) in [(small(), &dense), (small(), &sparse), (compacted(200), &dense), (compacted(200), &sparse)] {
+        for seed in 0..100 {
+            let disk = Disk::new();
+            let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
+            copy(&Log::open(options()).expect("opened"), written);
+            disk.cut_power(&mut Random::new(seed));
+            let log = Log::open(options()).expect("opened");
+            let found = offsets(&log);
+            assert!(written.starts_with(&found), "seed {seed}: {found:?}");
+            // The replica fetches from here, so it must not skip a record.
+            assert!(written.get(found.len()).is_none_or(|next| log.log_end_offset() <= *next), "seed {seed}: {log:?}");
+        }
+    }
+}
+
+#[test]
+fn a_kill_loses_nothing_of_a_follower_that_rolled_at_gaps() {
+    let written = [0, 5, 10, 11, 20, 30, 40];
+    let fixture = small();
+    copy(&fixture.open(), &written);
+    assert_eq!(offsets(&fixture.open()), written);
+}
+
+#[test]
+fn a_roll_after_a_truncation_into_a_gap_is_not_taken_for_a_hole() {
+    let fixture = small();
+    let log = fixture.open();
+    copy(&log, &[0, 1, 2, 3, 10]);
+    log.truncate_to(7).expect("cut");
+    copy(&log, &[7]);
+    log.truncate_to(3).and_then(|_| log.roll()).expect("cut");
+    copy(&log, &[3, 9]);
+    log.truncate_to(6).and_then(|_| log.roll()).expect("cut");
+    copy(&log, &[6, 7, 8]);
+    drop(log);
+    assert_eq!(offsets(&fixture.open()), [0, 1, 2, 3, 6, 7, 8]);
+}
+
+/// Apache Kafka and earlier releases begin a segment at its first batch.
+#[test]
+fn gaps_that_another_program_left_between_segments_stay() {
+    let fixture = small();
+    let log = fixture.open();
+    copy(&log, &[0, 1, 2]);
+    let dir = log.dir();
+    drop(log);
+    // Both programs begin with this step.
+    for path in fs::list(&dir).expect("listed").iter().filter(|path| path.extension().is_some_and(|it| it == "deleted")) {
+        fs::remove_file(path).expect("removed");
+    }
+    for offset in [10, 20] {
+        fs::write(&segment_path(&dir, offset, LOG_SUFFIX, ""), &replicated(offset, 0, "value")).expect("written");
+    }
+    copy(&fixture.open(), &[21, 22, 30]);
+    assert_eq!(offsets(&fixture.open()), [0, 1, 2, 10, 20, 21, 22, 30]);
+}
+
+/// An operator removes a damaged segment, and the recovery point is lost as well.
+#[test]
+fn a_segment_that_was_removed_after_its_sync_takes_no_others_with_it() {
+    let fixture = small();
+    let log = fixture.open();
+    copy(&log, &[0, 1, 2, 3, 4, 5, 6]);
+    log.flush_rolled().expect("flushed");
+    fs::remove_file(&log.segment_paths()[1]).expect("removed");
+    drop(log);
+    assert_eq!(offsets(&fixture.open()), [0, 1, 4, 5, 6]);
+}
+
+#[test]
+fn a_follower_crosses_gaps_that_no_segment_can_span() {
+    let written = [3 << 30, (3 << 30) + 1, (3 << 30) + 2, 1 << 33, (1 << 33) + 1, (1 << 33) + 2, 1 << 40];
+    let fixture = small();
+    let log = fixture.open();
+    copy(&log, &written);
+    assert_eq!(offsets(&log), written);
+    drop(log);
+    let log = fixture.open();
+    assert_eq!((log.log_start_offset(), offsets(&log)), (0, written.to_vec()));
+    let too_wide = [replicated(1 << 41, 0, "a"), replicated(1 << 42, 0, "b")].concat();
+    assert!(log.append_as_follower(&too_wide).is_err() && log.is_online());
+}

@@ -1,0 +1,117 @@
+//! Interrupts an operation of a log at each of its file operations, by a kill or a power cut.
+
+use std::io::ErrorKind;
+
+use crate::common::random::Random;
+use crate::storage::check::{Checker, Finding};
+use crate::storage::cleaner::tests::{batch, clean_within, committed, compacted, end_transaction};
+use crate::storage::config::LogConfig;
+use crate::storage::fs::faults::{self, Disk};
+use crate::storage::log::tests::{Fixture, produce};
+use crate::storage::log::{Log, LogOptions};
+
+/// The number of segments that [`fill`] writes. Each has three offsets.
+const SEGMENTS: i32 = 4;
+/// The number of interruptions at each point. The first two are kills.
+const SEEDS: u64 = 16;
+
+/// Writes segments that each hold an aborted record, its marker and a valid record.
+fn fill(log: &Log) {
+    for n in 0..SEGMENTS {
+        log.roll().expect("rolled");
+        produce(log, &batch(1, n, true, &[("aborted", Some("value"))]));
+        end_transaction(log, 1, false);
+        produce(log, &batch(2, n, false, &[(&format!("key {n}"), Some("value"))]));
+    }
+}
+
+/// Interrupts `operation` at each point, and the first recovery too, and passes each recovered log
+/// to `check`. Fails unless the log has exactly the valid records between its ends.
+fn interrupt(fixture: &Fixture, is_flushed: bool, operation: impl Fn(&Log) -> bool, check: impl Fn(&Log)) {
+    for operations in 0.. {
+        let mut is_done = false;
+        for seed in 0..SEEDS {
+            let (disk, mut random) = (Disk::new(), Random::new(operations * SEEDS + seed));
+            let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
+            let log = Log::open(options()).expect("opened");
+            fill(&log);
+            if is_flushed {
+                log.flush().expect("flushed");
+            }
+            let recovery_point = log.recovery_point();
+            faults::fail_with(operations, ErrorKind::Other);
+            is_done = operation(&log);
+            drop(log);
+            for most in [random.below(40), u64::MAX] {
+                if seed > 1 {
+                    disk.cut_power(&mut random);
+                }
+                faults::fail_with(most, ErrorKind::Other);
+                drop(Log::open(LogOptions { recovery_point, ..options() }));
+            }
+            faults::clear();
+            let log = Log::open(LogOptions { recovery_point, ..options() }).expect("opened");
+            log.update_high_watermark(log.log_end_offset());
+            let found: Vec<i64> = committed(&log, 1000).iter().map(|(offset, ..)| *offset).collect();
+            let valid = (log.log_start_offset()..log.log_end_offset()).filter(|offset| offset % 3 == 2);
+            assert_eq!(found, valid.collect::<Vec<_>>(), "{operations} operations, seed {seed}");
+            check(&log);
+        }
+        if is_done {
+            return assert!(operations > 5, "{operations}");
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_truncation_leaves_a_prefix() {
+    for offset in [1, 3, 9, 10] {
+        let check = |log: &Log| assert!(log.log_start_offset() == 0 && log.log_end_offset() >= offset, "{log:?}");
+        interrupt(&Fixture::new(LogConfig::default()), true, |log| log.truncate_to(offset).is_ok(), check);
+    }
+}
+
+#[test]
+fn an_interrupted_full_truncation_leaves_a_prefix_or_nothing() {
+    let check = |log: &Log| assert!(log.log_start_offset() == 0 || log.size_bytes() == 0, "{log:?}");
+    interrupt(&Fixture::new(LogConfig::default()), true, |log| log.truncate_fully_and_start_at(100).is_ok(), check);
+}
+
+#[test]
+fn interrupted_retention_leaves_a_suffix_and_never_takes_the_end_back() {
+    let fixture = Fixture::new(LogConfig { retention_bytes: 0, ..LogConfig::default() });
+    let check = |log: &Log| assert_eq!(log.log_end_offset(), 3 * i64::from(SEGMENTS));
+    // The last segment goes alone, right after the roll that replaces it.
+    interrupt(&fixture, true, |log| log.delete_records_before(9).is_ok() && log.delete_old_segments().is_ok(), check);
+}
+
+#[test]
+fn interrupted_retention_of_unsynced_segments_takes_no_others_with_it() {
+    let fixture = Fixture::new(LogConfig::default());
+    let delete = |log: &Log| log.delete_records_before(3).is_ok() && log.delete_old_segments().is_ok();
+    interrupt(&fixture, false, delete, |log| assert!(log.log_start_offset() <= 3, "{log:?}"));
+}
+
+#[test]
+fn an_interrupted_swap_leaves_each_segment_with_its_own_transaction_index() {
+    let fixture = compacted(1 << 20);
+    let check = |log: &Log| {
+        let mut wrong = Vec::new();
+        let mut report = |finding: Finding| wrong.extend(finding.path.extension().is_some_and(|it| it == "txnindex").then_some(finding));
+        Checker::new(&mut report, &|_| {}).check_log(&log.dir(), log.topic_partition().clone(), 0).expect("read");
+        assert!(wrong.is_empty(), "{wrong:?}");
+        assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 3 * i64::from(SEGMENTS)));
+    };
+    interrupt(&fixture, true, |log| clean_within(log, &fixture.clock, 1 << 20).is_ok(), check);
+}
+
+#[test]
+fn retention_frees_a_disk_that_has_no_space_for_a_new_segment() {
+    let fixture = Fixture::new(LogConfig { retention_bytes: 0, ..LogConfig::default() });
+    let log = fixture.open();
+    fill(&log);
+    faults::leave_space(0);
+    let deleted = log.delete_old_segments();
+    faults::clear();
+    assert_eq!((deleted.ok(), log.segment_count()), (Some(SEGMENTS as usize - 1), 1));
+}

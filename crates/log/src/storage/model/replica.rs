@@ -1,0 +1,265 @@
+//! Plays random histories of a follower's replica on a node with two disks and real checkpoints.
+//!
+//! The leader's log has gaps, some wider than a segment can span. The replica is truncated, emptied,
+//! deleted and made again, and moved between the disks. The node is stopped, killed or loses its
+//! power, also in the middle of a step, and an operator may remove the partition's directory.
+//!
+//! Invariant: after a start the log is a prefix of what the replica had, with all that was synced.
+//! Invariant: no checkpoint vouches for offsets that the log is about to write again.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use super::gaps::replicated;
+use crate::common::clock::ManualClock;
+use crate::common::histories;
+use crate::common::random::Random;
+use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::storage::checkpoint::{self, RECOVERY_POINT_CHECKPOINT};
+use crate::storage::config::{CleanupPolicy, LogConfig};
+use crate::storage::fs;
+use crate::storage::fs::faults::{self, Disk};
+use crate::storage::log::tests::{START_MS, records_from};
+use crate::storage::log::{FetchIsolation, Log};
+use crate::storage::log_dirs::{LogDirs, LogDirsOptions, java_date};
+use crate::storage::meta_properties::MetaProperties;
+
+const HISTORIES: u64 = 600;
+const STEPS: usize = 40;
+
+type Done = Result<(), Box<dyn std::error::Error>>;
+
+/// What the log must hold.
+#[derive(Clone, Debug, Default)]
+struct Expected {
+    /// The offsets and values of the records.
+    records: Vec<(i64, String)>,
+    start: i64,
+    /// The records below this offset are synced.
+    synced_end: i64,
+}
+
+impl Expected {
+    /// Returns whether the log is a prefix of the records, and begins between the two offsets.
+    fn allows(&self, found: &Expected, end: i64, starts: (i64, i64)) -> bool {
+        let from = |records: &[(i64, String)]| -> Vec<(i64, String)> {
+            records.iter().filter(|(offset, _)| *offset >= found.start.max(self.start)).cloned().collect()
+        };
+        let (live, kept) = (from(&self.records), from(&found.records));
+        let is_lost = |(offset, _): &(i64, String)| *offset < self.synced_end.max(end);
+        let begins_right = (starts.0..=starts.1).contains(&found.start) || (found.records.is_empty() && found.start < starts.0);
+        begins_right && live.starts_with(&kept) && !live[kept.len()..].iter().any(is_lost)
+    }
+}
+
+struct Replica {
+    random: Random,
+    disks: [Disk; 2],
+    config: Arc<LogConfig>,
+    dirs: Option<LogDirs>,
+    topic_id: u128,
+    leader_epoch: i32,
+    expected: Expected,
+    story: Vec<String>,
+}
+
+fn topic_partition() -> TopicPartition {
+    TopicPartition::new("t", 0)
+}
+
+impl Replica {
+    fn new(seed: u64) -> Replica {
+        let disks = [Disk::new(), Disk::new()];
+        for (id, disk) in (1000..).zip(&disks) {
+            let properties = MetaProperties { cluster_id: "cluster".to_owned(), node_id: 1, directory_id: Some(Uuid::from_u128(id)) };
+            properties.write(&disk.dir(), &java_date(0)).expect("written");
+        }
+        let cleanup_policy = CleanupPolicy { compact: seed.is_multiple_of(2), delete: true };
+        let config = Arc::new(LogConfig { segment_bytes: 250, cleanup_policy, file_delete_delay_ms: 0, ..LogConfig::default() });
+        let (random, expected) = (Random::new(seed), Expected::default());
+        let mut replica = Replica { random, disks, config, dirs: None, topic_id: 5, leader_epoch: 0, expected, story: Vec::new() };
+        replica.start();
+        replica
+    }
+
+    fn dirs(&self) -> &LogDirs {
+        self.dirs.as_ref().expect("the node runs between steps")
+    }
+
+    fn log(&self) -> Arc<Log> {
+        self.dirs().create(&topic_partition(), Uuid::from_u128(self.topic_id), None, self.config.clone()).expect("created")
+    }
+
+    fn start(&mut self) {
+        let options = LogDirsOptions {
+            dirs: self.disks.iter().map(Disk::dir).collect(),
+            metadata_only_dir: None,
+            node_id: 1,
+            clock: Arc::new(ManualClock::new(START_MS)),
+            recovery_threads_per_data_dir: 1,
+            producer_id_expiration_ms: i64::MAX,
+            progress: Arc::default(),
+        };
+        let dirs = LogDirs::open(options).expect("opened");
+        dirs.load(&|_| self.config.clone());
+        for disk in &self.disks {
+            let error = dirs.health(&disk.dir()).and_then(|health| health.error());
+            assert!(error.is_none(), "{}\n{error:?}", self.story.join("\n"));
+        }
+        // The model is about logs, so it does not let a power cut undo the start itself.
+        self.disks.iter().for_each(|disk| fs::sync_dir(&disk.dir()).expect("synced"));
+        self.dirs = Some(dirs);
+    }
+
+    fn play(&mut self) {
+        for _ in 0..STEPS {
+            let before = self.expected.clone();
+            let (log, action) = (self.log(), self.random.below(24));
+            let fails = action < 22 && self.random.one_in(10);
+            self.story.push(format!("action {action}, fails: {fails}, {log:?}"));
+            if fails {
+                faults::fail_with(self.random.below(40), ErrorKind::Other);
+            }
+            let done = self.act(&log, action);
+            faults::clear();
+            drop(log);
+            assert!(fails || done.is_ok(), "{done:?}\n{}", self.story.join("\n"));
+            if fails {
+                self.restart_after_a_failure(before);
+            } else if self.random.one_in(8) {
+                self.restart();
+            }
+            self.no_checkpoint_vouches_too_far();
+        }
+    }
+
+    fn act(&mut self, log: &Log, action: u64) -> Done {
+        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        match action {
+            0..=9 => return (0..=self.random.below(4)).try_for_each(|_| self.append(log)),
+            10 => {
+                log.flush()?;
+                self.expected.synced_end = end;
+            }
+            11..=13 => self.dirs().checkpoint_offsets(),
+            14 | 15 => {
+                let offset = (end - self.random.below(12) as i64).max(start);
+                self.leader_epoch += 1;
+                self.expected.records.retain(|(known, _)| *known < offset);
+                self.expected.synced_end = self.expected.synced_end.min(offset);
+                log.truncate_to(offset)?;
+            }
+            16 => {
+                let offset = if self.random.one_in(2) { end + 5 } else { start / 2 };
+                self.leader_epoch += 1;
+                self.expected = Expected { start: offset, ..Expected::default() };
+                log.truncate_fully_and_start_at(offset)?;
+            }
+            17 => {
+                self.expected.start = (start + self.random.below(8) as i64).min(log.high_watermark());
+                log.delete_records_before(self.expected.start)?;
+            }
+            18 => {
+                log.delete_old_segments()?;
+                self.dirs().remove_deleted();
+            }
+            19..=21 => return self.continue_move(log),
+            22 => {
+                self.dirs().delete(&topic_partition())?;
+                self.topic_id += 1;
+                self.expected = Expected::default();
+                // The node would find the old topic id, and set the log aside again.
+                self.dirs().remove_deleted();
+            }
+            _ => {
+                self.dirs.take().expect("running").shutdown(1);
+                fs::remove_dir_all(&log.dir())?;
+                self.disks.iter().for_each(Disk::sync);
+                self.expected = Expected::default();
+                self.start();
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, log: &Log) -> Done {
+        let gap = match self.random.below(40) {
+            // Leader epochs cannot show where two logs part if that is in a gap.
+            _ if log.latest_epoch() != Some(self.leader_epoch) => 0,
+            0 => 1 << 32,
+            1..=10 => self.random.below(5) as i64,
+            _ => 0,
+        };
+        let (offset, value) = (log.log_end_offset() + gap, self.random.below(1 << 30).to_string());
+        self.expected.records.push((offset, value.clone()));
+        log.append_as_follower(&replicated(offset, self.leader_epoch, &value))?;
+        log.maybe_increment_high_watermark(offset + 1);
+        Ok(())
+    }
+
+    fn continue_move(&mut self, log: &Log) -> Done {
+        let other = self.disks.iter().map(Disk::dir).find(|dir| !log.dir().starts_with(dir)).expect("two disks");
+        self.dirs().begin_move(&topic_partition(), &other)?;
+        if self.random.one_in(2) {
+            self.dirs().copy_to_future(&topic_partition(), 200)?;
+            return Ok(());
+        }
+        while self.dirs().copy_to_future(&topic_partition(), 200)? > 0 {}
+        self.dirs().promote_future(&topic_partition())?;
+        Ok(())
+    }
+
+    fn restart(&mut self) {
+        let (dirs, how) = (self.dirs.take().expect("running"), self.random.below(4));
+        self.story.push(format!("stop {how}"));
+        let synced_end = self.expected.synced_end;
+        if how == 0 {
+            dirs.shutdown(1);
+        }
+        drop(dirs);
+        if how != 1 {
+            self.disks.iter().for_each(|disk| disk.cut_power(&mut self.random));
+        }
+        let expected = Expected { synced_end: if how <= 1 { i64::MAX } else { synced_end }, ..self.expected.clone() };
+        self.start_and_check(&[&expected], (expected.start, expected.start));
+    }
+
+    /// The step may have taken effect, or not, or in part.
+    fn restart_after_a_failure(&mut self, before: Expected) {
+        self.dirs = None;
+        match self.random.one_in(3) {
+            true => self.disks.iter().for_each(Disk::sync),
+            false => self.disks.iter().for_each(|disk| disk.cut_power(&mut self.random)),
+        }
+        let after = self.expected.clone();
+        let before = Expected { synced_end: before.synced_end.min(after.synced_end), ..before };
+        self.start_and_check(&[&before, &after], (before.start.min(after.start), before.start.max(after.start)));
+    }
+
+    fn start_and_check(&mut self, allowed: &[&Expected], starts: (i64, i64)) {
+        self.start();
+        let log = self.log();
+        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let records = records_from(&log, start, 1000, FetchIsolation::LogEnd).into_iter();
+        let records = records.map(|record| (record.offset, String::from_utf8_lossy(&record.value.expect("a value")).into_owned()));
+        let found = Expected { records: records.collect(), start, synced_end: log.recovery_point() };
+        let is_allowed = allowed.iter().any(|expected| expected.allows(&found, end, starts));
+        assert!(is_allowed, "{}\nfound {found:?} up to {end}\nallowed {allowed:?}", self.story.join("\n"));
+        // Another leader may write other records in the place of those that were lost.
+        self.leader_epoch += 1;
+        self.expected = found;
+    }
+
+    fn no_checkpoint_vouches_too_far(&self) {
+        let log = self.log();
+        let points = checkpoint::read_offsets(&log.dir().with_file_name(RECOVERY_POINT_CHECKPOINT)).expect("read");
+        let point = points.get(&topic_partition()).copied().unwrap_or(0);
+        assert!(point <= log.recovery_point(), "{}\nthe file says {point}: {log:?}", self.story.join("\n"));
+    }
+}
+
+#[test]
+fn histories_of_a_replica_on_two_disks() {
+    histories::play("histories_of_a_replica_on_two_disks", HISTORIES, |seed| Replica::new(seed).play());
+}
