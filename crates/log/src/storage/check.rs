@@ -35,6 +35,7 @@ use super::log_dirs::CLUSTER_METADATA_DIR;
 use super::meta_properties::{META_PROPERTIES, MetaProperties};
 use super::partition_metadata::{self, PARTITION_METADATA};
 use super::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path};
+use super::unsynced_tail::UnsyncedTail;
 use indexes::{IndexWalk, TimeIndexWalk, txn_index_problem};
 pub use repair::{repair, repair_checkpoints, set_aside};
 #[doc(hidden)]
@@ -148,6 +149,7 @@ struct Walk {
     is_compacted: bool,
     gap: Option<Gap>,
     gaps: u64,
+    unsynced_tail: UnsyncedTail,
     /// The log holds a format that this build cannot read, so nothing can be concluded or repaired.
     is_foreign: bool,
 }
@@ -293,7 +295,9 @@ impl<'a> Checker<'a> {
         let (mut bases, mut producer_snapshots, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
         // The offsets of the metadata log's snapshots. That log begins at the oldest.
         let mut metadata_snapshots = Vec::new();
-        for path in fs::list(dir)? {
+        let files = fs::list(dir)?;
+        let unsynced_tail = UnsyncedTail::among(&files);
+        for path in files {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
             let Some((base, suffix)) = name.split_at_checked(20).and_then(|(digits, suffix)| Some((digits.parse::<i64>().ok()?, suffix)))
             else {
@@ -320,7 +324,7 @@ impl<'a> Checker<'a> {
             self.found(path, None, "an index without its log", Repair::Lossless("it is removed"));
         }
         let first_base = bases.first().copied().unwrap_or(checkpointed_start);
-        let mut walk = Walk { first_base, log_start_offset: checkpointed_start, next_offset: first_base, ..Walk::default() };
+        let mut walk = Walk { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..Walk::default() };
         for (n, &base) in bases.iter().enumerate() {
             self.counts.segments += 1;
             if !self.check_segment(dir, base, &bases[n + 1..], &mut walk)? {
@@ -387,7 +391,7 @@ impl<'a> Checker<'a> {
     fn check_segment(&mut self, dir: &Path, base: i64, later: &[i64], walk: &mut Walk) -> Result<bool, StorageError> {
         let path = segment_path(dir, base, LOG_SUFFIX, "");
         let log = LogFile::open(&path)?;
-        if base < walk.next_offset {
+        if base < walk.next_offset || (base > walk.next_offset && walk.unsynced_tail.covers(base)) {
             let problem = format!("it begins at offset {base}, but the segment before it ends at {}", walk.next_offset);
             let last_offset = last_readable(dir, &mut log.batches(0, u64::MAX), later)?;
             let bytes = log.size_bytes() + self.size_of_segments(dir, later)?;

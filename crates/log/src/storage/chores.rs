@@ -4,7 +4,12 @@
 //! Invariant: a flag is set after the work it announces, so the task that clears the flag sees that
 //! work.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::task::{Poll, Waker};
+
+use crate::common::topic_partition::TopicPartition;
 
 /// The flags of all logs of a node.
 #[derive(Debug)]
@@ -15,6 +20,9 @@ pub struct Chores {
     high_watermark_moved: AtomicBool,
     was_truncated: AtomicBool,
     has_padding: AtomicBool,
+    /// The partitions with segments that were rolled and are not synced yet, and the task that waits
+    /// for them.
+    rolled: Mutex<(BTreeSet<TopicPartition>, Option<Waker>)>,
 }
 
 impl Default for Chores {
@@ -24,6 +32,7 @@ impl Default for Chores {
             high_watermark_moved: AtomicBool::new(false),
             was_truncated: AtomicBool::new(false),
             has_padding: AtomicBool::new(false),
+            rolled: Mutex::default(),
         }
     }
 }
@@ -69,6 +78,27 @@ impl Chores {
     /// Returns whether the flag was set, and clears it.
     pub(super) fn take_truncation(&self) -> bool {
         self.was_truncated.swap(false, Ordering::AcqRel)
+    }
+
+    /// Notes that a log has a finished segment to sync.
+    pub(super) fn note_roll(&self, topic_partition: &TopicPartition) {
+        let waker = {
+            let (partitions, waker) = &mut *self.rolled.lock().unwrap_or_else(PoisonError::into_inner);
+            partitions.insert(topic_partition.clone());
+            waker.take()
+        };
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Returns the partitions that have rolled since the last call. If there are none, the next roll
+    /// wakes `waker`.
+    pub(super) fn poll_rolled(&self, waker: &Waker) -> Poll<BTreeSet<TopicPartition>> {
+        let (partitions, waiting) = &mut *self.rolled.lock().unwrap_or_else(PoisonError::into_inner);
+        if partitions.is_empty() {
+            *waiting = Some(waker.clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(std::mem::take(partitions))
     }
 
     /// Notes that a file has padding after its last batch.

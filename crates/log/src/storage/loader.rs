@@ -5,8 +5,9 @@
 //!    they were made from.
 //! 2. Indexes without a log are removed; a segment with missing or malformed indexes is recovered.
 //! 3. After an unclean stop every segment from the recovery point on is read, except one that ends
-//!    exactly there. The log is cut at the first batch that is incomplete or invalid, later
-//!    segments are removed, and indexes are rebuilt.
+//!    exactly there. The log is cut at the first batch that is incomplete or invalid, or at a
+//!    hole between two segments ([`super::unsynced_tail`]). Later segments are removed, and indexes
+//!    are rebuilt.
 //! 4. Missing or damaged leader epochs are read from the batches; epochs beyond the end or before
 //!    the start are removed. The producer state is rebuilt from the newest snapshot and the batches
 //!    after it.
@@ -35,6 +36,7 @@ use super::producer_state::ProducerState;
 use super::segment::{
     DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, producer_batch, segment_path,
 };
+use super::unsynced_tail::UnsyncedTail;
 
 pub(super) const CLEANED_SUFFIX: &str = ".cleaned";
 pub(super) const SWAP_SUFFIX: &str = ".swap";
@@ -51,6 +53,7 @@ pub(super) struct Loaded {
     pub(super) log_end_offset: i64,
     pub(super) producers: ProducerState,
     pub(super) epochs: LeaderEpochs,
+    pub(super) unsynced_tail: UnsyncedTail,
 }
 
 /// Returns the state of a log in a directory that was just created, without reading anything.
@@ -66,6 +69,7 @@ pub(super) fn begin(options: &LogOptions) -> Loaded {
         log_end_offset: base_offset,
         producers,
         epochs: LeaderEpochs::new(&options.dir),
+        unsynced_tail: UnsyncedTail::default(),
     }
 }
 
@@ -74,7 +78,9 @@ pub(super) fn load(options: &LogOptions) -> Result<Loaded, StorageError> {
     let now_ms = options.clock.now_ms();
     let found = fs::list(&options.dir)?;
     let (unsynced_snapshots, recovered, recovered_producers) = (RefCell::default(), RefCell::default(), RefCell::default());
-    LogLoader { options, now_ms, found, listing_is_stale: false.into(), unsynced_snapshots, recovered, recovered_producers }.load()
+    let unsynced_tail = UnsyncedTail::among(&found);
+    LogLoader { options, now_ms, found, unsynced_tail, listing_is_stale: false.into(), unsynced_snapshots, recovered, recovered_producers }
+        .load()
 }
 
 struct LogLoader<'a> {
@@ -82,6 +88,7 @@ struct LogLoader<'a> {
     now_ms: i64,
     /// The files in the directory before loading.
     found: Vec<PathBuf>,
+    unsynced_tail: UnsyncedTail,
     /// Producer snapshots were written or removed since `found` was listed.
     listing_is_stale: Cell<bool>,
     /// Snapshots of recovered segments. They are synced together later, because a crash can leave
@@ -131,7 +138,7 @@ impl LogLoader<'_> {
         {
             tracing::warn!(path = %last.path().display(), "the log was closed cleanly but does not end with a whole batch");
             let before = segments.range(..last.base_offset()).map(|(base, segment)| (*base, segment.clone())).collect();
-            self.recover_segment(&last, &before, &mut epochs)?;
+            self.recover_segment(&last, &before, &[], &mut epochs)?;
         }
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
@@ -141,10 +148,7 @@ impl LogLoader<'_> {
             } else {
                 let start = self.options.log_start_offset;
                 tracing::warn!(dir = %self.dir().display(), end, start, "the log ends before its start offset: deleting all segments");
-                for segment in std::mem::take(&mut segments).values() {
-                    self.delete(segment)?;
-                }
-                fs::sync_dir(self.dir())?;
+                self.delete(&std::mem::take(&mut segments).into_keys().collect::<Vec<_>>())?;
                 self.listing_is_stale.set(true);
                 epochs.clear()?;
                 self.new_producer_state()?.truncate_fully_and_start_at(self.options.log_start_offset)?;
@@ -180,7 +184,7 @@ impl LogLoader<'_> {
         if was_cut {
             fs::sync_dir(self.dir())?;
         }
-        Ok(Loaded { segments, log_start_offset, recovery_point, log_end_offset, producers, epochs })
+        Ok(Loaded { segments, log_start_offset, recovery_point, log_end_offset, producers, epochs, unsynced_tail: self.unsynced_tail })
     }
 
     /// Removes leftovers, finishes interrupted swaps and returns the files that the directory then
@@ -189,6 +193,7 @@ impl LogLoader<'_> {
         let (mut cleaned, mut swaps, mut others) = (Vec::new(), Vec::new(), Vec::new());
         for path in found {
             match file_name(&path) {
+                _ if self.unsynced_tail.is_file(&path) => {}
                 name if name.ends_with(DELETED_SUFFIX) && !name.ends_with(SNAPSHOT_DELETED_SUFFIX) => fs::remove_file(&path)?,
                 name if name.ends_with(CLEANED_SUFFIX) => cleaned.push(path),
                 name if name.ends_with(SWAP_SUFFIX) => swaps.push(path),
@@ -257,7 +262,7 @@ impl LogLoader<'_> {
                     if !is_empty {
                         tracing::warn!(path = %path.display(), "rebuilding missing or malformed indexes");
                     }
-                    self.recover_segment(&segment, &segments, epochs)?;
+                    self.recover_segment(&segment, &segments, &[], epochs)?;
                     if !is_empty {
                         // The segment usually lies before the recovery point, so no later flush
                         // covers it.
@@ -270,7 +275,9 @@ impl LogLoader<'_> {
         Ok(segments)
     }
 
-    fn recover_segment(&self, segment: &Segment, before: &Segments, epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
+    /// Recovers a segment. If it must be cut, the segments at the offsets in `later` are deleted
+    /// first, because afterwards nothing would show that they follow a hole.
+    fn recover_segment(&self, segment: &Segment, before: &Segments, later: &[i64], epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
         let progress = &self.options.progress;
         progress.segments_recovered.fetch_add(1, Ordering::Relaxed);
         let read = |bytes| {
@@ -282,7 +289,7 @@ impl LogLoader<'_> {
             producers = self.new_producer_state()?;
             self.listing_is_stale.set(true);
             rebuild_producer_state(&mut producers, before, self.options.log_start_offset, segment.base_offset(), self.now_ms, false)?;
-            let recovery = segment.recover(&mut producers, epochs, &read)?;
+            let recovery = segment.recover(&mut producers, epochs, &read, &|| self.delete(later))?;
             is_cut |= recovery.is_cut;
             if recovery.is_right {
                 break;
@@ -317,48 +324,56 @@ impl LogLoader<'_> {
                 continue;
             }
             let before: Segments = segments.range(..base_offset).map(|(base, segment)| (*base, segment.clone())).collect();
-            let end_before = before.values().next_back().map(|segment| segment.read_next_offset()).transpose()?;
-            let is_next = match end_before {
-                Some(end) if !self.follows(end, *base_offset) => {
+            if let Some(previous) = before.values().next_back() {
+                let end = previous.read_next_offset()?;
+                if !self.may_follow(end, &segment) {
                     tracing::warn!(path = %segment.path().display(), end, "the segment before ends elsewhere; the log is cut there");
-                    false
+                    self.delete(&unflushed[n..])?;
+                    segments.split_off(base_offset);
+                    break;
                 }
-                _ => {
-                    self.recover_segment(&segment, &before, epochs)?;
-                    true
+                if n > 0 && !self.unsynced_tail.covers(*base_offset) {
+                    // Another program wrote it, and no later recovery could find a hole here.
+                    previous.flush_records()?;
+                    fs::sync_dir(self.dir())?;
                 }
-            };
-            // This includes a segment that was cut earlier, when its indexes were rebuilt.
-            if !is_next || self.recovered.borrow().get(base_offset).is_some_and(|is_cut| *is_cut) {
-                for gone in &unflushed[n + usize::from(is_next)..] {
-                    if let Some(segment) = segments.remove(gone) {
-                        self.delete(&segment)?;
-                    }
-                }
-                // Otherwise the deleted segments could reappear after a crash, following records
-                // that replaced their predecessors.
-                fs::sync_dir(self.dir())?;
+            }
+            self.recover_segment(&segment, &before, &unflushed[n + 1..], epochs)?;
+            if self.recovered.borrow().get(base_offset).is_some_and(|is_cut| *is_cut) {
+                segments.retain(|base, _| base <= base_offset);
                 break;
             }
         }
         Ok(())
     }
 
-    /// Returns whether a segment may begin at `base_offset` after one that ends at `end`. A power
-    /// cut can lose a segment, or its content, and keep a later one; only compaction leaves
-    /// legitimate gaps.
-    fn follows(&self, end: i64, base_offset: i64) -> bool {
-        base_offset == end || (base_offset > end && (self.options.was_compacted || self.options.config.cleanup_policy.compact))
+    /// Returns whether `segment` may follow one that ends at `end`. A gap is legitimate, whatever
+    /// the topic's policy is now, unless the segment is known to have begun without one.
+    fn may_follow(&self, end: i64, segment: &Segment) -> bool {
+        if segment.base_offset() <= end || self.unsynced_tail.covers(segment.base_offset()) {
+            return segment.base_offset() == end;
+        }
+        if !self.options.was_compacted && !self.options.config.cleanup_policy.compact {
+            tracing::warn!(path = %segment.path().display(), end, "offsets are missing before this segment, as after a compaction");
+        }
+        true
     }
 
-    /// Deletes the files at once, because a log that is being loaded has no readers.
-    fn delete(&self, segment: &Segment) -> Result<(), StorageError> {
-        tracing::info!(path = %segment.path().display(), "deleting a segment as part of recovery");
-        self.listing_is_stale.set(true);
-        for suffix in [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, ".snapshot"] {
-            fs::remove_file(&segment_path(self.dir(), segment.base_offset(), suffix, ""))?;
+    /// Deletes the last segments at once, because a log that is being loaded has no readers. The
+    /// newest goes first, and each for good before the next, so that a crash leaves no hole.
+    fn delete(&self, base_offsets: &[i64]) -> Result<(), StorageError> {
+        for base_offset in base_offsets.iter().rev() {
+            let path = |suffix| segment_path(self.dir(), *base_offset, suffix, "");
+            tracing::info!(path = %path(LOG_SUFFIX).display(), "deleting a segment as part of recovery");
+            self.listing_is_stale.set(true);
+            fs::remove_file(&path(LOG_SUFFIX))?;
+            fs::sync_dir(self.dir())?;
+            for suffix in [INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, ".snapshot"] {
+                fs::remove_file(&path(suffix))?;
+            }
         }
-        Ok(())
+        // Otherwise a snapshot could come back, and describe records that were replaced since.
+        if base_offsets.is_empty() { Ok(()) } else { fs::sync_dir(self.dir()) }
     }
 }
 

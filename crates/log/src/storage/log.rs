@@ -21,9 +21,8 @@
 //! be read.
 //! Invariant: there is always an active segment, and it is never deleted or compacted.
 //!
-//! This file defines the log, its locks and how it is opened and rolled. Each other concern has its
-//! own file: `append`, `read`, `offsets`, `truncation`, `retention`, `flush`, `flush_settings`,
-//! `swap`.
+//! This file defines the log, its locks and how it is opened. Each other concern has its own file:
+//! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `flush`, `swap`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,6 +44,7 @@ use super::loader::{self, Segments};
 use super::partition_metadata;
 use super::producer_state::ProducerState;
 use super::segment::Segment;
+use super::unsynced_tail::UnsyncedTail;
 
 mod append;
 mod cut;
@@ -54,6 +54,7 @@ mod gaps;
 mod offsets;
 mod read;
 mod retention;
+mod roll;
 mod swap;
 mod truncation;
 
@@ -100,7 +101,7 @@ pub struct LogOptions {
     pub recovery_point: i64,
     pub had_clean_shutdown: bool,
     /// The log has been compacted, whatever `config` says now, so offsets may be missing between
-    /// segments.
+    /// segments, and recovery does not warn of that.
     pub was_compacted: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
@@ -159,6 +160,8 @@ pub struct Log {
     segments: RwLock<Segments>,
     epochs: Mutex<LeaderEpochs>,
     offsets: Mutex<Offsets>,
+    /// Locked after `writer` and before `segments`.
+    unsynced_tail: Mutex<UnsyncedTail>,
     cleaning: Cleaning,
     syncs: Syncs,
 }
@@ -214,9 +217,13 @@ impl Log {
             writer: Mutex::new(Writer { producers: loaded.producers, deleted: Vec::new() }),
             segments: RwLock::new(loaded.segments),
             epochs: Mutex::new(loaded.epochs),
+            unsynced_tail: Mutex::new(loaded.unsynced_tail),
             cleaning: Cleaning::default(),
             syncs: Syncs::new(&options.config, loaded.recovery_point),
         };
+        if options.had_clean_shutdown {
+            log.unsynced_tail().advance(&options.dir, active_base_offset)?;
+        }
         // Until the owner reports otherwise, nothing counts as replicated.
         let high_watermark = log.resolve(loaded.log_start_offset)?;
         log.offsets().high_watermark = high_watermark;
@@ -267,6 +274,10 @@ impl Log {
 
     fn epochs(&self) -> MutexGuard<'_, LeaderEpochs> {
         self.epochs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn unsynced_tail(&self) -> MutexGuard<'_, UnsyncedTail> {
+        self.unsynced_tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn topic_id_is_unsynced(&self) -> MutexGuard<'_, bool> {
@@ -377,44 +388,10 @@ impl Log {
         Ok(())
     }
 
-    /// Begins a new segment at the log end offset, unless the active one is empty.
-    pub fn roll(&self) -> Result<(), StorageError> {
-        let mut writer = self.open_writer()?;
-        let rolled = self.roll_at(&mut writer, &self.config(), self.log_end_offset());
-        self.note_unless_full(rolled)
-    }
-
-    fn roll_at(&self, writer: &mut Writer, config: &LogConfig, expected_next_offset: i64) -> Result<(), StorageError> {
-        let log_end_offset = self.log_end_offset();
-        let base_offset = expected_next_offset.max(log_end_offset);
-        let active = self.active();
-        if active.base_offset() == base_offset {
-            return Ok(());
-        }
-        active.on_become_inactive()?;
-        if self.recovery_point() >= log_end_offset {
-            // Neither a flush nor recovery will return to this segment.
-            active.flush()?;
-        }
-        // Recovery of the new segment begins with this snapshot.
-        writer.producers.set_map_end_offset(base_offset);
-        let opened = writer.producers.take_snapshot(false).and_then(|_| {
-            let opened = Segment::open(&self.dir(), base_offset, config, self.clock.now_ms(), true, "");
-            opened.or_else(|error| Segment::remove_begun(&self.dir(), base_offset).and(Err(error)))
-        });
-        self.segments_mut().insert(base_offset, Arc::new(opened?));
-        let mut offsets = self.offsets();
-        offsets.log_end = OffsetMetadata { offset: log_end_offset, segment_base_offset: base_offset, position: 0 };
-        if offsets.high_watermark.offset >= log_end_offset {
-            offsets.high_watermark = offsets.log_end;
-        }
-        Ok(())
-    }
-
     /// Marks the log closed after its directory was renamed to `dir`. Nothing may use the log
     /// afterwards.
     pub(super) fn mark_closed(&self, dir: PathBuf) {
-        let _writer = self.writer();
+        let (_writer, _tail) = (self.writer(), self.unsynced_tail());
         self.closed.store(true, Ordering::Release);
         *self.dir.write().unwrap_or_else(PoisonError::into_inner) = dir;
     }

@@ -38,6 +38,7 @@ mod cleaning;
 mod loading;
 mod moves;
 mod partitions;
+mod rolled;
 mod strays;
 
 use by_partition::{Hosted, LogsByPartition};

@@ -39,5 +39,6 @@ mod scan;
 mod segment;
 mod time_index;
 mod txn_index;
+mod unsynced_tail;
 mod validator;
 mod verification;

@@ -283,8 +283,13 @@ impl Segment {
         Ok(())
     }
 
+    /// Returns whether a segment at `base_offset` can hold `offset`. Its indexes have 31 bits.
+    pub(super) fn can_span(base_offset: i64, offset: i64) -> bool {
+        (0..=i64::from(i32::MAX)).contains(&offset.wrapping_sub(base_offset))
+    }
+
     fn is_relative(&self, offset: i64) -> bool {
-        (0..=i64::from(i32::MAX)).contains(&offset.wrapping_sub(self.base_offset))
+        Segment::can_span(self.base_offset, offset)
     }
 
     /// Returns whether an append with these properties must go to a new segment.
@@ -327,17 +332,24 @@ impl Segment {
         Headers::new(&*self.file()?, self.path(), position, size).next()
     }
 
-    /// Appends batches in one write and returns the position of the first. `more_follows` says that
-    /// preparing the file for later appends is worth its cost.
-    pub(super) fn append(&self, batches: &[StampedBatch<'_>], more_follows: bool) -> Result<u64, StorageError> {
-        let start = self.size_bytes();
-        let file = self.file.open_or_create()?;
+    /// Creates the files of a segment from [`Segment::begin`], unless they exist.
+    pub(super) fn create_files(&self) -> Result<(), StorageError> {
         if !self.is_created() {
+            self.file.open_or_create()?;
             let mut inner = self.inner();
             inner.offset_index.file.ensure()?;
             inner.time_index.file.ensure()?;
             self.is_created.store(true, Ordering::Release);
         }
+        Ok(())
+    }
+
+    /// Appends batches in one write and returns the position of the first. `more_follows` says that
+    /// preparing the file for later appends is worth its cost.
+    pub(super) fn append(&self, batches: &[StampedBatch<'_>], more_follows: bool) -> Result<u64, StorageError> {
+        let start = self.size_bytes();
+        self.create_files()?;
+        let file = self.file()?;
         let end = start + batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
         let write = |zeroes: &[u8]| {
             let zeroes = (!zeroes.is_empty()).then_some(zeroes);
@@ -476,7 +488,7 @@ impl Segment {
 
     /// Syncs the log file alone.
     pub(super) fn flush_records(&self) -> Result<(), StorageError> {
-        fs::sync(&*self.file()?, self.path())
+        if self.is_created() { fs::sync(&*self.file()?, self.path()) } else { Ok(()) }
     }
 
     /// Syncs the log file, then its indexes. If the disk has no space for the indexes, the log file

@@ -19,7 +19,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
     }
     let options = LogOptions {
         log_start_offset: log.log_start_offset,
-        // Set for every log, because the records after a gap are readable and must stay.
+        // The check has reported the gaps already.
         was_compacted: true,
         ..LogOptions::new(&log.dir, log.topic_partition.clone(), Arc::new(LogConfig::default()), Arc::new(SystemClock::new()))
     };

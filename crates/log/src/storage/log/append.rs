@@ -15,7 +15,7 @@ use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::inflate::Content;
 use crate::storage::producer_state::{BatchKind, CompletedTxn, ProducerAppend};
-use crate::storage::segment::{RollParams, StampedBatch, end_txn_marker_of, producer_batch};
+use crate::storage::segment::{RollParams, Segment, StampedBatch, end_txn_marker_of, producer_batch};
 use crate::storage::validator::{Validator, check_replicated};
 pub use crate::storage::verification::VerificationGuard;
 
@@ -168,6 +168,13 @@ impl Log {
             });
         };
         let (base_offset, last_offset) = (first.header.base_offset, first.header.last_offset());
+        let end = batches.last().map_or(last_offset, |last| last.header.last_offset());
+        if !Segment::can_span(base_offset, end) {
+            return Err(AppendError::UnexpectedAppendOffset(format!(
+                "Unexpected offsets in append to {}. One segment cannot hold the offsets from {base_offset} to {end}.",
+                self.topic_partition
+            )));
+        }
         if base_offset < log_end_offset {
             if self.log_start_offset() < log_end_offset || last_offset < log_end_offset {
                 return Err(AppendError::UnexpectedAppendOffset(format!(
@@ -276,7 +283,7 @@ impl Log {
             now_ms: self.clock.now_ms(),
         };
         if segment.should_roll(&roll)? {
-            self.roll_at(writer, config, info.first_offset)?;
+            self.roll_for(writer, config, (info.first_offset, info.last_offset))?;
             segment = self.active();
         }
         let position = segment.append(batches, !self.records_count_when_flushed)?;

@@ -65,7 +65,7 @@ impl Log {
         self.flush_below(i64::MAX)
     }
 
-    /// Syncs the segments before the active one; a roll leaves this work for later.
+    /// Syncs the segments before the active one; a roll leaves this work to another thread.
     pub fn flush_rolled(&self) -> Result<(), StorageError> {
         let active_base_offset = {
             let _writer = self.open_writer()?;
@@ -134,12 +134,23 @@ impl Log {
             fs::sync_dir(&self.dir())?;
         }
         let now_ms = self.clock.monotonic_ms();
-        let mut offsets = self.offsets();
-        offsets.last_flush_time_ms = now_ms;
-        if indexes_are_complete && offsets.truncations == before.truncations {
-            offsets.recovery_point = offsets.recovery_point.max(end);
+        {
+            let mut offsets = self.offsets();
+            offsets.last_flush_time_ms = now_ms;
+            if limit > end && offsets.log_end.segment_base_offset != before.log_end.segment_base_offset {
+                // A roll has finished the last segment meanwhile, perhaps after its sync.
+                drop(offsets);
+                return self.sync_segments(end, has_new_names);
+            }
+            if indexes_are_complete && offsets.truncations == before.truncations {
+                offsets.recovery_point = offsets.recovery_point.max(end);
+            }
         }
-        Ok(())
+        let mut tail = self.unsynced_tail();
+        match self.floor_segment(self.recovery_point()) {
+            Some(segment) if !self.closed.load(Ordering::Acquire) => tail.advance(&self.dir(), segment.base_offset()),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the monotonic time of the last flush, ms.

@@ -101,31 +101,27 @@ fn checkpoints_that_cannot_be_understood_are_begun_anew() {
 }
 
 #[test]
-fn what_was_compacted_may_lack_offsets_between_its_segments_whatever_its_policy_is_now() {
+fn a_roll_asks_for_the_sync_of_its_segment_and_does_not_wait_for_it() {
+    use std::task::{Context, Poll, Wake, Waker};
+
+    struct Woken(AtomicBool);
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Release);
+        }
+    }
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
-    for value in ["a", "b", "c"] {
-        produce(&log, &plain_batch(START_MS, &[value]));
-        log.roll().expect("rolled");
-    }
-    drop((dirs, log));
-    let dir = node.dirs[0].path();
-    let remove = || {
-        for suffix in ["log", "index", "timeindex", "snapshot"] {
-            fs::remove_file(&dir.join(format!("t-0/{:020}.{suffix}", 1))).expect("removed");
-        }
-    };
-    remove();
-    fs::write(&dir.join(CLEANER_OFFSET_CHECKPOINT), b"0\n1\nt 0 2\n").expect("written");
-    let dirs = node.start();
-    assert_eq!(dirs.log(&tp(0)).expect("loaded").log_end_offset(), 3);
-    drop(dirs);
-    // In a directory without that checkpoint, a segment is missing, and the segments after it were
-    // not flushed.
-    fs::remove_file(&dir.join(CLEANER_OFFSET_CHECKPOINT)).expect("removed");
-    let dirs = node.start();
-    assert_eq!(dirs.log(&tp(0)).expect("loaded").log_end_offset(), 1);
+    let woken = Arc::new(Woken(AtomicBool::new(false)));
+    let waker = Waker::from(woken.clone());
+    produce(&log, &plain_batch(START_MS, &["a", "b"]));
+    assert!(dirs.poll_rolled(&Context::from_waker(&waker)).is_pending());
+    log.roll().expect("rolled");
+    assert_eq!((woken.0.load(Ordering::Acquire), log.recovery_point()), (true, 0));
+    assert_eq!(dirs.poll_rolled(&Context::from_waker(&waker)), Poll::Ready([tp(0)].into()));
+    dirs.flush_rolled(&tp(0));
+    assert_eq!(log.recovery_point(), 2);
 }
 
 #[test]

@@ -315,7 +315,7 @@ pub(super) fn retention_takes_what_is_old_or_too_much(model: &Model, start: i64,
 pub(super) fn nothing_is_left_over(log: &Log) {
     for path in fs::list(&log.dir()).expect("listed") {
         let is_left_over = path.extension().is_some_and(|it| it == "swap" || it == "cleaned" || it == "deleted");
-        assert!(!is_left_over, "{}", path.display());
+        assert!(!is_left_over || path.to_string_lossy().contains(".unsynced."), "{}", path.display());
     }
 }
 

@@ -21,6 +21,11 @@ impl LatestBatches {
         self.0.push_back((batch, last_offset));
     }
 
+    /// Returns the offset after the segment's last batch, if that is remembered.
+    pub(super) fn next_offset(&self) -> Option<i64> {
+        self.0.back().map(|(_, last_offset)| last_offset + 1)
+    }
+
     /// Forgets all batches, because the segment was truncated.
     pub(super) fn clear(&mut self) {
         self.0.clear();

@@ -27,7 +27,7 @@ pub(in crate::storage) struct Recovery {
 impl Segment {
     /// Reads the whole segment, cuts it at the first batch that is incomplete or invalid, rebuilds
     /// its indexes, and brings `producers` and `epochs` up to its end. Calls `read` with the size
-    /// of each batch.
+    /// of each batch, and `before_cut` before it cuts.
     ///
     /// No checksum covers a batch's base offset. If a batch leaves a gap before it and overlaps the
     /// next batch, it is the wrong one of the two.
@@ -36,6 +36,7 @@ impl Segment {
         producers: &mut ProducerState,
         epochs: &mut LeaderEpochs,
         read: &dyn Fn(u64),
+        before_cut: &dyn Fn() -> Result<(), StorageError>,
     ) -> Result<Recovery, StorageError> {
         let size = self.size_bytes();
         let file = self.file()?;
@@ -95,6 +96,7 @@ impl Segment {
         };
         let is_cut = valid < self.size_bytes();
         if is_cut {
+            before_cut()?;
             fs::set_len(&file, self.path(), valid)?;
             // Synced here, because the cut may end at the recovery point, in which case no later
             // flush covers it.

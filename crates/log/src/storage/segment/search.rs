@@ -109,7 +109,8 @@ impl Segment {
 
     /// Returns the offset after the last batch.
     pub(in crate::storage) fn read_next_offset(&self) -> Result<i64, StorageError> {
-        self.read_end().map(|(next_offset, _)| next_offset)
+        let known = self.inner().latest.next_offset();
+        known.map_or_else(|| self.read_end().map(|(next_offset, _)| next_offset), Ok)
     }
 
     /// Returns the offset after the last batch and the byte after it. That byte is the segment's

@@ -24,6 +24,7 @@ pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> 
     tasks.spawn(directories::report_failures(Arc::clone(broker)));
     tasks.spawn(directories::report_assignments(Arc::clone(broker)));
     tasks.spawn(directories::follow_cordoned(Arc::clone(broker)));
+    tasks.spawn(flush_rolled_segments(Arc::clone(broker)));
     tasks.spawn(replica_moves::run(Arc::clone(broker)));
     tasks.spawn(replication::change_isrs(Arc::clone(broker)));
     tasks.spawn(Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal()));
@@ -64,6 +65,24 @@ pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> 
         tasks.spawn(cleaners(Arc::clone(broker)));
     }
     tasks
+}
+
+/// Syncs each segment as soon as it is rolled, so that a power cut can take little more than the
+/// active one.
+async fn flush_rolled_segments(broker: Arc<Broker>) {
+    let mut shutdown = broker.shutdown_signal();
+    loop {
+        let rolled = tokio::select! {
+            biased;
+            _ = shutdown.wait_for(|&stopping| stopping) => return,
+            rolled = std::future::poll_fn(|context| broker.replicas.log_dirs().poll_rolled(context)) => rolled,
+        };
+        let broker = Arc::clone(&broker);
+        let flush = move || rolled.iter().for_each(|topic_partition| broker.replicas.log_dirs().flush_rolled(topic_partition));
+        if let Err(failure) = tokio::task::spawn_blocking(flush).await {
+            error!("syncing rolled segments failed: {failure}");
+        }
+    }
 }
 
 /// Makes the allocator return freed memory to the system. mimalloc does this only when a large

@@ -114,7 +114,7 @@ mod tests {
         clean(&policy, &snapshots, &mut log, 0).expect("cleaned");
         let left = || {
             let files = std::fs::read_dir(dir.path().join(METADATA_DIR)).expect("listed");
-            files.filter(|file| file.as_ref().expect("a file").path().extension().is_some_and(|extension| extension == "deleted")).count()
+            files.filter(|file| file.as_ref().expect("a file").path().to_string_lossy().ends_with(".log.deleted")).count()
         };
         log.remove_deleted_files().expect("removed");
         assert!(left() > 0, "reads may be under way");

@@ -267,7 +267,7 @@ fn retention_deletes_whole_old_segments_and_unlinks_them_later() {
     assert_eq!(oldest.len() as i64, 20 - start);
     let deleted_files = || {
         let paths = fs::list(&fixture.dir.path().join("t-0")).expect("listed");
-        paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "deleted")).count()
+        paths.iter().filter(|path| path.to_string_lossy().ends_with(".deleted") && !path.to_string_lossy().contains(".unsynced.")).count()
     };
     assert!(deleted_files() > 0);
     log.remove_deleted_files().expect("removed");

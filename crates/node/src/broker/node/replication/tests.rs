@@ -334,7 +334,10 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
         let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
         let config = crate::storage::config::LogConfig { segment_bytes: 100, ..Default::default() };
         let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::new(config)).expect("created");
-        append_at(&own, &[0, 5, 6]);
+        // Only a roll after a truncation into a gap leaves that gap between two segments.
+        append_at(&own, &[0, 9]);
+        own.truncate_to(5).and_then(|_| own.roll()).expect("rolled");
+        append_at(&own, &[5, 6]);
         own.update_high_watermark(7);
         cluster.assign(&[1, 2]);
         until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;

@@ -1,0 +1,75 @@
+//! Begins a new segment. Sources: `UnifiedLog.roll`, `LocalLog.roll`.
+//!
+//! Invariant: a roll does not sync unsynced records, unless it must leave a gap between the two
+//! segments. It asks for the sync, which runs beside the appends.
+//!
+//! Differs: Kafka begins a follower's segment at its first batch. Here it begins where the log ends,
+//! so that recovery can find holes; see [`crate::storage::unsynced_tail`].
+
+use std::sync::Arc;
+
+use super::{Log, OffsetMetadata, Writer};
+use crate::storage::config::LogConfig;
+use crate::storage::errors::StorageError;
+use crate::storage::segment::Segment;
+
+impl Log {
+    /// Begins a new segment at the log end offset, unless the active one is empty.
+    pub fn roll(&self) -> Result<(), StorageError> {
+        let mut writer = self.open_writer()?;
+        let rolled = self.roll_at(&mut writer, &self.config(), self.log_end_offset());
+        self.note_unless_full(rolled)
+    }
+
+    /// Begins a new segment that can hold the offsets from `first_offset` to `last_offset`.
+    pub(super) fn roll_for(
+        &self,
+        writer: &mut Writer,
+        config: &LogConfig,
+        (first_offset, last_offset): (i64, i64),
+    ) -> Result<(), StorageError> {
+        let log_end_offset = self.log_end_offset();
+        self.roll_at(writer, config, if Segment::can_span(log_end_offset, last_offset) { log_end_offset } else { first_offset })
+    }
+
+    pub(super) fn roll_at(&self, writer: &mut Writer, config: &LogConfig, base_offset: i64) -> Result<(), StorageError> {
+        let (log_end_offset, active, dir) = (self.log_end_offset(), self.active(), self.dir());
+        if active.base_offset() == base_offset {
+            return Ok(());
+        }
+        // Even an empty segment needs its files, because its name says where the log starts.
+        active.create_files()?;
+        active.on_become_inactive()?;
+        // Neither a flush nor recovery will return to a segment below the recovery point.
+        let was_synced = self.recovery_point() >= log_end_offset;
+        if was_synced {
+            active.flush()?;
+        }
+        if active.read_next_offset()? == base_offset {
+            self.unsynced_tail().cover_after(&dir, active.base_offset())?;
+        } else {
+            // The gap is too wide for a segment, or a truncation ended in it. Nothing would tell it
+            // from a hole, so there must be no hole.
+            self.flush_segments(writer)?;
+            self.unsynced_tail().set(&dir, base_offset)?;
+        }
+        // Recovery of the new segment begins with this snapshot.
+        writer.producers.set_map_end_offset(base_offset);
+        let opened = writer.producers.take_snapshot(false).and_then(|_| {
+            let opened = Segment::open(&dir, base_offset, config, self.clock.now_ms(), true, "");
+            opened.or_else(|error| Segment::remove_begun(&dir, base_offset).and(Err(error)))
+        });
+        self.segments_mut().insert(base_offset, Arc::new(opened?));
+        let is_synced = {
+            let mut offsets = self.offsets();
+            offsets.log_end = OffsetMetadata { offset: log_end_offset, segment_base_offset: base_offset, position: 0 };
+            if offsets.high_watermark.offset >= log_end_offset {
+                offsets.high_watermark = offsets.log_end;
+            }
+            offsets.recovery_point >= log_end_offset
+        };
+        self.chores.note_roll(&self.topic_partition);
+        // A flush that ended meanwhile may have missed the last changes of the segment.
+        if is_synced && !was_synced { active.flush() } else { Ok(()) }
+    }
+}

@@ -1,0 +1,25 @@
+//! Syncs a segment as soon as it is rolled, beside the appends. Source: the `flush-log` task of
+//! `UnifiedLog.roll`.
+
+use std::collections::BTreeSet;
+use std::task::{Context, Poll};
+
+use super::LogDirs;
+use crate::common::topic_partition::TopicPartition;
+
+impl LogDirs {
+    /// Returns the partitions that have rolled since the last call, or wakes the task at the next
+    /// roll. Only one task may call it.
+    #[doc(hidden)]
+    pub fn poll_rolled(&self, context: &Context<'_>) -> Poll<BTreeSet<TopicPartition>> {
+        self.chores.poll_rolled(context.waker())
+    }
+
+    /// Syncs the rolled segments of a partition, and those of its copy if it is being moved.
+    #[doc(hidden)]
+    pub fn flush_rolled(&self, topic_partition: &TopicPartition) {
+        let future = self.futures().get(topic_partition).map(|hosted| hosted.log.clone());
+        // A failure has already taken the directory offline.
+        self.log(topic_partition).into_iter().chain(future).for_each(|log| drop(log.flush_rolled()));
+    }
+}

@@ -1,0 +1,92 @@
+//! Tells a hole that a power cut left between two segments from a gap that compaction left.
+//!
+//! A power cut can lose the end of a segment, or all of it, and keep the next one. Apache Kafka
+//! cannot see that, because it begins a segment at its first batch, which may follow a gap. Here a
+//! segment begins where the one before it ends, so its name proves that end. An empty file,
+//! `<offset>.unsynced.deleted`, says from which segment on this rule holds.
+//!
+//! The suffix makes Apache Kafka and earlier releases remove the file when they open the log, so it
+//! never speaks for segments that they wrote.
+//!
+//! Invariant: each segment after the marked one begins where its predecessor ends.
+//! Invariant: the mark is durable before a segment that needs it is created. That takes one sync of
+//! the directory, at a log's first roll and at the first roll after a truncation below the mark.
+//! Invariant: the mark follows the recovery point, so damage to synced segments never costs the
+//! segments after them.
+
+use std::path::{Path, PathBuf};
+
+use super::errors::StorageError;
+use super::fs;
+
+const SUFFIX: &str = ".unsynced.deleted";
+
+/// The mark of one log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct UnsyncedTail {
+    /// The offset in the file's name, if there is a file.
+    from: Option<i64>,
+    /// A power cut leaves a mark at or below `from`.
+    is_durable: bool,
+}
+
+fn path(dir: &Path, offset: i64) -> PathBuf {
+    dir.join(format!("{offset:020}{SUFFIX}"))
+}
+
+fn offset_of(path: &Path) -> Option<i64> {
+    path.file_name()?.to_str()?.strip_suffix(SUFFIX)?.parse().ok()
+}
+
+impl UnsyncedTail {
+    /// Returns the mark among the files of a log. Of several it takes the one that claims least.
+    pub(super) fn among(files: &[PathBuf]) -> UnsyncedTail {
+        // A process that was killed may not have synced it.
+        UnsyncedTail { from: files.iter().filter_map(|path| offset_of(path)).max(), is_durable: false }
+    }
+
+    pub(super) fn is_file(&self, path: &Path) -> bool {
+        self.from.is_some() && offset_of(path) == self.from
+    }
+
+    /// Returns whether the segment at `base_offset` began where its predecessor ended.
+    pub(super) fn covers(&self, base_offset: i64) -> bool {
+        self.from.is_some_and(|from| from < base_offset)
+    }
+
+    /// Makes the mark durable for all segments after the one at `base_offset`.
+    pub(super) fn cover_after(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
+        match self.from.filter(|from| *from <= base_offset) {
+            Some(_) if self.is_durable => Ok(()),
+            from => self.set(dir, from.unwrap_or(base_offset)),
+        }
+    }
+
+    /// Moves the mark to `offset`, durably.
+    pub(super) fn set(&mut self, dir: &Path, offset: i64) -> Result<(), StorageError> {
+        self.is_durable = false;
+        match self.from {
+            Some(from) if from == offset => {}
+            _ => self.move_to(dir, offset)?,
+        }
+        fs::sync_dir(dir)?;
+        self.is_durable = true;
+        Ok(())
+    }
+
+    /// Notes that the segments before `base_offset` are synced. If a power cut undoes this, the
+    /// older mark is still true.
+    pub(super) fn advance(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
+        if self.covers(base_offset) { self.move_to(dir, base_offset) } else { Ok(()) }
+    }
+
+    fn move_to(&mut self, dir: &Path, offset: i64) -> Result<(), StorageError> {
+        // An operator may have removed the file for its suffix.
+        match self.from.map(|from| path(dir, from)).filter(|old| fs::exists(old)) {
+            Some(old) => fs::rename_unsynced(&old, &path(dir, offset))?,
+            None => fs::write(&path(dir, offset), &[])?,
+        }
+        self.from = Some(offset);
+        Ok(())
+    }
+}
