@@ -18,7 +18,6 @@ pub struct Chores {
     /// none.
     deletion_due_ms: AtomicU64,
     high_watermark_moved: AtomicBool,
-    was_truncated: AtomicBool,
     has_padding: AtomicBool,
     /// The partitions with segments that were rolled and are not synced yet, and the task that waits
     /// for them.
@@ -30,7 +29,6 @@ impl Default for Chores {
         Chores {
             deletion_due_ms: AtomicU64::new(u64::MAX),
             high_watermark_moved: AtomicBool::new(false),
-            was_truncated: AtomicBool::new(false),
             has_padding: AtomicBool::new(false),
             rolled: Mutex::default(),
         }
@@ -68,16 +66,6 @@ impl Chores {
     /// Returns whether the flag was set, and clears it.
     pub(super) fn take_high_watermark(&self) -> bool {
         self.high_watermark_moved.swap(false, Ordering::AcqRel)
-    }
-
-    /// Notes a truncation, after which the cleaner's checkpoint may reach too far.
-    pub(super) fn note_truncation(&self) {
-        note(&self.was_truncated);
-    }
-
-    /// Returns whether the flag was set, and clears it.
-    pub(super) fn take_truncation(&self) -> bool {
-        self.was_truncated.swap(false, Ordering::AcqRel)
     }
 
     /// Notes that a log has a finished segment to sync.
@@ -134,6 +122,6 @@ mod tests {
         let chores = Chores::default();
         chores.note_high_watermark();
         chores.note_high_watermark();
-        assert_eq!((chores.take_high_watermark(), chores.take_high_watermark(), chores.take_truncation()), (true, false, false));
+        assert_eq!((chores.take_high_watermark(), chores.take_high_watermark()), (true, false));
     }
 }

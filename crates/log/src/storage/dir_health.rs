@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::dir_checkpoints::DirCheckpoints;
 use super::errors::StorageError;
 use crate::common::histogram::Histogram;
 
@@ -25,6 +26,7 @@ pub struct DirHealth {
     cut_records: Mutex<Vec<PathBuf>>,
     /// The duration of each flush of a segment. Source: `LogFlushStats`.
     pub flushes: Histogram,
+    pub(super) checkpoints: DirCheckpoints,
 }
 
 impl DirHealth {

@@ -157,6 +157,11 @@ impl LogLoader<'_> {
         if segments.is_empty() {
             let base_offset = self.options.log_start_offset;
             let segment = Segment::begin(self.dir(), base_offset, &self.options.config, self.now_ms);
+            if base_offset > 0 {
+                // No checkpoint keeps a start at the first segment, so the segment's name must.
+                segment.create_files()?;
+                fs::sync_dir(self.dir())?;
+            }
             segments.insert(base_offset, Arc::new(segment));
         }
         let recovery_point = match log_end_offset {

@@ -32,6 +32,7 @@ use crate::common::clock::Clock;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 
+use super::checkpoint::{CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
 use super::chores::Chores;
 use super::cleaner::state::Cleaning;
 use super::config::LogConfig;
@@ -169,7 +170,9 @@ pub struct Log {
 impl Log {
     /// Opens or creates the log, and recovers it if `had_clean_shutdown` is false.
     pub fn open(options: LogOptions) -> Result<Log, StorageError> {
-        let opened = fs::create_dir(&options.dir).and_then(|is_new| Log::open_inner(&options, is_new));
+        // The entries go first, because a start would apply them to the new directory.
+        let forget = || if fs::exists(&options.dir) { Ok(()) } else { options.dir_health.checkpoints.forget(&options.topic_partition) };
+        let opened = forget().and_then(|()| fs::create_dir(&options.dir)).and_then(|is_new| Log::open_inner(&options, is_new));
         options.dir_health.note_unless_full(opened)
     }
 
@@ -180,6 +183,7 @@ impl Log {
     }
 
     fn open_inner(options: &LogOptions, is_new: bool) -> Result<Log, StorageError> {
+        let checkpoints = &options.dir_health.checkpoints;
         let found_id = if is_new { None } else { partition_metadata::read(&options.dir)? };
         let given_id = options.topic_id.filter(|_| found_id.is_none());
         if let Some(topic_id) = given_id {
@@ -190,6 +194,9 @@ impl Log {
         }
         let topic_id = found_id.or(given_id);
         let loaded = if is_new { loader::begin(options) } else { loader::load(options)? };
+        // A high watermark beyond the end is usual after a power cut, so all of them are written
+        // together a few seconds later.
+        checkpoints.lower(&[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT], &options.topic_partition, loaded.log_end_offset)?;
         let (&active_base_offset, active) = loaded.segments.iter().next_back().expect("loading leaves an active segment");
         let log_end =
             OffsetMetadata { offset: loaded.log_end_offset, segment_base_offset: active_base_offset, position: active.size_bytes() };

@@ -127,8 +127,6 @@ struct Dir {
     gone: Mutex<BTreeSet<TopicPartition>>,
     /// Partition directories were renamed, and the renames are not synced.
     renames_are_unsynced: AtomicBool,
-    /// The last written content of each checkpoint, by file name.
-    written_checkpoints: Mutex<BTreeMap<&'static str, String>>,
     /// The lock file, kept open to hold its lock.
     lock: Mutex<Option<File>>,
 }
@@ -206,7 +204,6 @@ impl LogDirs {
                         loaded: AtomicBool::new(false),
                         gone: Mutex::default(),
                         renames_are_unsynced: AtomicBool::new(false),
-                        written_checkpoints: Mutex::default(),
                         lock: Mutex::new(None),
                     });
                 }
@@ -333,6 +330,7 @@ impl LogDirs {
     }
 
     fn log_options(&self, dir: &Dir, path: PathBuf, topic_partition: &TopicPartition, config: Arc<LogConfig>) -> LogOptions {
+        dir.health.checkpoints.attach(&dir.path);
         LogOptions {
             producer_id_expiration_ms: self.producer_id_expiration_ms.load(Ordering::Relaxed),
             dir_health: dir.health.clone(),
@@ -447,33 +445,21 @@ impl LogDirs {
     }
 
     fn checkpoint_dir_offsets(&self, index: usize) -> Result<(), StorageError> {
-        let logs = self.logs_in(index);
-        self.write_checkpoint(index, RECOVERY_POINT_CHECKPOINT, logs.iter().map(|(tp, log)| (tp, log.recovery_point())))?;
-        let moved = logs.iter().filter(|(_, log)| log.log_start_offset() > log.first_segment_base_offset());
-        self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, moved.map(|(tp, log)| (tp, log.log_start_offset())))
+        self.write_checkpoint(index, RECOVERY_POINT_CHECKPOINT, |log| Some(log.recovery_point()))?;
+        let moved_start = |log: &Log| Some(log.log_start_offset()).filter(|start| *start > log.first_segment_base_offset());
+        self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, moved_start)
     }
 
     fn checkpoint_dir_high_watermarks(&self, index: usize) -> Result<(), StorageError> {
-        let logs = self.logs_in(index);
-        self.write_checkpoint(index, HIGH_WATERMARK_CHECKPOINT, logs.iter().map(|(tp, log)| (tp, log.high_watermark())))
+        self.write_checkpoint(index, HIGH_WATERMARK_CHECKPOINT, |log| Some(log.high_watermark()))
     }
 
-    /// Writes a checkpoint if its content has changed, so an idle node writes nothing.
-    fn write_checkpoint<'a>(
-        &self,
-        index: usize,
-        name: &'static str,
-        offsets: impl Iterator<Item = (&'a TopicPartition, i64)>,
-    ) -> Result<(), StorageError> {
+    /// Writes a checkpoint with the offset that `offset` returns for each log.
+    fn write_checkpoint(&self, index: usize, name: &'static str, offset: impl Fn(&Log) -> Option<i64>) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
         dir.health.check()?;
-        let text = checkpoint::offsets_text(offsets);
-        let mut written = dir.written_checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        if written.get(name) != Some(&text) {
-            dir.health.note_unless_full(fs::write_atomically(&dir.path.join(name), text.as_bytes()))?;
-            written.insert(name, text);
-        }
-        Ok(())
+        let text = || checkpoint::offsets_text(self.logs_in(index).iter().filter_map(|(tp, log)| Some((tp, offset(log)?))));
+        dir.health.note_unless_full(dir.health.checkpoints.write(&dir.path, name, text))
     }
 
     /// Stops cleanly: flushes and closes every log, writes the checkpoints and last the
@@ -584,7 +570,6 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
         loaded: AtomicBool::new(false),
         gone: Mutex::default(),
         renames_are_unsynced: AtomicBool::new(false),
-        written_checkpoints: Mutex::default(),
         lock: Mutex::new(Some(lock)),
     };
     Ok((dir, properties.cluster_id, broker_epoch))

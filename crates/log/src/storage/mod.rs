@@ -14,6 +14,7 @@ pub mod chores;
 pub mod cleaner;
 pub mod config;
 mod cut_records;
+mod dir_checkpoints;
 pub mod dir_health;
 mod dir_names;
 mod entry_file;

@@ -21,8 +21,6 @@ struct State {
     pauses: usize,
     /// From `cleaner-offset-checkpoint`: everything below this offset was compacted.
     cleaned_to: Option<i64>,
-    /// `cleaned_to` changed outside of a compaction.
-    is_checkpoint_stale: bool,
     uncleanable: bool,
 }
 
@@ -122,16 +120,8 @@ impl Cleaning {
     pub(in crate::storage) fn on_truncated(&self, offset: i64) {
         let mut state = self.state();
         state.abort = true;
-        if state.cleaned_to.is_some_and(|cleaned_to| cleaned_to > offset) {
-            state.cleaned_to = Some(offset);
-            state.is_checkpoint_stale = true;
-        }
+        state.cleaned_to = state.cleaned_to.map(|cleaned_to| cleaned_to.min(offset));
         self.changed.notify_all();
-    }
-
-    /// Returns whether `cleaned_to` changed outside of a compaction, and clears that flag.
-    pub(in crate::storage) fn take_checkpoint_is_stale(&self) -> bool {
-        std::mem::take(&mut self.state().is_checkpoint_stale)
     }
 
     /// Marks the log as uncleanable because a batch is unreadable. It is not cleaned again until a
@@ -203,9 +193,8 @@ mod tests {
         let cleaning = Cleaning::default();
         cleaning.set_cleaned_to(Some(100));
         cleaning.on_truncated(200);
-        assert_eq!((cleaning.cleaned_to(), cleaning.take_checkpoint_is_stale()), (Some(100), false));
+        assert_eq!(cleaning.cleaned_to(), Some(100));
         cleaning.on_truncated(40);
-        assert_eq!((cleaning.cleaned_to(), cleaning.take_checkpoint_is_stale()), (Some(40), true));
-        assert!(!cleaning.take_checkpoint_is_stale());
+        assert_eq!(cleaning.cleaned_to(), Some(40));
     }
 }

@@ -1,9 +1,12 @@
 //! Moves the ends of the log inwards: truncation at the end, a new log start offset at the
 //! beginning. Source: `UnifiedLog.truncateTo`.
+//!
+//! Invariant: a truncation changes the offsets in memory, then the checkpoints, then the files.
 
 use std::sync::Arc;
 
 use super::{Log, OffsetMetadata, Writer};
+use crate::storage::dir_checkpoints;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
 use crate::storage::loader;
@@ -64,12 +67,8 @@ impl Log {
             return Ok(true);
         }
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
-        self.offsets().truncations += 1;
         self.cleaning.on_truncated(offset);
-        self.chores.note_truncation();
-        let later = self.segments_mut().split_off(&(offset + 1));
-        self.delete_files(writer, later.into_values().collect())?;
-        let active = self.active();
+        let active = self.floor_segment(offset).expect("the first segment does not begin after the offset");
         // Lower the high watermark first, so that readers do not follow it beyond the cut.
         let log_end = {
             let end = active.translate_offset(offset, active.size_bytes())?.map_or(active.size_bytes(), |found| found.position);
@@ -77,6 +76,7 @@ impl Log {
         };
         {
             let mut offsets = self.offsets();
+            offsets.truncations += 1;
             offsets.log_end = log_end;
             offsets.recovery_point = offsets.recovery_point.min(offset);
             offsets.log_start_offset = offsets.log_start_offset.min(offset);
@@ -85,6 +85,9 @@ impl Log {
                 self.chores.note_high_watermark();
             }
         }
+        let later = self.segments_mut().split_off(&(offset + 1));
+        self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
+        self.delete_files(writer, later.into_values().collect())?;
         active.truncate_to(offset, self.clock.now_ms())?;
         // Synced now, because a later flush that ends below the cut would find nothing to do, and a
         // crash could bring back the records that were cut.
@@ -112,25 +115,25 @@ impl Log {
 
     pub(super) fn start_at(&self, writer: &mut Writer, offset: i64) -> Result<(), StorageError> {
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log fully");
-        self.offsets().truncations += 1;
         self.cleaning.on_truncated(offset);
-        self.chores.note_truncation();
-        let old = self.segments_mut().split_off(&i64::MIN);
-        // Until the new segment is inserted, readers find no segment, which reads as an empty log.
+        let segment = Arc::new(Segment::begin(&self.dir(), offset, &self.config(), self.clock.now_ms()));
+        let old = {
+            let start = OffsetMetadata { offset, segment_base_offset: offset, position: 0 };
+            let (mut segments, mut offsets) = (self.segments_mut(), self.offsets());
+            offsets.truncations += 1;
+            offsets.log_start_offset = offset;
+            offsets.log_end = start;
+            offsets.high_watermark = start;
+            offsets.first_unstable = None;
+            offsets.recovery_point = offsets.recovery_point.min(offset);
+            std::mem::replace(&mut *segments, [(offset, segment.clone())].into())
+        };
+        self.chores.note_high_watermark();
+        self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
         self.delete_files(writer, old.into_values().collect())?;
-        let segment = Arc::new(Segment::open(&self.dir(), offset, &self.config(), self.clock.now_ms(), true, "")?);
-        self.segments_mut().insert(offset, segment);
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
-        fs::sync_dir(&self.dir())?;
-        let start = OffsetMetadata { offset, segment_base_offset: offset, position: 0 };
-        let mut offsets = self.offsets();
-        offsets.log_start_offset = offset;
-        offsets.log_end = start;
-        offsets.high_watermark = start;
-        self.chores.note_high_watermark();
-        offsets.first_unstable = None;
-        offsets.recovery_point = offsets.recovery_point.min(offset);
-        Ok(())
+        segment.create_files()?;
+        fs::sync_dir(&self.dir())
     }
 }

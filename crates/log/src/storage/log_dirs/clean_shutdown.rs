@@ -67,6 +67,8 @@ impl LogDirs {
             tracing::warn!(
                 "{topic_partition} ends at {end_offset} and ended at {recovery_point}, so the last stop does not count as clean"
             );
+            // Loading has lowered the recovery point, so a later start could not tell.
+            self.forget_clean_shutdown();
         }
     }
 

@@ -203,20 +203,8 @@ impl LogDirs {
         }
     }
 
-    /// Rewrites the checkpoints of truncated logs, which are now clean only up to the truncation.
-    pub(super) fn checkpoint_truncated(&self) {
-        if !self.chores.take_truncation() {
-            return;
-        }
-        let is_stale = |hosted: &&Hosted| hosted.log.cleaning().take_checkpoint_is_stale();
-        let stale: std::collections::BTreeSet<usize> = self.hosted().values().filter(is_stale).map(|hosted| hosted.dir).collect();
-        stale.into_iter().for_each(|index| drop(self.checkpoint_dir_cleaned(index)));
-    }
-
     pub(super) fn checkpoint_dir_cleaned(&self, index: usize) -> Result<(), StorageError> {
-        let logs = self.logs_in(index);
-        let cleaned = logs.iter().filter_map(|(topic_partition, log)| Some((topic_partition, log.cleaning().cleaned_to()?)));
-        self.write_checkpoint(index, CLEANER_OFFSET_CHECKPOINT, cleaned)
+        self.write_checkpoint(index, CLEANER_OFFSET_CHECKPOINT, |log| log.cleaning().cleaned_to())
     }
 
     fn metrics(&self, update: impl FnOnce(&mut CleanerMetrics)) {

@@ -184,7 +184,7 @@ impl LogDirs {
             ..self.log_options(dir, path.to_owned(), topic_partition, config(&topic_partition.topic))
         })?;
         log.update_high_watermark(checkpoints.high_watermarks.get(topic_partition).copied().unwrap_or(0));
-        log.cleaning().set_cleaned_to(checkpoints.cleaned_to.get(topic_partition).copied());
+        log.cleaning().set_cleaned_to(checkpoints.cleaned_to.get(topic_partition).map(|offset| log.log_end_offset().min(*offset)));
         self.add_loaded(topic_partition, Hosted { dir: index, log: Arc::new(log) });
         Ok(())
     }

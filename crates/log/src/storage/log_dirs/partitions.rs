@@ -168,7 +168,6 @@ impl LogDirs {
                 let _ = self.checkpoint_dir(index);
             }
         }
-        self.checkpoint_truncated();
     }
 
     /// Syncs the topic ids of new partitions and the renames of deleted ones.

@@ -1,0 +1,214 @@
+//! Writes the four offset checkpoints of a log directory, for the periodic tasks and for single logs.
+//! Sources: `LogManager.checkpointRecoveryOffsetsInDir`, `LogCleanerManager.maybeTruncateCheckpoint`.
+//!
+//! Invariant: an entry never vouches for offsets that its log is about to write again. A log lowers
+//! its entries before it is truncated, after recovery has cut it, and when it is created.
+//! Invariant: a log changes its offsets in memory first and its entries afterwards, and a periodic
+//! write that read the offsets before that reads them again. So it cannot bring an entry back.
+//!
+//! The lock is a leaf.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use super::checkpoint::{
+    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
+};
+use super::errors::StorageError;
+use super::fs;
+use crate::common::topic_partition::TopicPartition;
+
+pub(super) const ALL: [&str; 4] =
+    [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT];
+
+type Entries = BTreeMap<TopicPartition, i64>;
+
+/// The checkpoints of one log directory. Without [`DirCheckpoints::attach`] there are none, as for
+/// the metadata log.
+#[derive(Debug, Default)]
+pub(super) struct DirCheckpoints {
+    dir: OnceLock<PathBuf>,
+    files: Mutex<Files>,
+}
+
+#[derive(Debug, Default)]
+struct Files {
+    /// The content of each file that was read or written, sorted by partition. The text is a fifth
+    /// of the size of a map.
+    texts: BTreeMap<&'static str, String>,
+    /// The number of changes by single logs.
+    changes: u64,
+}
+
+impl Files {
+    fn entry(&mut self, dir: &Path, name: &'static str, topic_partition: &TopicPartition) -> Result<Option<i64>, StorageError> {
+        if !self.texts.contains_key(name) {
+            let entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
+            // A file without entries may be missing or damaged, so it differs from every text.
+            self.texts.insert(name, if entries.is_empty() { String::new() } else { text_of(&entries) });
+        }
+        Ok(find(&self.texts[name], topic_partition))
+    }
+
+    fn change(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut Entries)) -> Result<(), StorageError> {
+        let mut entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
+        change(&mut entries);
+        self.write(dir, name, text_of(&entries))
+    }
+
+    /// As [`Files::change`], for a change that must not fail on a full disk. A lost log start offset
+    /// would bring records back, but the other files only save work, so they are removed then.
+    fn take_back(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut Entries)) -> Result<(), StorageError> {
+        match self.change(dir, name, change) {
+            Err(error) if error.is_full() && name != LOG_START_OFFSET_CHECKPOINT => {
+                self.texts.remove(name);
+                fs::remove_file(&dir.join(name)).and_then(|()| fs::sync_dir(dir))
+            }
+            written => written,
+        }
+    }
+
+    fn write(&mut self, dir: &Path, name: &'static str, text: String) -> Result<(), StorageError> {
+        if self.texts.get(name) != Some(&text) {
+            fs::write_atomically(&dir.join(name), text.as_bytes())?;
+            self.texts.insert(name, text);
+        }
+        Ok(())
+    }
+}
+
+fn text_of(entries: &Entries) -> String {
+    checkpoint::offsets_text(entries.iter().map(|(topic_partition, offset)| (topic_partition, *offset)))
+}
+
+/// Returns a partition's offset in a checkpoint whose lines are sorted, by bisection.
+fn find(text: &str, wanted: &TopicPartition) -> Option<i64> {
+    let mut lines = text.splitn(3, '\n').nth(2)?;
+    while !lines.is_empty() {
+        let begin = lines.as_bytes()[..lines.len() / 2].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let (line, after) = lines[begin..].split_once('\n')?;
+        let mut fields = line.split(' ');
+        match (fields.next()?, fields.next()?.parse::<i32>().ok()?).cmp(&(wanted.topic.as_str(), wanted.partition)) {
+            Ordering::Less => lines = after,
+            Ordering::Equal => return fields.next()?.parse().ok(),
+            Ordering::Greater => lines = &lines[..begin],
+        }
+    }
+    None
+}
+
+impl DirCheckpoints {
+    /// Sets the log directory that holds the files.
+    pub(super) fn attach(&self, dir: &Path) {
+        self.dir.get_or_init(|| dir.to_owned());
+    }
+
+    fn files(&self) -> MutexGuard<'_, Files> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the files for a change by a single log.
+    fn files_to_change(&self) -> Option<(&Path, MutexGuard<'_, Files>)> {
+        let (dir, mut files) = (self.dir.get()?, self.files());
+        files.changes += 1;
+        Some((dir, files))
+    }
+
+    /// Replaces a file by what `text` returns, which must be sorted by partition. Writes only if
+    /// the content has changed, so an idle node writes nothing.
+    pub(super) fn write(&self, dir: &Path, name: &'static str, text: impl Fn() -> String) -> Result<(), StorageError> {
+        loop {
+            let changes = self.files().changes;
+            let text = text();
+            let mut files = self.files();
+            if files.changes == changes {
+                return files.write(dir, name, text);
+            }
+        }
+    }
+
+    /// Lowers the partition's entries in these files to `offset`. Writes only those that are higher.
+    pub(super) fn lower(&self, names: &[&'static str], topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+        for name in names {
+            if files.entry(dir, name, topic_partition)?.is_some_and(|entry| entry > offset) {
+                files.take_back(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the entries that an earlier partition of this name has left. Those of other missing
+    /// partitions go with them, because a node may be about to create thousands.
+    pub(super) fn forget(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+        let stays = |other: &TopicPartition| other != topic_partition && fs::exists(&dir.join(other.to_string()));
+        for name in ALL {
+            if files.entry(dir, name, topic_partition)?.is_some() {
+                files.take_back(dir, name, |entries| entries.retain(|other, _| stays(other)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the partition's entry in one file.
+    pub(super) fn set(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+        if files.entry(dir, name, topic_partition)?.unwrap_or(0) == offset {
+            return Ok(());
+        }
+        files.change(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    fn attached(entries: &Entries) -> (tempfile::TempDir, DirCheckpoints) {
+        let (dir, checkpoints) = (fs::faults::dir_in_memory(), DirCheckpoints::default());
+        checkpoints.attach(dir.path());
+        checkpoints.write(dir.path(), RECOVERY_POINT_CHECKPOINT, || text_of(entries)).expect("written");
+        (dir, checkpoints)
+    }
+
+    #[test]
+    fn every_entry_is_found_and_no_other() {
+        let all = || ["a", "a-1", "b"].into_iter().flat_map(|topic| (0..12).map(move |partition| TopicPartition::new(topic, partition)));
+        let entries: Entries = all().zip(0..).step_by(2).collect();
+        for topic_partition in all() {
+            assert_eq!(find(&text_of(&entries), &topic_partition), entries.get(&topic_partition).copied());
+            assert_eq!(find("", &topic_partition), None);
+        }
+    }
+
+    #[test]
+    fn a_periodic_write_does_not_undo_a_truncation() {
+        let topic_partition = TopicPartition::new("t", 0);
+        let (dir, checkpoints) = attached(&Entries::new());
+        let offset = Cell::new(10);
+        let text = || {
+            let text = checkpoint::offsets_text([(&topic_partition, offset.get())]);
+            if offset.replace(4) == 10 {
+                checkpoints.lower(&ALL, &topic_partition, 4).expect("lowered");
+            }
+            text
+        };
+        checkpoints.write(dir.path(), RECOVERY_POINT_CHECKPOINT, text).expect("written");
+        assert_eq!(fs::read(&dir.path().join(RECOVERY_POINT_CHECKPOINT)).expect("read"), b"0\n1\nt 0 4\n");
+    }
+
+    #[test]
+    fn a_full_disk_keeps_no_entry_that_is_too_high() {
+        let topic_partition = TopicPartition::new("t", 0);
+        let (dir, checkpoints) = attached(&[(topic_partition.clone(), 10)].into());
+        fs::faults::leave_space(0);
+        let lowered = checkpoints.lower(&ALL, &topic_partition, 4);
+        fs::faults::clear();
+        assert!(lowered.is_ok() && !fs::exists(&dir.path().join(RECOVERY_POINT_CHECKPOINT)));
+    }
+}
