@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::{Log, OffsetMetadata, Writer};
+use crate::storage::checkpoint::LOG_START_OFFSET_CHECKPOINT;
 use crate::storage::dir_checkpoints;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
@@ -13,7 +14,7 @@ use crate::storage::loader;
 use crate::storage::segment::Segment;
 
 impl Log {
-    /// For DeleteRecords: moves the log start offset to `offset` and returns it. Fails with
+    /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails with
     /// OFFSET_OUT_OF_RANGE if `offset` lies above the high watermark.
     pub fn delete_records_before(&self, offset: i64) -> Result<i64, ReadError> {
         let mut writer = self.open_writer()?;
@@ -22,7 +23,7 @@ impl Log {
             let log_end_offset = offsets.log_end.offset;
             return Err(ReadError::OffsetOutOfRange { offset, log_start_offset: offsets.log_start_offset, log_end_offset });
         }
-        let moved = self.increment_log_start_offset(&mut writer, offset);
+        let moved = self.increment_log_start_offset_durably(&mut writer, offset);
         self.note_unless_full(moved)?;
         Ok(self.log_start_offset())
     }
@@ -32,8 +33,20 @@ impl Log {
     pub fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError> {
         let mut writer = self.open_writer()?;
         let offset = offset.min(self.high_watermark());
-        let moved = self.increment_log_start_offset(&mut writer, offset);
+        let moved = self.increment_log_start_offset_durably(&mut writer, offset);
         self.note_unless_full(moved)
+    }
+
+    /// Differs: Kafka leaves the entry to the next checkpoint, so a crash brings the records back.
+    fn increment_log_start_offset_durably(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
+        if !self.increment_log_start_offset(writer, offset)? {
+            return Ok(false);
+        }
+        match self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset) {
+            // Deleting records must work on a full disk. The next checkpoint has the entry.
+            Err(error) if !error.is_full() => Err(error),
+            _ => Ok(true),
+        }
     }
 
     pub(super) fn increment_log_start_offset(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
