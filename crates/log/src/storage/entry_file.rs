@@ -79,9 +79,8 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         (self.len() * SIZE) as u64
     }
 
-    /// Opens the file and keeps it open, so that it stays readable after it is renamed.
-    pub(super) fn pin(&self) -> Result<(), StorageError> {
-        self.file.pin()
+    pub(super) fn lazy_file(&self) -> &LazyFile {
+        &self.file
     }
 
     /// Closes the file and drops the cached entries, unless some are still unwritten.

@@ -196,10 +196,14 @@ impl LogLoader<'_> {
     /// holds.
     fn finish_swaps(&self, found: Vec<PathBuf>) -> Result<Vec<PathBuf>, StorageError> {
         let (mut cleaned, mut swaps, mut others) = (Vec::new(), Vec::new(), Vec::new());
+        let mut has_deleted = false;
         for path in found {
             match file_name(&path) {
                 _ if self.unsynced_tail.is_file(&path) => {}
-                name if name.ends_with(DELETED_SUFFIX) && !name.ends_with(SNAPSHOT_DELETED_SUFFIX) => fs::remove_file(&path)?,
+                name if name.ends_with(DELETED_SUFFIX) && !name.ends_with(SNAPSHOT_DELETED_SUFFIX) => {
+                    fs::remove_file(&path)?;
+                    has_deleted = true;
+                }
                 name if name.ends_with(CLEANED_SUFFIX) => cleaned.push(path),
                 name if name.ends_with(SWAP_SUFFIX) => swaps.push(path),
                 _ => others.push(path),
@@ -207,14 +211,15 @@ impl LogLoader<'_> {
         }
         // Swap files at or after the first cleaned file belong to an incomplete set.
         let first_cleaned = cleaned.iter().filter_map(|path| base_offset_of(path)).min().unwrap_or(i64::MAX);
-        for path in cleaned {
-            fs::remove_file(&path)?;
-        }
         let (invalid, swaps): (Vec<_>, Vec<_>) =
             swaps.into_iter().partition(|path| base_offset_of(path).is_none_or(|base| base >= first_cleaned));
-        for path in invalid {
-            fs::remove_file(&path)?;
+        // These go first and for good, because only the cleaned files show that they are invalid.
+        invalid.iter().try_for_each(|path| fs::remove_file(path))?;
+        // A killed process may also have left renames unsynced, on which this log will now build.
+        if !invalid.is_empty() || !swaps.is_empty() || has_deleted {
+            fs::sync_dir(self.dir())?;
         }
+        cleaned.iter().try_for_each(|path| fs::remove_file(path))?;
         let (mut first, mut end) = (i64::MAX, i64::MIN);
         for path in &swaps {
             let name = file_name(path);
@@ -234,12 +239,8 @@ impl LogLoader<'_> {
                 fs::remove_file(&path)?;
             }
         }
-        for path in swaps {
-            let target = path.with_extension("");
-            tracing::info!(path = %target.display(), "finishing an interrupted swap");
-            fs::rename_unsynced(&path, &target)?;
-        }
-        fs::sync_dir(self.dir())?;
+        tracing::info!(dir = %self.dir().display(), "finishing an interrupted swap");
+        finish_swap(self.dir(), &swaps)?;
         fs::list(self.dir())
     }
 
@@ -380,6 +381,19 @@ impl LogLoader<'_> {
         // Otherwise a snapshot could come back, and describe records that were replaced since.
         if base_offsets.is_empty() { Ok(()) } else { fs::sync_dir(self.dir()) }
     }
+}
+
+/// Gives `.swap` files their final names, after the segments that they replace were removed. Each
+/// step is durable before the next: loading removes the old segments only while it finds a
+/// `.log.swap`, and would then take an index with its final name for one of theirs.
+pub(super) fn finish_swap(dir: &Path, swaps: &[PathBuf]) -> Result<(), StorageError> {
+    fs::sync_dir(dir)?;
+    let (logs, indexes): (Vec<_>, Vec<_>) = swaps.iter().partition(|path| file_name(path).ends_with(".log.swap"));
+    for paths in [logs, indexes] {
+        paths.iter().try_for_each(|path| fs::rename_unsynced(path, &path.with_extension("")))?;
+        fs::sync_dir(dir)?;
+    }
+    Ok(())
 }
 
 fn file_name(path: &Path) -> &str {

@@ -22,7 +22,8 @@
 //! Invariant: there is always an active segment, and it is never deleted or compacted.
 //!
 //! This file defines the log, its locks and how it is opened. Each other concern has its own file:
-//! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `flush`, `swap`.
+//! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `deletion`, `flush`,
+//! `flush_settings`, `swap`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,6 +50,7 @@ use super::unsynced_tail::UnsyncedTail;
 
 mod append;
 mod cut;
+mod deletion;
 mod flush;
 mod flush_settings;
 mod gaps;
@@ -60,6 +62,7 @@ mod swap;
 mod truncation;
 
 pub use append::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, VerificationGuard};
+use deletion::Deleted;
 #[doc(hidden)]
 pub use flush_settings::Syncer;
 use flush_settings::Syncs;
@@ -139,8 +142,8 @@ impl LogOptions {
 /// The state that only one thread at a time may use.
 struct Writer {
     producers: ProducerState,
-    /// Files waiting to be unlinked, each with the earliest time for it (monotonic, ms).
-    deleted: Vec<(u64, PathBuf)>,
+    /// Files waiting to be unlinked.
+    deleted: Vec<Deleted>,
 }
 
 /// One partition's log, shared as `Arc<Log>`. Changes exclude each other; reads run in parallel
@@ -395,11 +398,25 @@ impl Log {
         Ok(())
     }
 
-    /// Marks the log closed after its directory was renamed to `dir`. Nothing may use the log
-    /// afterwards.
+    /// Closes the log, whose directory the caller is about to rename to `dir`. Nothing may change the
+    /// log afterwards.
     pub(super) fn mark_closed(&self, dir: PathBuf) {
-        let (_writer, _tail) = (self.writer(), self.unsynced_tail());
+        self.close_in(&mut self.writer(), dir);
+    }
+
+    /// Closes the log and renames its directory. Readers continue there.
+    pub(super) fn set_aside(&self, dir: &Path) -> Result<(), StorageError> {
+        let (mut writer, from) = (self.writer(), self.dir());
+        self.close_in(&mut writer, dir.to_owned());
+        self.dir_health.note(fs::rename(&from, dir))
+    }
+
+    fn close_in(&self, writer: &mut Writer, dir: PathBuf) {
+        let _tail = self.unsynced_tail();
         self.closed.store(true, Ordering::Release);
+        // The old paths may soon belong to a new partition of the same name.
+        self.all_segments().iter().for_each(|segment| segment.follow_dir(&dir));
+        writer.deleted.drain(..).for_each(|deleted| deleted.follow_dir(&dir));
         *self.dir.write().unwrap_or_else(PoisonError::into_inner) = dir;
     }
 

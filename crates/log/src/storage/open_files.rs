@@ -7,8 +7,9 @@
 //! Invariant: a file in use, which its user holds as `Arc<File>`, stays in its slot, so the queue
 //! lists all open files except the pinned ones. Users that hold a file for long, such as a response
 //! that is being sent, check [`LazyFile::are_scarce`] first.
-//! Invariant: a pinned file stays open as long as its [`LazyFile`] lives, because its path may by
-//! now belong to another file or to none.
+//! Invariant: a file is never opened by a name that it no longer has. A renamed file is opened by
+//! its new name, and one that is about to lose its name is pinned: it stays open as long as its
+//! [`LazyFile`] lives.
 //!
 //! Locks: a file's slot, then the queue. Code that holds the queue only tries the locks of other
 //! slots.
@@ -17,7 +18,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use super::errors::StorageError;
 use super::fs;
@@ -65,6 +66,8 @@ struct State {
     /// The slot is in the queue.
     queued: bool,
     pinned: bool,
+    /// The file's path, if it or its directory was renamed.
+    renamed: Option<Box<Path>>,
 }
 
 impl OpenFiles {
@@ -124,8 +127,34 @@ impl LazyFile {
         LazyFile { path, slot: Arc::default(), all: open_files() }
     }
 
+    /// Returns the path that the file had first.
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.slot.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn current_path(&self) -> PathBuf {
+        self.state().renamed.as_deref().unwrap_or(&self.path).to_owned()
+    }
+
+    /// Appends `suffix` to the file's name, without a sync. Returns the new path if there is a file.
+    pub(super) fn add_suffix(&self, suffix: &str) -> Result<Option<PathBuf>, StorageError> {
+        let (mut state, to) = (self.state(), fs::with_suffix(&self.path, suffix));
+        let exists = fs::exists(&self.path);
+        if exists {
+            fs::rename_unsynced(&self.path, &to)?;
+        }
+        state.renamed = Some(to.as_path().into());
+        Ok(exists.then_some(to))
+    }
+
+    /// Notes that the file's directory is now called `dir`.
+    pub(super) fn follow_dir(&self, dir: &Path) {
+        let mut state = self.state();
+        state.renamed = state.renamed.as_deref().unwrap_or(&self.path).file_name().map(|name| dir.join(name).into());
     }
 
     /// Returns the file, which must exist.
@@ -139,12 +168,12 @@ impl LazyFile {
     }
 
     fn file(&self, open: impl FnOnce(&Path) -> Result<File, StorageError>) -> Result<Arc<File>, StorageError> {
-        let mut state = self.slot.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
         self.slot.used.store(true, Ordering::Release);
         if let Some(file) = &state.file {
             return Ok(file.clone());
         }
-        let file = Arc::new(open(&self.path)?);
+        let file = Arc::new(open(state.renamed.as_deref().unwrap_or(&self.path))?);
         state.file = Some(file.clone());
         if !state.pinned && !std::mem::replace(&mut state.queued, true) {
             drop(state);
@@ -158,15 +187,15 @@ impl LazyFile {
         self.all.are_scarce()
     }
 
-    /// Opens the file and keeps it open, so that it stays usable after it is renamed.
+    /// Opens the file and keeps it open, so that it stays usable after it has lost its name.
     pub(super) fn pin(&self) -> Result<(), StorageError> {
-        self.slot.state.lock().unwrap_or_else(PoisonError::into_inner).pinned = true;
+        self.state().pinned = true;
         self.open_or_create().map(|_| ())
     }
 
     /// Closes the file until it is needed again.
     pub(super) fn close(&self) {
-        let mut state = self.slot.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
         if !state.pinned {
             state.file = None;
         }

@@ -231,14 +231,14 @@ impl ProducerState {
     }
 
     /// Renames the snapshot of a deleted segment. Returns the new path, which the caller removes
-    /// later.
+    /// later. Does not sync.
     pub(super) fn mark_snapshot_deleted(&mut self, offset: i64) -> Result<Option<PathBuf>, StorageError> {
         let path = self.snapshot_path(offset);
         if !self.snapshots.remove(&offset) || !fs::exists(&path) {
             return Ok(None);
         }
         let deleted = fs::with_suffix(&path, ".deleted");
-        fs::rename(&path, &deleted)?;
+        fs::rename_unsynced(&path, &deleted)?;
         Ok(Some(deleted))
     }
 

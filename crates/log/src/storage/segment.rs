@@ -43,6 +43,7 @@ use super::txn_index::{AbortedTxn, TxnIndex};
 
 mod batch;
 mod latest;
+mod names;
 mod recovery;
 mod search;
 
@@ -254,22 +255,6 @@ impl Segment {
         self.is_created.load(Ordering::Acquire)
     }
 
-    /// Opens every file and keeps it open, so readers that hold the segment can continue after it,
-    /// or its directory, is renamed.
-    pub(super) fn pin_files(&self) -> Result<(), StorageError> {
-        if !self.is_created() {
-            return Ok(());
-        }
-        self.file.pin()?;
-        let inner = self.inner();
-        inner.offset_index.file.pin()?;
-        inner.time_index.file.pin()?;
-        if fs::exists(inner.txn_index.file.path()) {
-            inner.txn_index.file.pin()?;
-        }
-        Ok(())
-    }
-
     /// Closes the files until they are needed again.
     pub(super) fn release_files(&self) -> Result<(), StorageError> {
         let mut inner = self.inner();
@@ -423,16 +408,19 @@ impl Segment {
     pub(super) fn truncate_to(&self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let mapping = self.translate_offset(offset, self.size_bytes())?;
         let file = self.file()?;
-        let mut inner = self.inner();
-        inner.latest.clear();
-        inner.offset_index.truncate_to(offset)?;
-        inner.time_index.truncate_to(offset)?;
-        inner.txn_index.truncate_to(offset)?;
+        self.inner().latest.clear();
         if let Some(mapping) = mapping {
             self.size.store(mapping.position, Ordering::Release);
             fs::set_len(&file, self.path(), mapping.position)?;
             self.padding.is_gone();
+            // Recovery finds an index entry without its batch, but not an aborted transaction
+            // without its entry.
+            fs::sync(&file, self.path())?;
         }
+        let mut inner = self.inner();
+        inner.offset_index.truncate_to(offset)?;
+        inner.time_index.truncate_to(offset)?;
+        inner.txn_index.truncate_to(offset)?;
         let size = self.size_bytes();
         if size == 0 {
             inner.created_ms = now_ms;
@@ -499,34 +487,5 @@ impl Segment {
         inner.offset_index.file.flush()?;
         inner.time_index.file.flush()?;
         inner.txn_index.file.flush()
-    }
-
-    /// Renames the files to `.deleted` and returns their new paths, to be unlinked later. Readers
-    /// that hold the segment can finish.
-    pub(super) fn mark_deleted(&self) -> Result<Vec<PathBuf>, StorageError> {
-        self.rename_files(|path| fs::with_suffix(path, DELETED_SUFFIX))
-    }
-
-    /// Renames the files and returns their new paths. Readers must already hold this segment, since
-    /// its old paths stop working.
-    pub(super) fn rename_files(&self, rename: impl Fn(&Path) -> PathBuf) -> Result<Vec<PathBuf>, StorageError> {
-        if !self.is_created() {
-            return Ok(Vec::new());
-        }
-        self.pin_files()?;
-        let inner = self.inner();
-        let mut paths = vec![self.path().to_owned(), inner.offset_index.file.path().to_owned(), inner.time_index.file.path().to_owned()];
-        if fs::exists(inner.txn_index.file.path()) {
-            paths.push(inner.txn_index.file.path().to_owned());
-        }
-        for path in &mut paths {
-            let renamed = rename(path);
-            fs::rename_unsynced(path, &renamed)?;
-            *path = renamed;
-        }
-        if let Some(dir) = self.path().parent() {
-            fs::sync_dir(dir)?;
-        }
-        Ok(paths)
     }
 }

@@ -53,12 +53,6 @@ impl Log {
         *self.topic_id_is_unsynced() = false;
     }
 
-    /// Opens the files of all segments and keeps them open, because the directory is about to be
-    /// renamed while readers use it.
-    pub(in crate::storage) fn pin_files(&self) -> Result<(), StorageError> {
-        self.all_segments().iter().try_for_each(|segment| segment.pin_files())
-    }
-
     /// Syncs everything up to the log end offset and moves the recovery point.
     pub fn flush(&self) -> Result<(), StorageError> {
         self.dir_health.check()?;
@@ -132,6 +126,10 @@ impl Log {
         }
         if has_new_names {
             fs::sync_dir(&self.dir())?;
+        }
+        if let (0, Some(parent)) = (before.recovery_point, self.dir().parent().filter(|parent| !parent.as_os_str().is_empty())) {
+            // Nothing has synced the name of the log's own directory yet.
+            fs::sync_dir(parent)?;
         }
         let now_ms = self.clock.monotonic_ms();
         {

@@ -1,9 +1,10 @@
 //! Reads by offset and by timestamp. Sources: `UnifiedLog.read`,
 //! `UnifiedLog.fetchOffsetByTimestamp`.
 //!
-//! Invariant: a read takes no writer lock, so reads run in parallel with an append.
+//! Invariant: a read of an open log takes no writer lock, so reads run in parallel with an append.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::{Log, OffsetMetadata, Offsets};
 use crate::protocol::records::Records;
@@ -113,9 +114,20 @@ impl Log {
             return Ok(info);
         }
         self.dir_health.check()?;
-        let read = self.read_below(fetch_offset, max_bytes, min_one_message, max, &mut info);
-        self.note(read)?;
+        self.reading(|| self.read_below(fetch_offset, max_bytes, min_one_message, max, &mut info))?;
         Ok(info)
+    }
+
+    /// Runs a read, and runs it again if it met the rename of the log's directory.
+    fn reading<T>(&self, mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+        match read() {
+            Err(_) if self.closed.load(Ordering::Acquire) => {
+                // The rename holds this lock.
+                drop(self.writer());
+                read()
+            }
+            result => self.note(result),
+        }
     }
 
     pub(super) fn read_below(
@@ -172,8 +184,7 @@ impl Log {
     /// concern: it limits LATEST and the offset that was found.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, StorageError> {
         self.dir_health.check()?;
-        let found = self.find_offset_for_timestamp(timestamp);
-        self.note(found)
+        self.reading(|| self.find_offset_for_timestamp(timestamp))
     }
 
     pub(super) fn find_offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, StorageError> {

@@ -1,11 +1,4 @@
-//! Retention: which segments are deleted, and how their files are removed. Sources:
-//! `UnifiedLog.deleteOldSegments`, `LocalLog.deleteSegmentFiles`.
-//!
-//! Invariant: files are first renamed to `.deleted` and unlinked after `file.delete.delay.ms`, so
-//! that reads in progress can finish.
-
-use std::path::PathBuf;
-use std::sync::Arc;
+//! Retention: which segments are deleted. Source: `UnifiedLog.deleteOldSegments`.
 
 use super::{Log, Writer};
 use crate::storage::config::LogConfig;
@@ -14,50 +7,6 @@ use crate::storage::fs;
 use crate::storage::segment::Segment;
 
 impl Log {
-    /// Renames the files of segments that were removed from the map, and schedules them for
-    /// unlinking.
-    pub(super) fn delete_files(&self, writer: &mut Writer, segments: Vec<Arc<Segment>>) -> Result<(), StorageError> {
-        self.delete_segment_files(writer, &segments, true)
-    }
-
-    pub(super) fn delete_segment_files(
-        &self,
-        writer: &mut Writer,
-        segments: &[Arc<Segment>],
-        with_snapshots: bool,
-    ) -> Result<(), StorageError> {
-        let due_ms = self.due_ms();
-        for segment in segments {
-            for path in segment.mark_deleted()? {
-                writer.deleted.push((due_ms, path));
-            }
-            self.chores.note_deletion(due_ms);
-            if with_snapshots && let Some(path) = writer.producers.mark_snapshot_deleted(segment.base_offset())? {
-                writer.deleted.push((due_ms, path));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the monotonic time when files that are deleted now may be unlinked.
-    fn due_ms(&self) -> u64 {
-        self.clock.monotonic_ms().saturating_add_signed(self.config().file_delete_delay_ms.max(0))
-    }
-
-    /// Unlinks deleted files whose `file.delete.delay.ms` has passed.
-    pub fn remove_deleted_files(&self) -> Result<(), StorageError> {
-        let due: Vec<PathBuf> = {
-            let mut writer = self.writer();
-            let now_ms = self.clock.monotonic_ms();
-            let due = writer.deleted.extract_if(.., |(due_ms, _)| *due_ms <= now_ms).map(|(_, path)| path).collect();
-            if let Some((later_ms, _)) = writer.deleted.iter().min() {
-                self.chores.note_deletion(*later_ms);
-            }
-            due
-        };
-        due.iter().try_for_each(|path| fs::remove_file(path))
-    }
-
     /// Applies retention: always by log start offset, and by time and size if the policy includes
     /// delete. Returns the number of deleted segments.
     pub fn delete_old_segments(&self) -> Result<usize, StorageError> {
@@ -114,11 +63,17 @@ impl Log {
             }
             deletable.push(segment.clone());
         }
+        if deletable.len() == segments.len() {
+            match self.roll_at(writer, config, self.log_end_offset()) {
+                // Deleting the other segments makes the space for a roll.
+                Err(error) if error.is_full() && deletable.len() > 1 => drop(deletable.pop()),
+                rolled => rolled?,
+            }
+        }
         let count = deletable.len();
         let Some(last) = deletable.last() else { return Ok(0) };
-        if count == segments.len() {
-            self.roll_at(writer, config, self.log_end_offset())?;
-        }
+        // The name of the next segment is about to be the only record of where the log starts.
+        fs::sync_dir(&self.dir())?;
         let new_start = self.higher_segment(last.base_offset()).map_or(self.log_end_offset(), |next| next.base_offset());
         tracing::info!(topic_partition = %self.topic_partition, count, reason, new_start, "deleting old segments");
         self.increment_log_start_offset(writer, new_start)?;
@@ -128,7 +83,8 @@ impl Log {
                 map.remove(&segment.base_offset());
             }
         }
-        self.delete_files(writer, deletable)?;
+        // Even a full disk is a failure here, because a segment that stays would precede a hole.
+        self.note(self.delete_files(writer, deletable))?;
         Ok(count)
     }
 }

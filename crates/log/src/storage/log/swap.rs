@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::{Log, OffsetMetadata, Writer};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::loader::{CLEANED_SUFFIX, SWAP_SUFFIX, segment_files};
+use crate::storage::loader::{CLEANED_SUFFIX, SWAP_SUFFIX, finish_swap, segment_files};
 use crate::storage::segment::Segment;
 
 impl Log {
@@ -47,18 +47,16 @@ impl Log {
 
     fn replace(&self, writer: &mut Writer, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
         let (dir, base_offset) = (self.dir(), new.base_offset());
-        // The log file is renamed last. After a crash an index with `.swap` but no log is dropped
-        // or rebuilt, and a log with `.swap` whose indexes still have `.cleaned` is undone.
+        // While one file still ends with `.cleaned`, loading undoes the swap. So all of these names
+        // must be durable before the first one changes.
+        fs::sync_dir(&dir)?;
         let swapped = |path: &Path| fs::with_suffix(&path.with_extension(""), SWAP_SUFFIX);
         for path in segment_files(&dir, base_offset, CLEANED_SUFFIX).iter().rev() {
             fs::rename_unsynced(path, &swapped(path))?;
         }
         fs::sync_dir(&dir)?;
-        self.delete_segment_files(writer, old, false)?;
-        for path in segment_files(&dir, base_offset, SWAP_SUFFIX) {
-            fs::rename_unsynced(&path, &path.with_extension(""))?;
-        }
-        fs::sync_dir(&dir)?;
+        old.iter().try_for_each(|segment| self.mark_deleted(writer, segment, || Ok(())))?;
+        finish_swap(&dir, &segment_files(&dir, base_offset, SWAP_SUFFIX))?;
         let segment = Arc::new(Segment::open(&dir, base_offset, &self.config(), self.clock.now_ms(), false, "")?);
 
         let is_old = |base_offset: i64| old.iter().any(|segment| segment.base_offset() == base_offset);
@@ -92,11 +90,7 @@ impl Log {
         }
         // Only snapshots at the beginning of a segment are kept.
         for segment in old.iter().filter(|segment| segment.base_offset() != base_offset) {
-            if let Some(path) = writer.producers.mark_snapshot_deleted(segment.base_offset())? {
-                let now_ms = self.clock.monotonic_ms();
-                writer.deleted.push((now_ms, path));
-                self.chores.note_deletion(now_ms);
-            }
+            self.delete_snapshot(writer, segment.base_offset())?;
         }
         Ok(())
     }

@@ -63,8 +63,14 @@ impl Log {
     /// Cuts the log so that it ends at `offset` at the latest. Returns whether anything was cut.
     pub fn truncate_to(&self, offset: i64) -> Result<bool, StorageError> {
         let mut writer = self.open_writer()?;
+        self.check_not_negative(offset)?;
         let cut = self.truncate(&mut writer, offset);
         self.note(cut)
+    }
+
+    fn check_not_negative(&self, offset: i64) -> Result<(), StorageError> {
+        let negative = || std::io::Error::new(std::io::ErrorKind::InvalidInput, format!("a log cannot be truncated to offset {offset}"));
+        if offset < 0 { Err(StorageError::new(self.dir(), negative())) } else { Ok(()) }
     }
 
     pub(super) fn truncate(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
@@ -100,7 +106,7 @@ impl Log {
         }
         let later = self.segments_mut().split_off(&(offset + 1));
         self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
-        self.delete_files(writer, later.into_values().collect())?;
+        self.delete_files(writer, later.into_values().rev())?;
         active.truncate_to(offset, self.clock.now_ms())?;
         // Synced now, because a later flush that ends below the cut would find nothing to do, and a
         // crash could bring back the records that were cut.
@@ -122,6 +128,7 @@ impl Log {
     /// Empties the log, which continues at `offset`.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {
         let mut writer = self.open_writer()?;
+        self.check_not_negative(offset)?;
         let emptied = self.start_at(&mut writer, offset);
         self.note(emptied)
     }
@@ -143,7 +150,7 @@ impl Log {
         };
         self.chores.note_high_watermark();
         self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
-        self.delete_files(writer, old.into_values().collect())?;
+        self.delete_files(writer, old.into_values().rev())?;
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         segment.create_files()?;

@@ -163,10 +163,8 @@ impl LogDirs {
     /// Renames a log's directory for deletion.
     fn discard(&self, topic_partition: &TopicPartition, hosted: &Hosted) -> Result<(), MoveError> {
         let dir = &self.dirs[hosted.dir];
-        let from = hosted.log.dir();
         let path = dir.path.join(set_aside_name(topic_partition, DELETE_DIR_SUFFIX));
-        hosted.log.mark_closed(path.clone());
-        dir.health.note(fs::rename(&from, &path))?;
+        hosted.log.set_aside(&path)?;
         dir.gone().insert(topic_partition.clone());
         let due_ms = self.due_ms(hosted.log.config().file_delete_delay_ms);
         self.deleted().push((due_ms, path));
@@ -231,8 +229,6 @@ impl LogDirs {
         let log_start_offset = current.log.log_start_offset();
         let config = current.log.config();
         future.log.close()?;
-        // Readers of the current log may continue with its open files.
-        current.log.pin_files()?;
         let path = dir.path.join(topic_partition.to_string());
         dir.health.note(fs::rename(&future.log.dir(), &path))?;
         let options = LogOptions {

@@ -197,7 +197,7 @@ impl Segment {
         match self.max_timestamp()? {
             timestamp @ 0.. => Ok(timestamp),
             _ if !self.is_created() => Ok(self.inner().created_ms),
-            _ => fs::modified_ms(self.path()),
+            _ => fs::modified_ms(&self.file.current_path()),
         }
     }
 

@@ -1,0 +1,104 @@
+//! Removes the files of segments that have left the log. Source: `LocalLog.deleteSegmentFiles`.
+//!
+//! Invariant: files are first renamed to `.deleted`. They are unlinked after `file.delete.delay.ms`,
+//! and not before their last reader has finished, who may have to open them again.
+//! Invariant: segments leave the disk one by one from the end of the log that shrinks, and a `.log`
+//! file before its indexes. So a crash leaves neither a hole nor a segment without its aborted
+//! transactions.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use super::{Log, Writer};
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::segment::Segment;
+
+/// The renamed files of a segment.
+pub(super) struct Deleted {
+    /// The earliest time to unlink them (monotonic, ms).
+    due_ms: u64,
+    base_offset: i64,
+    segment: Weak<Segment>,
+    paths: Vec<PathBuf>,
+}
+
+impl Deleted {
+    /// Notes that the log's directory is now called `dir`. The files go with that directory.
+    pub(super) fn follow_dir(self, dir: &Path) {
+        if let Some(segment) = self.segment.upgrade() {
+            segment.follow_dir(dir);
+        }
+    }
+}
+
+impl Log {
+    /// Renames the files of segments that were removed from the map, in this order, and schedules
+    /// them for unlinking.
+    pub(super) fn delete_files(&self, writer: &mut Writer, segments: impl IntoIterator<Item = Arc<Segment>>) -> Result<(), StorageError> {
+        for segment in segments {
+            self.mark_deleted(writer, &segment, || fs::sync_dir(&self.dir()))?;
+            self.delete_snapshot(writer, segment.base_offset())?;
+        }
+        Ok(())
+    }
+
+    /// Renames the files of a segment, and calls `between` after the `.log` file.
+    pub(super) fn mark_deleted(
+        &self,
+        writer: &mut Writer,
+        segment: &Arc<Segment>,
+        between: impl FnOnce() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let (base_offset, mut paths) = (segment.base_offset(), Vec::new());
+        // An earlier segment at this offset loses its names to this one.
+        for earlier in writer.deleted.extract_if(.., |earlier| earlier.base_offset == base_offset) {
+            earlier.segment.upgrade().map_or(Ok(()), |segment| segment.pin_files())?;
+            paths.extend(earlier.paths);
+        }
+        paths.extend(segment.mark_records_deleted()?);
+        between()?;
+        paths.extend(segment.mark_indexes_deleted()?);
+        paths.sort();
+        paths.dedup();
+        self.schedule(writer, base_offset, Arc::downgrade(segment), paths);
+        Ok(())
+    }
+
+    /// Renames the producer snapshot at `offset`, if there is one, and schedules it for unlinking.
+    pub(super) fn delete_snapshot(&self, writer: &mut Writer, offset: i64) -> Result<(), StorageError> {
+        if let Some(path) = writer.producers.mark_snapshot_deleted(offset)? {
+            self.schedule(writer, offset, Weak::new(), vec![path]);
+        }
+        Ok(())
+    }
+
+    fn schedule(&self, writer: &mut Writer, base_offset: i64, segment: Weak<Segment>, paths: Vec<PathBuf>) {
+        let due_ms = self.clock.monotonic_ms().saturating_add_signed(self.config().file_delete_delay_ms.max(0));
+        writer.deleted.push(Deleted { due_ms, base_offset, segment, paths });
+        self.chores.note_deletion(due_ms);
+    }
+
+    /// Unlinks deleted files whose `file.delete.delay.ms` has passed, unless they are still read.
+    pub fn remove_deleted_files(&self) -> Result<(), StorageError> {
+        let now_ms = self.clock.monotonic_ms();
+        loop {
+            let mut writer = self.writer();
+            let is_due = |deleted: &Deleted| deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0;
+            if let Some(due_ms) = writer.deleted.iter().filter(|deleted| !is_due(deleted)).map(|deleted| deleted.due_ms).min() {
+                self.chores.note_deletion(due_ms);
+            }
+            let Some(at) = writer.deleted.iter().position(is_due) else { return Ok(()) };
+            let paths = writer.deleted.swap_remove(at).paths;
+            // The lock keeps another segment from taking the names meanwhile. Freeing the blocks
+            // takes long, and the open files put that off until the lock is released.
+            let open: Vec<_> = paths.iter().map(|path| fs::open(path)).collect();
+            let removed = paths.iter().try_for_each(|path| fs::remove_file(path));
+            drop((writer, open));
+            if removed.is_err() {
+                self.chores.note_deletion(now_ms);
+                return removed;
+            }
+        }
+    }
+}

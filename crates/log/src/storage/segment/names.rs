@@ -1,0 +1,39 @@
+//! Renames the files of a segment, and follows a rename of their directory. Readers that hold the
+//! segment can continue in both cases.
+
+use std::path::{Path, PathBuf};
+
+use super::{DELETED_SUFFIX, Inner, Segment};
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::open_files::LazyFile;
+
+impl Inner {
+    fn files(&self) -> [&LazyFile; 3] {
+        [self.offset_index.file.lazy_file(), self.time_index.file.lazy_file(), self.txn_index.file.lazy_file()]
+    }
+}
+
+impl Segment {
+    /// Renames the `.log` file to `.deleted`, without a sync, and returns its new path.
+    pub(in crate::storage) fn mark_records_deleted(&self) -> Result<Option<PathBuf>, StorageError> {
+        self.file.add_suffix(DELETED_SUFFIX)
+    }
+
+    /// Renames the indexes to `.deleted`, without a sync, and returns their new paths.
+    pub(in crate::storage) fn mark_indexes_deleted(&self) -> Result<Vec<PathBuf>, StorageError> {
+        self.inner().files().iter().filter_map(|file| file.add_suffix(DELETED_SUFFIX).transpose()).collect()
+    }
+
+    /// Notes that the segment's directory is now called `dir`.
+    pub(in crate::storage) fn follow_dir(&self, dir: &Path) {
+        self.file.follow_dir(dir);
+        self.inner().files().iter().for_each(|file| file.follow_dir(dir));
+    }
+
+    /// Opens the files and keeps them open, because other files are about to take their names.
+    pub(in crate::storage) fn pin_files(&self) -> Result<(), StorageError> {
+        let inner = self.inner();
+        inner.files().into_iter().chain([&self.file]).filter(|file| fs::exists(&file.current_path())).try_for_each(LazyFile::pin)
+    }
+}
