@@ -469,7 +469,8 @@ impl<'a> Checker<'a> {
         }
         let txn_index = segment_path(dir, base, TXN_INDEX_SUFFIX, "");
         if let Some((position, problem)) = txn_index_problem(&txn_index, base, segment_next, markers, walk)? {
-            self.found(&txn_index, position, problem, Repair::Lossless(is_wrong));
+            // A start does not read the markers, so it finds only some of these problems.
+            self.found(&txn_index, position, problem, Repair::Lossless("--repair rebuilds it from the log"));
         }
         Ok(true)
     }

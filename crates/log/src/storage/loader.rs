@@ -36,6 +36,7 @@ use super::producer_state::ProducerState;
 use super::segment::{
     DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, producer_batch, segment_path,
 };
+use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
 
 pub(super) const CLEANED_SUFFIX: &str = ".cleaned";
@@ -54,6 +55,7 @@ pub(super) struct Loaded {
     pub(super) producers: ProducerState,
     pub(super) epochs: LeaderEpochs,
     pub(super) unsynced_tail: UnsyncedTail,
+    pub(super) txn_indexes: TxnIndexList,
 }
 
 /// Returns the state of a log in a directory that was just created, without reading anything.
@@ -70,6 +72,7 @@ pub(super) fn begin(options: &LogOptions) -> Loaded {
         producers,
         epochs: LeaderEpochs::new(&options.dir),
         unsynced_tail: UnsyncedTail::default(),
+        txn_indexes: TxnIndexList::default(),
     }
 }
 
@@ -126,13 +129,14 @@ impl LogLoader<'_> {
             loaded => loaded?,
         };
         let had_epochs = epochs.latest().is_some();
-        let mut segments = self.open_segments(found, &mut epochs)?;
+        let txn_indexes = if self.has(TXN_INDEX_LIST) { TxnIndexList::read(self.dir())? } else { TxnIndexList::default() };
+        let mut segments = self.open_segments(found, &txn_indexes, &mut epochs)?;
         if !had_epochs {
             epochs = LeaderEpochs::new(self.dir());
             segments.values().try_for_each(|segment| segment.collect_epochs(&mut epochs))?;
         }
         if !self.options.had_clean_shutdown {
-            self.recover_unflushed(&mut segments, &mut epochs)?;
+            self.recover_unflushed(&mut segments, &txn_indexes, &mut epochs)?;
         } else if let Some(last) = segments.values().next_back().cloned()
             && last.read_end()?.1 < last.size_bytes()
         {
@@ -189,7 +193,16 @@ impl LogLoader<'_> {
         if was_cut {
             fs::sync_dir(self.dir())?;
         }
-        Ok(Loaded { segments, log_start_offset, recovery_point, log_end_offset, producers, epochs, unsynced_tail: self.unsynced_tail })
+        Ok(Loaded {
+            segments,
+            log_start_offset,
+            recovery_point,
+            log_end_offset,
+            producers,
+            epochs,
+            unsynced_tail: self.unsynced_tail,
+            txn_indexes,
+        })
     }
 
     /// Removes leftovers, finishes interrupted swaps and returns the files that the directory then
@@ -244,7 +257,7 @@ impl LogLoader<'_> {
         fs::list(self.dir())
     }
 
-    fn open_segments(&self, found: Vec<PathBuf>, epochs: &mut LeaderEpochs) -> Result<Segments, StorageError> {
+    fn open_segments(&self, found: Vec<PathBuf>, txn_indexes: &TxnIndexList, epochs: &mut LeaderEpochs) -> Result<Segments, StorageError> {
         let mut segments = Segments::new();
         let bases = || found.iter().filter(|path| file_name(path).ends_with(LOG_SUFFIX)).filter_map(|path| base_offset_of(path));
         // All segments from this offset on are recovered later anyway.
@@ -262,7 +275,8 @@ impl LogLoader<'_> {
                 }
             } else if name.ends_with(LOG_SUFFIX) {
                 let segment = Arc::new(Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "")?);
-                if base_offset < unflushed_from && !segment.indexes_are_sane()? {
+                let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());
+                if base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?) {
                     // A killed Apache Kafka leaves segments without batches in this state.
                     let is_empty = segment.size_bytes() == 0;
                     if !is_empty {
@@ -273,6 +287,7 @@ impl LogLoader<'_> {
                         // The segment usually lies before the recovery point, so no later flush
                         // covers it.
                         segment.flush()?;
+                        fs::sync_dir(self.dir())?;
                     }
                 }
                 segments.insert(base_offset, segment);
@@ -321,12 +336,17 @@ impl LogLoader<'_> {
         Ok(ends_there && segment.indexes_end_below(self.options.recovery_point)?)
     }
 
-    fn recover_unflushed(&self, segments: &mut Segments, epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
+    fn recover_unflushed(
+        &self,
+        segments: &mut Segments,
+        txn_indexes: &TxnIndexList,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<(), StorageError> {
         let from = segments.range(..=self.options.recovery_point).next_back().map_or(i64::MIN, |(base, _)| *base);
         let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
         for (n, base_offset) in unflushed.iter().enumerate() {
             let segment = segments[base_offset].clone();
-            if n == 0 && self.is_synced(&segment, epochs)? {
+            if n == 0 && !txn_indexes.had_more(*base_offset, segment.aborted_count()) && self.is_synced(&segment, epochs)? {
                 continue;
             }
             let before: Segments = segments.range(..base_offset).map(|(base, segment)| (*base, segment.clone())).collect();

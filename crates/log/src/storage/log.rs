@@ -46,6 +46,7 @@ use super::loader::{self, Segments};
 use super::partition_metadata;
 use super::producer_state::ProducerState;
 use super::segment::Segment;
+use super::txn_index_list::TxnIndexList;
 use super::unsynced_tail::UnsyncedTail;
 
 mod append;
@@ -166,6 +167,8 @@ pub struct Log {
     offsets: Mutex<Offsets>,
     /// Locked after `writer` and before `segments`.
     unsynced_tail: Mutex<UnsyncedTail>,
+    /// Locked after `unsynced_tail` and before `segments`.
+    txn_indexes: Mutex<TxnIndexList>,
     cleaning: Cleaning,
     syncs: Syncs,
 }
@@ -228,6 +231,7 @@ impl Log {
             segments: RwLock::new(loaded.segments),
             epochs: Mutex::new(loaded.epochs),
             unsynced_tail: Mutex::new(loaded.unsynced_tail),
+            txn_indexes: Mutex::new(loaded.txn_indexes),
             cleaning: Cleaning::default(),
             syncs: Syncs::new(&options.config, loaded.recovery_point),
         };
@@ -243,6 +247,7 @@ impl Log {
             // A killed process may have left its last records in the page cache only.
             log.sync_records()?;
         }
+        log.list_txn_indexes()?;
         // A node opens thousands of logs at its start and soon uses only a few of them.
         log.all_segments().iter().try_for_each(|segment| segment.release_files())?;
         Ok(log)

@@ -40,6 +40,7 @@ mod scan;
 mod segment;
 mod time_index;
 mod txn_index;
+mod txn_index_list;
 mod unsynced_tail;
 mod validator;
 mod verification;

@@ -398,6 +398,11 @@ impl Segment {
         self.inner().txn_index.collect(from, to, found)
     }
 
+    /// Returns the number of entries in the transaction index.
+    pub(super) fn aborted_count(&self) -> usize {
+        self.inner().txn_index.file.len()
+    }
+
     /// Returns the sizes of the offset index and the time index.
     pub(super) fn index_sizes_bytes(&self) -> (u64, u64) {
         let inner = self.inner();

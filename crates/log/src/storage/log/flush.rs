@@ -4,8 +4,8 @@
 //! Invariant: the recovery point moves only over synced records.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 
 use super::{Log, Writer};
 use crate::storage::errors::StorageError;
@@ -145,10 +145,19 @@ impl Log {
             }
         }
         let mut tail = self.unsynced_tail();
-        match self.floor_segment(self.recovery_point()) {
-            Some(segment) if !self.closed.load(Ordering::Acquire) => tail.advance(&self.dir(), segment.base_offset()),
-            _ => Ok(()),
+        if self.closed.load(Ordering::Acquire) {
+            return Ok(());
         }
+        if has_new_names {
+            self.list_txn_indexes()?;
+        }
+        self.floor_segment(self.recovery_point()).map_or(Ok(()), |segment| tail.advance(&self.dir(), segment.base_offset()))
+    }
+
+    /// Brings the list of transaction indexes up to date.
+    pub(super) fn list_txn_indexes(&self) -> Result<(), StorageError> {
+        let mut list = self.txn_indexes.lock().unwrap_or_else(PoisonError::into_inner);
+        list.update(&self.dir(), self.all_segments().iter().map(|segment| (segment.base_offset(), segment.aborted_count())))
     }
 
     /// Returns the monotonic time of the last flush, ms.
@@ -184,6 +193,7 @@ impl Log {
         let closed = writer.producers.take_snapshot(sync).and_then(|_| {
             let active = self.active();
             active.on_become_inactive()?;
+            self.list_txn_indexes()?;
             // Nothing is verified after a clean stop, so every index entry and every file name must
             // be durable.
             if sync && active.is_created() {

@@ -92,6 +92,6 @@ impl Log {
         for segment in old.iter().filter(|segment| segment.base_offset() != base_offset) {
             self.delete_snapshot(writer, segment.base_offset())?;
         }
-        Ok(())
+        self.list_txn_indexes()
     }
 }

@@ -111,6 +111,7 @@ impl Log {
         // Synced now, because a later flush that ends below the cut would find nothing to do, and a
         // crash could bring back the records that were cut.
         active.flush()?;
+        self.list_txn_indexes()?;
         self.epochs().truncate_from_end(offset)?;
         let segments = self.segments().clone();
         loader::rebuild_producer_state(&mut writer.producers, &segments, self.log_start_offset(), offset, self.clock.now_ms(), false)?;

@@ -1,0 +1,47 @@
+//! `transaction-index-checkpoint`: the segments of a log that have aborted transactions.
+//!
+//! A segment without aborted transactions has no `.txnindex`, so a lost index looks like an empty
+//! one, and consumers get the aborted records. This list shows the loss, and loading rebuilds the
+//! index. It has a line `<base offset> <number of entries>` for each such segment. A log without
+//! aborted transactions has no list.
+//!
+//! The list is not synced, and Apache Kafka ignores it. If it is stale or damaged, loading at worst
+//! reads a segment for nothing, or misses a loss as Kafka does.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::errors::StorageError;
+use super::fs;
+
+pub(super) const TXN_INDEX_LIST: &str = "transaction-index-checkpoint";
+
+/// The number of entries in each transaction index, by the base offset of its segment.
+#[derive(Debug, Default)]
+pub(super) struct TxnIndexList(BTreeMap<i64, usize>);
+
+impl TxnIndexList {
+    pub(super) fn read(dir: &Path) -> Result<TxnIndexList, StorageError> {
+        let content = fs::read_if_exists(&dir.join(TXN_INDEX_LIST))?.unwrap_or_default();
+        let parse = |line: &str| line.split_once(' ').and_then(|(base, len)| Some((base.parse().ok()?, len.parse().ok()?)));
+        Ok(TxnIndexList(String::from_utf8_lossy(&content).lines().filter_map(parse).collect()))
+    }
+
+    /// Returns whether the index of the segment at `base_offset` had more than `len` entries.
+    pub(super) fn had_more(&self, base_offset: i64, len: usize) -> bool {
+        self.0.get(&base_offset).is_some_and(|listed| *listed > len)
+    }
+
+    /// Writes the list if it has changed, and ignores a full disk.
+    pub(super) fn update(&mut self, dir: &Path, lens: impl Iterator<Item = (i64, usize)>) -> Result<(), StorageError> {
+        let lens: BTreeMap<i64, usize> = lens.filter(|(_, len)| *len > 0).collect();
+        if lens == self.0 {
+            return Ok(());
+        }
+        let text: String = lens.iter().map(|(base_offset, len)| format!("{base_offset} {len}\n")).collect();
+        match fs::write(&dir.join(TXN_INDEX_LIST), text.as_bytes()) {
+            Err(error) if error.is_full() => Ok(()),
+            written => written.map(|()| self.0 = lens),
+        }
+    }
+}
