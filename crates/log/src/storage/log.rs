@@ -425,6 +425,14 @@ impl Log {
         *self.dir.write().unwrap_or_else(PoisonError::into_inner) = dir;
     }
 
+    /// Takes over the producers of the log that this one replaces. A copy does not know those whose
+    /// records were deleted, and a snapshot has only the last of each producer's five batches.
+    pub(super) fn continue_producers_of(&self, other: &Log) -> Result<(), StorageError> {
+        let mut writer = self.writer();
+        writer.producers.continue_from(&other.writer().producers);
+        self.note(self.update_first_unstable(&writer))
+    }
+
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         self.writer().producers.active_producers()
     }

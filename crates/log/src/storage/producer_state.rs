@@ -254,6 +254,14 @@ impl ProducerState {
         }
     }
 
+    /// Takes over everything that `other` knows of producers. Both logs must end at the same offset.
+    pub(super) fn continue_from(&mut self, other: &ProducerState) {
+        self.producers.clone_from(&other.producers);
+        self.verifications.clone_from(&other.verifications);
+        self.ongoing.clone_from(&other.ongoing);
+        self.unreplicated.clone_from(&other.unreplicated);
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.producers.is_empty() && self.unreplicated.is_empty()
     }

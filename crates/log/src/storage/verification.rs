@@ -33,7 +33,7 @@ pub(super) struct Verification {
 
 /// The verifications of one log, by producer id. They are not durable and begin again after a
 /// restart.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Verifications {
     by_producer: HashMap<i64, Verification>,
     guards: u64,

@@ -228,6 +228,7 @@ impl LogDirs {
         let (high_watermark, cleaned_to) = (current.log.high_watermark(), current.log.cleaning().cleaned_to());
         let log_start_offset = current.log.log_start_offset();
         let config = current.log.config();
+        future.log.continue_producers_of(&current.log)?;
         future.log.close()?;
         let path = dir.path.join(topic_partition.to_string());
         dir.health.note(fs::rename(&future.log.dir(), &path))?;
@@ -239,6 +240,7 @@ impl LogDirs {
         };
         let log = Arc::new(Log::open(options)?);
         log.update_high_watermark(high_watermark);
+        log.continue_producers_of(&current.log)?;
         log.cleaning().set_cleaned_to(cleaned_to);
         self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: future.dir, log: log.clone() });
         self.futures().remove(topic_partition);
