@@ -155,6 +155,7 @@ pub struct LogDirs {
     deleted: Mutex<Vec<(u64, PathBuf)>>,
     /// Replicas that are moving to another directory; see [`moves`]. Locked after `logs`.
     futures: Mutex<LogsByPartition>,
+    moves: moves::Moves,
     /// Logs whose `partition.metadata` is not synced.
     new_logs: Mutex<Vec<Arc<Log>>>,
     /// The directory, by index, in which each of these replicas is created when it is assigned
@@ -234,6 +235,7 @@ impl LogDirs {
             duplicates: Mutex::default(),
             deleted: Mutex::default(),
             futures: Mutex::default(),
+            moves: moves::Moves::default(),
             new_logs: Mutex::default(),
             preferred: Mutex::default(),
             cleaners: Cleaners::default(),

@@ -162,7 +162,7 @@ impl Replicas {
         // A log that is online and not in use is a copy of one in an offline directory, and may be
         // older.
         let is_unused = partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
-        self.log_dirs.directory_of(partition.topic_partition()).filter(|_| !is_unused)
+        self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|_| !is_unused)
     }
 
     /// Takes the partitions offline whose log directory has failed since the last call, and ends

@@ -103,3 +103,31 @@ fn the_copy_of_an_older_topic_is_not_continued() {
     assert!(dirs.promote_future(&tp(0)).expect("looked at").is_none());
     assert_eq!(kept(node.dirs[1].path(), STRAY_DIR_SUFFIX), 1);
 }
+
+#[test]
+fn the_controller_learns_the_new_directory_only_while_the_move_can_end() {
+    let (old, new) = (Some(Uuid::from_u128(1000)), Some(Uuid::from_u128(1001)));
+    for end in 0..4 {
+        let (node, dirs) = copied();
+        assert_eq!(dirs.announced_directory_of(&tp(0)), old);
+        assert_eq!((dirs.announce_future(&tp(0)).expect("synced"), dirs.announced_directory_of(&tp(0))), (new, new));
+        match end {
+            0 | 1 => fail(&dirs, node.dirs[end].path()),
+            2 => dirs.cancel_move(&tp(0)).expect("cancelled"),
+            _ => drop(move_all(&dirs, 0)),
+        }
+        assert_eq!(dirs.announced_directory_of(&tp(0)), if end < 3 { old } else { new });
+    }
+}
+
+#[test]
+fn a_copy_without_its_replica_waits_as_long_as_the_replica_is_assigned() {
+    let (node, dirs) = copied();
+    drop(dirs);
+    fs::remove_dir_all(&node.dirs[0].path().join("t-0")).expect("removed");
+    let dirs = node.start();
+    dirs.set_abandoned_futures_aside(|_, _| true);
+    assert_eq!(kept(node.dirs[1].path(), FUTURE_DIR_SUFFIX), 1);
+    dirs.set_abandoned_futures_aside(|_, _| false);
+    assert_eq!((kept(node.dirs[1].path(), STRAY_DIR_SUFFIX), dirs.future_replicas().len()), (1, 0));
+}

@@ -13,15 +13,19 @@
 //! are durable.
 //! Invariant: a crash between the two renames leaves two current logs; loading keeps the one with
 //! the larger end offset.
+//! Invariant: a copy is deleted only if its move is cancelled or its partition deleted. If the
+//! current log is lost, the copy may be all that is left, so it stays or is set aside.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, LogsByPartition, set_aside_name};
+use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, LogsByPartition, STRAY_DIR_SUFFIX, set_aside_name};
 use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
 use crate::protocol::records::Records;
+use crate::storage::checkpoint::{HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT};
 use crate::storage::errors::{AppendError, ReadError, StorageError};
 use crate::storage::fs;
 use crate::storage::log::{FetchIsolation, Log, LogOptions, parse_topic_partition_name};
@@ -58,6 +62,25 @@ pub struct FutureReplica {
     pub log: Arc<Log>,
     /// The number of offsets that are still to be copied.
     pub offset_lag: i64,
+}
+
+/// The state of all moves, beside their future logs.
+#[derive(Default)]
+pub(super) struct Moves {
+    /// Held while a move begins, copies, ends or is cancelled. Locked before the maps of logs.
+    turn: Mutex<()>,
+    /// The partitions whose new directory the controller may know already.
+    announced: Mutex<BTreeSet<TopicPartition>>,
+}
+
+impl Moves {
+    fn turn(&self) -> MutexGuard<'_, ()> {
+        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn announced(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.announced.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Parses a directory name `<topic>-<partition>.<unique>-future`.
@@ -110,6 +133,7 @@ impl LogDirs {
         if self.dirs[wanted].cordoned.load(Ordering::Relaxed) {
             return Err(MoveError::Cordoned);
         }
+        let _turn = self.moves.turn();
         let current = {
             let logs = self.hosted();
             let Some(current) = logs.get(topic_partition) else {
@@ -127,7 +151,9 @@ impl LogDirs {
         if self.futures().get(topic_partition).is_some_and(|future| future.dir == wanted) {
             return Ok(true);
         }
-        self.cancel_move(topic_partition)?;
+        if let Some(future) = self.end_move(topic_partition) {
+            self.discard(topic_partition, &future)?;
+        }
         if current.dir == wanted {
             return Ok(false);
         }
@@ -151,13 +177,82 @@ impl LogDirs {
         self.futures().insert(topic_partition.clone(), future);
     }
 
-    /// Cancels an unfinished move and deletes the copy.
-    pub fn cancel_move(&self, topic_partition: &TopicPartition) -> Result<(), MoveError> {
-        let Some(future) = self.futures().remove(topic_partition) else { return Ok(()) };
+    fn future(&self, topic_partition: &TopicPartition) -> Option<Hosted> {
+        self.futures().get(topic_partition).cloned()
+    }
+
+    /// Forgets a move and returns its copy, which stays on the disk.
+    fn end_move(&self, topic_partition: &TopicPartition) -> Option<Hosted> {
+        let future = self.futures().remove(topic_partition)?;
+        self.moves.announced().remove(topic_partition);
         if let Some(current) = self.log(topic_partition) {
             current.cleaning().resume();
         }
-        self.discard(topic_partition, &future)
+        Some(future)
+    }
+
+    /// Cancels an unfinished move and deletes the copy.
+    pub fn cancel_move(&self, topic_partition: &TopicPartition) -> Result<(), MoveError> {
+        // Other partitions must not wait for a move's disk.
+        let Some(_turn) = self.future(topic_partition).map(|_| self.moves.turn()) else { return Ok(()) };
+        self.end_move(topic_partition).map_or(Ok(()), |future| self.discard(topic_partition, &future))
+    }
+
+    /// Ends a move whose copy does not belong to the current log, and keeps the copy as a stray.
+    fn set_future_aside(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
+        let Some(future) = self.end_move(topic_partition) else { return Ok(()) };
+        let dir = &self.dirs[future.dir];
+        let path = dir.path.join(set_aside_name(topic_partition, STRAY_DIR_SUFFIX));
+        tracing::warn!(%topic_partition, path = %path.display(), "the replica that was being moved is gone; setting its copy aside");
+        dir.health.check().and_then(|()| future.log.set_aside(&path))
+    }
+
+    /// Sets aside the copies that have no current log, unless `is_assigned` says that this node
+    /// should have a replica of that partition and topic id.
+    #[doc(hidden)]
+    pub fn set_abandoned_futures_aside(&self, is_assigned: impl Fn(&TopicPartition, Uuid) -> bool) {
+        let _turn = self.moves.turn();
+        for FutureReplica { topic_partition, log, .. } in self.future_replicas() {
+            if self.directory_of(&topic_partition).is_none() && !log.topic_id().is_some_and(|id| is_assigned(&topic_partition, id)) {
+                // A failure has taken the directory offline.
+                let _ = self.set_future_aside(&topic_partition);
+            }
+        }
+    }
+
+    /// Deals with the copy of a log that is missing and about to be created. If the controller
+    /// knows the copy's `directory`, the copy had caught up, and it becomes the log. Otherwise it is
+    /// set aside, because it would be cut to the length of the new log. Source:
+    /// `LogManager.recoverAbandonedFutureLogs`.
+    pub(super) fn recover_future(
+        &self,
+        topic_partition: &TopicPartition,
+        topic_id: Uuid,
+        directory: Option<Uuid>,
+    ) -> Result<(), StorageError> {
+        let abandoned = || self.future(topic_partition).filter(|_| self.directory_of(topic_partition).is_none());
+        let Some(_turn) = abandoned().map(|_| self.moves.turn()) else { return Ok(()) };
+        let Some(future) = abandoned() else { return Ok(()) };
+        if directory != Some(self.dirs[future.dir].id) || future.log.topic_id() != Some(topic_id) {
+            return self.set_future_aside(topic_partition);
+        }
+        tracing::warn!(%topic_partition, "the replica that was being moved is gone; its copy replaces it");
+        self.install(topic_partition, &future, None).map(drop)
+    }
+
+    /// Returns the current log and its copy, if the move can continue. Ends a move that never can.
+    fn moving(&self, topic_partition: &TopicPartition) -> Result<Option<(Hosted, Hosted)>, StorageError> {
+        let Some(future) = self.future(topic_partition) else { return Ok(None) };
+        let Some(current) = self.hosted().get(topic_partition).filter(|hosted| self.is_online(hosted)).cloned() else { return Ok(None) };
+        if !self.is_online(&future) {
+            tracing::warn!(%topic_partition, "the replica stays where it is, because the directory of its copy is offline");
+            self.end_move(topic_partition);
+            return Ok(None);
+        }
+        if future.dir == current.dir || future.log.topic_id() != current.log.topic_id() {
+            return self.set_future_aside(topic_partition).map(|()| None);
+        }
+        Ok(Some((current, future)))
     }
 
     /// Renames a log's directory for deletion.
@@ -174,21 +269,19 @@ impl LogDirs {
     /// Copies up to about `max_bytes` from the current log to the future one. Returns the number of
     /// bytes copied, 0 if nothing is left.
     pub fn copy_to_future(&self, topic_partition: &TopicPartition, max_bytes: usize) -> Result<usize, MoveError> {
-        let Some(future) = self.futures().get(topic_partition).map(|hosted| hosted.log.clone()) else { return Ok(0) };
-        let Some(current) = self.log(topic_partition) else {
-            self.cancel_move(topic_partition)?;
-            return Ok(0);
-        };
+        let _turn = self.moves.turn();
+        let Some((Hosted { log: current, dir: source }, Hosted { log: future, .. })) = self.moving(topic_partition)? else { return Ok(0) };
+        let truncations = current.truncations();
         let (start, end) = (current.log_start_offset(), current.log_end_offset());
         cut_diverged(&current, &future)?;
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
         }
-        if future.log_end_offset() < start {
+        if future.log_end_offset() < start || future.log_start_offset() > start {
             future.truncate_fully_and_start_at(start)?;
         }
-        let offset = future.log_end_offset();
-        let read = match current.read(offset, max_bytes, true, FetchIsolation::LogEnd) {
+        let max_bytes = max_bytes.min(future.config().segment_bytes.max(0) as usize);
+        let read = match current.read(future.log_end_offset(), max_bytes, true, FetchIsolation::LogEnd) {
             Ok(read) => read,
             Err(ReadError::OffsetOutOfRange { .. }) => return Ok(1),
             Err(ReadError::Storage(error)) => return Err(error.into()),
@@ -197,11 +290,15 @@ impl LogDirs {
             Records::Bytes(bytes) => bytes.to_vec(),
             Records::File(slice) => {
                 let mut bytes = vec![0; slice.len];
-                let read = fs::read_at(&slice.file, &current.dir(), &mut bytes, slice.position)?;
+                let read = self.dirs[source].health.note(fs::read_at(&slice.file, &current.dir(), &mut bytes, slice.position))?;
                 bytes.truncate(read);
                 bytes
             }
         };
+        if current.truncations() != truncations {
+            // New records after stale ones would hide from the next step where the logs part.
+            return Ok(1);
+        }
         if !bytes.is_empty() {
             // The last batch may be incomplete; the first one is whole.
             match future.append_as_follower(&bytes) {
@@ -215,41 +312,80 @@ impl LogDirs {
         Ok(bytes.len())
     }
 
+    /// Syncs a copy that has nearly caught up, and returns the id of its directory. The caller
+    /// tells the controller before it calls [`LogDirs::promote_future`].
+    #[doc(hidden)]
+    pub fn announce_future(&self, topic_partition: &TopicPartition) -> Result<Option<Uuid>, MoveError> {
+        let _turn = self.moves.turn();
+        let Some((_, future)) = self.moving(topic_partition)? else { return Ok(None) };
+        future.log.flush()?;
+        self.moves.announced().insert(topic_partition.clone());
+        Ok(Some(self.dirs[future.dir].id))
+    }
+
+    /// Returns the directory that the controller should know for a partition: that of an announced
+    /// copy while its move can end, and otherwise that of the log.
+    #[doc(hidden)]
+    pub fn announced_directory_of(&self, topic_partition: &TopicPartition) -> Option<Uuid> {
+        let is_announced = self.moves.announced().contains(topic_partition);
+        let future = is_announced.then(|| self.future(topic_partition)).flatten();
+        let future = future.filter(|future| self.is_online(future) && self.log(topic_partition).is_some());
+        future.map(|future| self.dirs[future.dir].id).or_else(|| self.directory_of(topic_partition))
+    }
+
     /// Replaces the current log by the future one if the copy is complete, and returns the new
     /// current log. The caller prevents appends meanwhile.
     pub fn promote_future(&self, topic_partition: &TopicPartition) -> Result<Option<Arc<Log>>, MoveError> {
-        let Some(future) = self.futures().get(topic_partition).cloned() else { return Ok(None) };
-        let Some(current) = self.hosted().get(topic_partition).cloned() else { return Ok(None) };
+        let _turn = self.moves.turn();
+        let Some((current, future)) = self.moving(topic_partition)? else { return Ok(None) };
+        cut_diverged(&current.log, &future.log)?;
         if future.log.log_end_offset() != current.log.log_end_offset() {
             return Ok(None);
         }
-        let dir = &self.dirs[future.dir];
+        let log = self.install(topic_partition, &future, Some(&current.log))?;
+        // The partition must get its new log even if the old disk fails now.
+        if let Err(error) = self.discard(topic_partition, &current) {
+            tracing::warn!(%topic_partition, %error, "the old log of a moved replica could not be removed");
+        }
+        let (from, to) = (self.dirs[current.dir].path.display(), self.dirs[future.dir].path.display());
+        tracing::info!(%topic_partition, %from, %to, "moved the replica");
+        Ok(Some(log))
+    }
+
+    /// Gives a copy the partition's name, and makes it the partition's log in place of `current`.
+    fn install(&self, topic_partition: &TopicPartition, future: &Hosted, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
+        let (dir, source) = (&self.dirs[future.dir], current.unwrap_or(&future.log));
+        let (log_start_offset, high_watermark) = (source.log_start_offset(), source.high_watermark());
         future.log.flush()?;
-        let (high_watermark, cleaned_to) = (current.log.high_watermark(), current.log.cleaning().cleaned_to());
-        let log_start_offset = current.log.log_start_offset();
-        let config = current.log.config();
-        future.log.continue_producers_of(&current.log)?;
+        for (name, offset) in [(LOG_START_OFFSET_CHECKPOINT, log_start_offset), (HIGH_WATERMARK_CHECKPOINT, high_watermark)] {
+            dir.health.note_unless_full(dir.health.checkpoints.set(name, topic_partition, offset))?;
+        }
+        let continue_producers = |log: &Log| current.map_or(Ok(()), |current| log.continue_producers_of(current));
+        // Once for the snapshot, and once more below for what a snapshot does not hold.
+        continue_producers(&future.log)?;
         future.log.close()?;
-        let path = dir.path.join(topic_partition.to_string());
-        dir.health.note(fs::rename(&future.log.dir(), &path))?;
+        let (from, path) = (future.log.dir(), dir.path.join(topic_partition.to_string()));
         let options = LogOptions {
             log_start_offset,
             recovery_point: future.log.recovery_point(),
             had_clean_shutdown: true,
-            ..self.log_options(dir, path, topic_partition, config)
+            ..self.log_options(dir, path.clone(), topic_partition, source.config())
         };
-        let log = Arc::new(Log::open(options)?);
-        log.update_high_watermark(high_watermark);
-        log.continue_producers_of(&current.log)?;
-        log.cleaning().set_cleaned_to(cleaned_to);
+        dir.health.note(fs::rename_unsynced(&from, &path))?;
+        let opened = fs::sync_dir(&dir.path).and_then(|()| Log::load(options)).and_then(|log| {
+            log.update_high_watermark(high_watermark);
+            continue_producers(&log).map(|()| log)
+        });
+        // After a failure the current log stays in use, so the copy must not compete with it.
+        let log = Arc::new(dir.health.note(opened).inspect_err(|_| drop(fs::rename(&path, &from)))?);
+        log.cleaning().set_cleaned_to(source.cleaning().cleaned_to());
         self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: future.dir, log: log.clone() });
         self.futures().remove(topic_partition);
-        self.discard(topic_partition, &current)?;
+        self.moves.announced().remove(topic_partition);
         // Listed so that the next checkpoints of this directory, which name the partition, are
         // written soon.
         dir.gone().insert(topic_partition.clone());
-        tracing::info!(%topic_partition, from = %self.dirs[current.dir].path.display(), to = %dir.path.display(), "moved the replica");
-        Ok(Some(log))
+        Ok(log)
     }
 }
 

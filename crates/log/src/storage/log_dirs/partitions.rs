@@ -39,6 +39,7 @@ impl LogDirs {
     ) -> Result<Arc<Log>, LogDirsError> {
         // `logs` is not held while a disk is used, because one that hangs would stop all readers.
         let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        self.recover_future(topic_partition, topic_id, directory)?;
         let known = self.hosted().get(topic_partition).cloned();
         if let Some(hosted) = known {
             self.dirs[hosted.dir].health.check()?;

@@ -2,16 +2,19 @@
 //! other directory, and replaces the log when the copy has caught up. Source:
 //! `ReplicaAlterLogDirsManager`, `ReplicaAlterLogDirsThread`.
 //!
-//! Invariant: nobody can append to the partition while its log is replaced, and the controller is
-//! told of the new directory before the next replica is moved.
+//! Invariant: nobody can append to the partition while its log is replaced.
+//! Invariant: the controller knows the new directory before the log is replaced. Otherwise a start
+//! without the new disk would look for the log on the old one, and create an empty log there.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{error, warn};
+use tracing::warn;
 
 use crate::broker::context::Broker;
 use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::metadata::features::MetadataVersion;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::protocol::error_code::ErrorCode;
 use crate::storage::log_dirs::{FutureReplica, MoveError};
@@ -23,13 +26,22 @@ const SMALLEST_STEP_BYTES: usize = 64 << 10;
 const LIMIT_CONFIG: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// When the copy lags by at most this many records, the rest is copied while appends wait.
 const SMALL_LAG: i64 = 1000;
+/// The most steps between the controller's answer and the moment when appends must wait.
+const CATCH_UP_STEPS: usize = 64;
+/// The pause after a step that could neither copy nor finish.
+const IDLE_PAUSE: Duration = Duration::from_millis(200);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Moves replicas until the broker stops.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     loop {
-        let futures = broker.replicas.log_dirs().future_replicas();
+        let mut futures = broker.replicas.log_dirs().future_replicas();
+        // A copy whose source is offline stays as it is.
+        if futures.extract_if(.., |future| broker.replicas.log_dirs().log(&future.topic_partition).is_none()).count() > 0 {
+            let broker = Arc::clone(&broker);
+            let _ = tokio::task::spawn_blocking(move || set_abandoned_aside(&broker)).await;
+        }
         if futures.is_empty() {
             tokio::select! {
                 biased;
@@ -38,7 +50,10 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             }
         }
         for future in futures {
-            let pause = step(&broker, future).await;
+            let pause = step(&broker, &future).await.unwrap_or_else(|failure| {
+                warn!(topic_partition = %future.topic_partition, "moving the replica failed, trying again: {failure}");
+                FAILURE_PAUSE
+            });
             if tokio::time::timeout(pause, shutdown.wait_for(|&stopping| stopping)).await.is_ok() {
                 return;
             }
@@ -46,37 +61,38 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Copies the next part of one replica. Returns how long to wait because of
-/// `replica.alter.log.dirs.io.max.bytes.per.second`.
-async fn step(broker: &Arc<Broker>, future: FutureReplica) -> Duration {
-    let topic_partition = future.topic_partition;
-    let bytes_per_second = limit(broker);
-    let step_bytes = usize::try_from(bytes_per_second).unwrap_or(STEP_BYTES).clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
-    let copied = {
-        let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
-        tokio::task::spawn_blocking(move || copy(&broker, &topic_partition, future.offset_lag, step_bytes)).await
-    };
-    match copied {
-        Ok(Ok(Copied { bytes, moved })) => {
-            if moved {
-                assign(broker, &topic_partition).await;
-            }
-            Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second)
-        }
-        Ok(Err(failure)) => {
-            warn!(%topic_partition, "moving the replica failed, trying again: {failure}");
-            FAILURE_PAUSE
-        }
-        Err(failure) => {
-            error!(%topic_partition, "moving the replica failed: {failure}");
-            FAILURE_PAUSE
-        }
+/// Sets aside the copies of replicas that this broker should no longer have.
+fn set_abandoned_aside(broker: &Broker) {
+    let image = broker.image();
+    // An image without a version is from before the first metadata.
+    if image.features.metadata_version.is_some() {
+        broker.replicas.log_dirs().set_abandoned_futures_aside(|topic_partition, topic_id| {
+            let registration = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(topic_partition.partition));
+            registration.is_some_and(|registration| registration.replicas.contains(&broker.node_id()))
+        });
     }
 }
 
-struct Copied {
-    bytes: usize,
-    moved: bool,
+/// Copies the next part of one replica, and replaces its log if little is left. Returns how long to
+/// wait, mostly because of `replica.alter.log.dirs.io.max.bytes.per.second`.
+async fn step(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, String> {
+    let topic_partition = &future.topic_partition;
+    let bytes_per_second = limit(broker);
+    let step_bytes = usize::try_from(bytes_per_second).unwrap_or(STEP_BYTES).clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
+    let bytes = blocking(broker, topic_partition, move |broker, it| broker.replicas.log_dirs().copy_to_future(it, step_bytes)).await?;
+    let is_moved = (future.offset_lag <= SMALL_LAG || bytes == 0) && finish(broker, topic_partition).await?;
+    Ok(if bytes == 0 && !is_moved { IDLE_PAUSE } else { Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second) })
+}
+
+/// Runs work on a partition's logs in the pool for work that may block.
+async fn blocking<T: Send + 'static>(
+    broker: &Arc<Broker>,
+    topic_partition: &TopicPartition,
+    work: impl FnOnce(&Broker, &TopicPartition) -> Result<T, MoveError> + Send + 'static,
+) -> Result<T, String> {
+    let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+    let done = tokio::task::spawn_blocking(move || work(&broker, &topic_partition)).await;
+    done.map_err(|failure| failure.to_string())?.map_err(|failure| failure.to_string())
 }
 
 /// Returns how many bytes may be copied per second. Like the other quotas for replication, this is
@@ -89,34 +105,55 @@ fn limit(broker: &Broker) -> u64 {
     set.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX).max(1)
 }
 
-fn copy(broker: &Broker, topic_partition: &TopicPartition, offset_lag: i64, step_bytes: usize) -> Result<Copied, MoveError> {
-    let log_dirs = broker.replicas.log_dirs();
-    let bytes = log_dirs.copy_to_future(topic_partition, step_bytes)?;
-    if offset_lag > SMALL_LAG && bytes > 0 {
-        return Ok(Copied { bytes, moved: false });
-    }
+/// Tells the controller the new directory, copies the rest and replaces the log. Returns whether the
+/// log was replaced.
+async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Result<bool, String> {
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
         // The partition is either not known yet, because the first image has not arrived, or it was
         // deleted, which ends the move.
-        return Ok(Copied { bytes, moved: false });
+        return Ok(false);
     };
-    let moved = partition.replace_log(|| {
-        while log_dirs.copy_to_future(topic_partition, STEP_BYTES)? > 0 {}
-        log_dirs.promote_future(topic_partition)
-    })?;
-    if moved {
-        broker.replicas.share_syncs(&partition);
+    let announced = blocking(broker, topic_partition, |broker, it| broker.replicas.log_dirs().announce_future(it)).await?;
+    let Some(directory) = announced else { return Ok(false) };
+    let mut shutdown = broker.shutdown_signal();
+    tokio::select! {
+        biased;
+        _ = shutdown.wait_for(|&stopping| stopping) => return Ok(false),
+        assigned = assign(broker, (partition.topic_id(), topic_partition.partition, directory)) => assigned?,
     }
-    Ok(Copied { bytes, moved })
+    blocking(broker, topic_partition, move |broker, topic_partition| {
+        let log_dirs = broker.replicas.log_dirs();
+        // Appends need not wait for what arrived while the copy was synced.
+        for _ in 0..CATCH_UP_STEPS {
+            if log_dirs.copy_to_future(topic_partition, STEP_BYTES)? == 0 {
+                break;
+            }
+        }
+        let is_moved = partition.replace_log(|| {
+            // The move may have been cancelled meanwhile, and another one begun.
+            if log_dirs.announced_directory_of(topic_partition) != Some(directory) {
+                return Ok(None);
+            }
+            while log_dirs.copy_to_future(topic_partition, STEP_BYTES)? > 0 {}
+            log_dirs.promote_future(topic_partition)
+        })?;
+        if is_moved {
+            broker.replicas.share_syncs(&partition);
+        }
+        Ok(is_moved)
+    })
+    .await
 }
 
-/// Tells the controller the replica's new directory.
-async fn assign(broker: &Arc<Broker>, topic_partition: &TopicPartition) {
-    let Some(directory) = broker.replicas.log_dirs().directory_of(topic_partition) else { return };
-    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
-    let replica = (partition.topic_id(), topic_partition.partition, directory);
+/// Tells the controller the directory of a replica, as `(topic, partition, directory)`.
+async fn assign(broker: &Broker, replica: (Uuid, i32, Uuid)) -> Result<(), String> {
+    if !broker.image().features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
+        return Ok(());
+    }
     let response = broker.controller.assign_directories(&[replica]).await;
-    if response.error_code != ErrorCode::None.code() {
-        warn!(%topic_partition, "the controller refused the new directory: {}", ErrorCode::from_code(response.error_code).name());
+    let partitions = response.directories.iter().flat_map(|directory| &directory.topics).flat_map(|topic| &topic.partitions);
+    match partitions.map(|partition| partition.error_code).chain([response.error_code]).find(|code| *code != ErrorCode::None.code()) {
+        Some(code) => Err(format!("the controller refused the new directory: {}", ErrorCode::from_code(code).name())),
+        None => Ok(()),
     }
 }
