@@ -112,3 +112,28 @@ fn two_thousand_partitions_survive_a_kill_and_an_end_with_few_descriptors() {
     read_all(&mut connection, 2);
     write_all(&mut connection, 2);
 }
+
+#[test]
+fn connections_leave_the_logs_enough_descriptors() {
+    let (_keep, dir) = data_dir();
+    let broker = start_with_few_descriptors(&dir);
+    let mut connection = broker.connect();
+    connection.create_topic("t", PARTITIONS);
+    // Connect until the broker closes a connection in place of an answer.
+    let mut others = Vec::new();
+    while others.len() < DESCRIPTORS {
+        let mut other = broker.connect();
+        other.send(&MetadataRequest { topics: Some(Vec::new()), ..Default::default() }, 9);
+        if other.read_frame().is_none() {
+            break;
+        }
+        others.push(other);
+    }
+    assert!((DESCRIPTORS / 2..DESCRIPTORS).contains(&others.len()), "{}", others.len());
+    for partition in 0..PARTITIONS {
+        assert_eq!(connection.produce("t", partition, batch(&["a"]), -1).error_code, 0, "{partition}");
+    }
+    for partition in 0..PARTITIONS {
+        assert_eq!(values(&connection.fetch("t", partition, 0)), [(0, "a".to_owned())]);
+    }
+}

@@ -19,6 +19,12 @@ use std::sync::{Arc, mpsc};
 
 use super::errors::StorageError;
 
+pub(super) mod descriptors;
+
+use descriptors::with_descriptor;
+#[doc(hidden)]
+pub use descriptors::{close_idle_files, is_reserved};
+
 fn failed<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageError + 'a {
     move |source| StorageError::new(path, source)
 }
@@ -37,13 +43,13 @@ fn check_sync(path: &Path) -> Result<(), StorageError> {
 /// Returns the whole content of a file.
 pub fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
     faults::check(path)?;
-    fs::read(path).map_err(failed(path))
+    with_descriptor(|| fs::read(path)).map_err(failed(path))
 }
 
 /// Returns the whole content of a file, or None if it does not exist.
 pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     faults::check(path)?;
-    match fs::read(path) {
+    match with_descriptor(|| fs::read(path)) {
         Ok(content) => Ok(Some(content)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StorageError::new(path, error)),
@@ -107,7 +113,7 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
 /// Syncs the file system that holds `path`. This is faster than syncing many files one by one.
 pub fn sync_file_system(path: &Path) -> Result<(), StorageError> {
     check_sync(path)?;
-    let dir = File::open(path).map_err(failed(path))?;
+    let dir = with_descriptor(|| File::open(path)).map_err(failed(path))?;
     rustix::fs::syncfs(&dir).map_err(|error| unsynced(path)(error.into()))
 }
 
@@ -117,7 +123,7 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);
     let granted = faults::grant(content.len());
-    fs::write(path, &content[..granted]).map_err(failed(path))?;
+    with_descriptor(|| fs::write(path, &content[..granted])).map_err(failed(path))?;
     all_granted(path, granted, content.len())
 }
 
@@ -134,7 +140,7 @@ pub fn sync_path(path: &Path) -> Result<(), StorageError> {
 }
 
 fn sync_unless_gone(path: &Path) -> Result<(), StorageError> {
-    match File::open(path).and_then(|file| file.sync_all()) {
+    match with_descriptor(|| File::open(path)).and_then(|file| file.sync_all()) {
         Ok(()) => faults::has_synced(path),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(unsynced(path)(error)),
@@ -175,7 +181,7 @@ pub(super) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
 /// Syncs a directory, which makes creations, renames and removals in it durable.
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     check_sync(dir)?;
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(unsynced(dir))?;
+    with_descriptor(|| File::open(dir)).and_then(|dir| dir.sync_all()).map_err(unsynced(dir))?;
     faults::has_synced(dir);
     Ok(())
 }
@@ -210,7 +216,7 @@ pub fn remove_file(path: &Path) -> Result<(), StorageError> {
 pub fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_remove(path);
-    match fs::remove_dir_all(path) {
+    match with_descriptor(|| fs::remove_dir_all(path)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::new(path, error)),
         _ => Ok(()),
     }
@@ -243,7 +249,7 @@ pub fn modified_ms(path: &Path) -> Result<i64, StorageError> {
 pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError> {
     faults::check(path)?;
     let modified = std::time::UNIX_EPOCH + std::time::Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0));
-    OpenOptions::new().write(true).open(path).and_then(|file| file.set_modified(modified)).map_err(failed(path))
+    with_descriptor(|| OpenOptions::new().write(true).open(path)).and_then(|file| file.set_modified(modified)).map_err(failed(path))
 }
 
 /// Makes a file read-only for everyone but the superuser.
@@ -272,7 +278,7 @@ pub fn list_dirs(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
 /// reads the directory of every partition.
 fn list_with(dir: &Path, wanted: impl Fn(&Path, rustix::fs::FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
     faults::check(dir)?;
-    let opened = File::open(dir).map_err(failed(dir))?;
+    let opened = with_descriptor(|| File::open(dir)).map_err(failed(dir))?;
     let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
     let mut entries = rustix::fs::RawDir::new(&opened, &mut buffer);
     let mut paths = Vec::new();
@@ -298,19 +304,19 @@ pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
         return Err(StorageError::new(path, ErrorKind::StorageFull.into()));
     }
     faults::will_create(path);
-    OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path).map_err(failed(path))
+    with_descriptor(|| OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)).map_err(failed(path))
 }
 
 /// Opens an existing file for reading and writing.
 pub fn open_for_writing(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
-    OpenOptions::new().read(true).write(true).open(path).map_err(failed(path))
+    with_descriptor(|| OpenOptions::new().read(true).write(true).open(path)).map_err(failed(path))
 }
 
 /// Opens an existing file for reading.
 pub fn open(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
-    File::open(path).map_err(failed(path))
+    with_descriptor(|| File::open(path)).map_err(failed(path))
 }
 
 /// Reads up to `buffer.len()` bytes at `position`, fewer only at the end of the file. Returns the

@@ -28,8 +28,8 @@ use super::fs;
 fn open_files() -> &'static OpenFiles {
     const FEWEST: usize = 32;
     static OPEN_FILES: std::sync::LazyLock<OpenFiles> = std::sync::LazyLock::new(|| {
-        let allowed = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
-        OpenFiles::new(usize::try_from(allowed / 2).unwrap_or(usize::MAX).max(FEWEST))
+        fs::descriptors::set_close_idle(|| open_files().close_idle());
+        OpenFiles::new(usize::try_from(fs::descriptors::limit() / 2).unwrap_or(usize::MAX).max(FEWEST))
     });
     &OPEN_FILES
 }
@@ -41,6 +41,7 @@ fn open_files() -> &'static OpenFiles {
     thread_local! {
         static OPEN_FILES: &'static OpenFiles = Box::leak(Box::new(OpenFiles::new(8)));
     }
+    fs::descriptors::set_close_idle(|| open_files().close_idle());
     OPEN_FILES.with(|files| *files)
 }
 
@@ -79,14 +80,24 @@ impl OpenFiles {
     fn enter(&self, slot: &Arc<Slot>) {
         let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
         queue.push_back(Arc::downgrade(slot));
-        self.make_room(&mut queue);
+        OpenFiles::shrink(&mut queue, self.limit);
         self.open.store(queue.len(), Ordering::Release);
     }
 
-    fn make_room(&self, queue: &mut VecDeque<Weak<Slot>>) {
+    /// Closes up to half of the files, because the process has no descriptor left. Returns whether
+    /// the queue has become shorter.
+    fn close_idle(&self) -> bool {
+        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = queue.len();
+        OpenFiles::shrink(&mut queue, before / 2);
+        self.open.store(queue.len(), Ordering::Release);
+        queue.len() < before
+    }
+
+    fn shrink(queue: &mut VecDeque<Weak<Slot>>, limit: usize) {
         // Each slot is checked at most twice, because the second time it has no chance left.
         for _ in 0..2 * queue.len() {
-            if queue.len() <= self.limit {
+            if queue.len() <= limit {
                 return;
             }
             let Some(oldest) = queue.pop_front() else { return };

@@ -242,7 +242,7 @@ impl Segment {
     /// if too many files are open already.
     pub(super) fn records(&self, position: u64, len: usize) -> Result<Records, StorageError> {
         let file = self.file()?;
-        if !self.file.are_scarce() {
+        if !self.file.are_scarce() && !fs::is_reserved(&*file) {
             return Ok(Records::File(FileSlice { file, position, len }));
         }
         let mut bytes = vec![0; len];

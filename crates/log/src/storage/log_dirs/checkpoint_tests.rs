@@ -10,7 +10,9 @@ fn checkpointed() -> (Node, LogDirs) {
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
-    (0..10).for_each(|_| drop(produce(&log, &plain_batch(START_MS, &["a"]))));
+    for _ in 0..10 {
+        produce(&log, &plain_batch(START_MS, &["a"]));
+    }
     log.delete_records_before(5).expect("deleted");
     log.cleaning().set_cleaned_to(Some(10));
     log.flush().expect("flushed");
