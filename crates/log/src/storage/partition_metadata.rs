@@ -10,12 +10,15 @@ use super::fs;
 /// The file's name in each partition's directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
-/// Reads the topic id. Returns None if the file is missing or empty. It is empty if the power
-/// failed after the partition was created and before the file was synced, which happens before the
-/// first record counts.
+/// Reads the topic id. Returns None if the file is missing or empty, or if it is cut short and the
+/// partition has no records. A power cut leaves it so if it comes after the partition was created
+/// and before the file was synced, which happens before the first record counts.
 pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let path = dir.join(PARTITION_METADATA);
     let Some(content) = fs::read_if_exists(&path)?.filter(|content| content.iter().any(|&byte| byte != 0)) else { return Ok(None) };
+    if is_cut_short(&content) && !has_records(dir)? {
+        return Ok(None);
+    }
     let malformed = || StorageError::new(&path, std::io::Error::new(std::io::ErrorKind::InvalidData, "malformed partition metadata"));
     let text = String::from_utf8(content).map_err(|_| malformed())?;
     let (mut version, mut topic_id) = (None, None);
@@ -33,7 +36,22 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     }
 }
 
-/// Writes the file without syncing it. A power cut may leave it empty, which [`read`] accepts.
+/// Returns whether these bytes are the beginning of such a file, perhaps followed by zeroes.
+fn is_cut_short(found: &[u8]) -> bool {
+    let found = found.split(|byte| *byte == 0).next().unwrap_or_default();
+    found.len() < content(Uuid::ZERO).len() && found.iter().zip(b"version: 0\ntopic_id: ").all(|(found, expected)| found == expected)
+}
+
+fn has_records(dir: &Path) -> Result<bool, StorageError> {
+    for path in fs::list(dir)?.iter().filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
+        if fs::size(path)?.is_some_and(|size| size > 0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Writes the file without syncing it. A power cut may leave it empty or short, which [`read`] accepts.
 pub fn write(dir: &Path, topic_id: Uuid) -> Result<(), StorageError> {
     fs::write(&dir.join(PARTITION_METADATA), &content(topic_id))
 }
@@ -46,6 +64,17 @@ pub fn content(topic_id: Uuid) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_that_is_cut_short_is_missing_only_before_the_first_record() {
+        let (dir, whole) = (fs::faults::dir_in_memory(), content(Uuid::from_u128(5)));
+        for len in 0..whole.len() {
+            fs::write(&dir.path().join(PARTITION_METADATA), &whole[..len]).expect("written");
+            assert_eq!(read(dir.path()).expect("read"), None);
+        }
+        fs::write(&dir.path().join("00000000000000000000.log"), b"records").expect("written");
+        assert!(read(dir.path()).is_err());
+    }
 
     #[test]
     fn the_file_is_43_bytes_and_round_trips() {
@@ -65,7 +94,7 @@ mod tests {
             fs::write(&dir.path().join(PARTITION_METADATA), lost).expect("written");
             assert_eq!(read(dir.path()).expect("read"), None);
         }
-        fs::write(&dir.path().join(PARTITION_METADATA), b"version: 0").expect("written");
+        fs::write(&dir.path().join(PARTITION_METADATA), b"version: 1").expect("written");
         assert!(read(dir.path()).is_err());
     }
 }

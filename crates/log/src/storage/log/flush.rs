@@ -21,7 +21,9 @@ impl Log {
         let mut epochs = self.epochs();
         let mut id_is_unsynced = self.topic_id_is_unsynced();
         let unwritten: Option<(PathBuf, Vec<u8>)> = epochs.unwritten();
-        let unsynced = id_is_unsynced.then(|| self.topic_id_path());
+        // A process that was killed before the log's first epoch may have left the id unsynced.
+        let is_first = unwritten.is_some() && epochs.earliest() == epochs.latest();
+        let unsynced = (*id_is_unsynced || is_first).then(|| self.topic_id_path());
         if unwritten.is_none() && unsynced.is_none() {
             return Ok(());
         }
