@@ -120,6 +120,8 @@ pub(super) struct Segment {
     padding: Padding,
     index_interval_bytes: u64,
     roll_jitter_ms: i64,
+    /// Held during each sync of the `.log` file, and keeps the error of one that failed.
+    failed_sync: Mutex<Option<Box<StorageError>>>,
     inner: Mutex<Inner>,
 }
 
@@ -156,6 +158,7 @@ impl Segment {
             is_created: AtomicBool::new(false),
             index_interval_bytes: config.index_interval_bytes.max(0) as u64,
             roll_jitter_ms: roll_jitter_ms(config),
+            failed_sync: Mutex::default(),
             inner: Mutex::new(Inner {
                 offset_index: OffsetIndex::missing(path(INDEX_SUFFIX), base_offset, config.segment_index_bytes),
                 time_index: TimeIndex::missing(path(TIME_INDEX_SUFFIX), base_offset, config.segment_index_bytes),
@@ -213,6 +216,7 @@ impl Segment {
             is_created: AtomicBool::new(true),
             index_interval_bytes: config.index_interval_bytes.max(0) as u64,
             roll_jitter_ms: roll_jitter_ms(config),
+            failed_sync: Mutex::default(),
             inner: Mutex::new(inner),
         })
     }
@@ -479,9 +483,18 @@ impl Segment {
         self.inner().txn_index.take_has_new_name()
     }
 
-    /// Syncs the log file alone.
+    /// Syncs the log file alone. The system tells only one sync of a write that the disk has lost. So
+    /// syncs take turns, and all after a failed one fail too.
     pub(super) fn flush_records(&self) -> Result<(), StorageError> {
-        if self.is_created() { fs::sync(&*self.file()?, self.path()) } else { Ok(()) }
+        if !self.is_created() {
+            return Ok(());
+        }
+        let file = self.file()?;
+        let mut failed = self.failed_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        if failed.is_none() {
+            *failed = fs::sync(&file, self.path()).err().map(Box::new);
+        }
+        failed.as_deref().cloned().map_or(Ok(()), Err)
     }
 
     /// Syncs the log file, then its indexes. If the disk has no space for the indexes, the log file

@@ -181,7 +181,7 @@ impl Log {
             (known, filled.cloned().collect::<Vec<_>>(), offsets.log_end.offset)
         };
         let named_to = self.note(self.sync_files(&segments, known.named_to))?;
-        // Another thread may have been told of a write that the disk has lost.
+        // Another thread may have met a failure of the disk meanwhile.
         self.dir_health.check()?;
         let mut state = self.syncs.state();
         (state.truncations, state.end_offset, state.named_to) = (known.truncations, end_offset, Some(named_to));

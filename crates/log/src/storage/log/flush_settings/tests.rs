@@ -137,6 +137,20 @@ fn a_sync_that_fails_at_any_step_commits_nothing() {
 }
 
 #[test]
+fn a_sync_fails_if_another_thread_was_told_of_a_lost_write() {
+    let fixture = Fixture::new(every(1));
+    let (log, _) = with_syncer(fixture.open());
+    append(&log);
+    // This thread has not taken the directory offline yet.
+    faults::fail_after(0);
+    let other = log.active().flush_records();
+    faults::clear();
+    assert!(other.is_err() && log.is_online());
+    assert!(log.sync_if_due().is_err());
+    assert_eq!(commit(&log), 0);
+}
+
+#[test]
 fn new_settings_apply_to_the_records_that_are_there() {
     let fixture = Fixture::new(LogConfig::default());
     let (log, asked) = with_syncer(fixture.open());
