@@ -3,6 +3,7 @@
 
 mod coordinators;
 mod failover;
+mod flush;
 mod secured;
 mod start;
 mod tokens;
