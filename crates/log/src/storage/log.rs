@@ -57,6 +57,7 @@ mod flush_settings;
 mod gaps;
 mod offsets;
 mod read;
+mod repeats;
 mod retention;
 mod roll;
 mod swap;

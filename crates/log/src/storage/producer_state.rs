@@ -307,6 +307,14 @@ impl ProducerState {
         entry.batches.iter().find(same).copied()
     }
 
+    /// Returns the offset of a producer's oldest known batch, if this batch may be an older one of
+    /// its last five.
+    pub(super) fn forgotten_before(&self, batch: &ProducerBatch) -> Option<i64> {
+        let entry = self.producers.get(&batch.producer_id).filter(|entry| entry.producer_epoch == batch.producer_epoch)?;
+        let oldest = entry.batches.front().filter(|_| entry.batches.len() < BATCHES_KEPT)?;
+        (batch.last_sequence < oldest.first_sequence()).then(|| oldest.first_offset())
+    }
+
     /// Returns whether the producer has an open transaction in this epoch. A transaction of an
     /// earlier epoch may have ended without the producer knowing.
     pub(super) fn has_ongoing_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {

@@ -14,7 +14,7 @@ use crate::protocol::compression::Compression;
 use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::inflate::Content;
-use crate::storage::producer_state::{BatchKind, CompletedTxn, ProducerAppend};
+use crate::storage::producer_state::{BatchKind, BatchMetadata, CompletedTxn, ProducerAppend};
 use crate::storage::segment::{RollParams, Segment, StampedBatch, end_txn_marker_of, producer_batch};
 use crate::storage::validator::{Validator, check_replicated};
 pub use crate::storage::verification::VerificationGuard;
@@ -76,6 +76,13 @@ pub struct AppendInfo {
     pub size_bytes: usize,
     /// The batch was already in the log, so nothing was written.
     pub duplicate: bool,
+}
+
+impl AppendInfo {
+    fn of_duplicate(self, known: BatchMetadata) -> AppendInfo {
+        let (first_offset, last_offset) = (known.first_offset(), known.last_offset);
+        AppendInfo { first_offset, last_offset, log_append_time_ms: known.timestamp, duplicate: true, ..self }
+    }
 }
 
 impl Log {
@@ -203,7 +210,7 @@ impl Log {
     ) -> Result<AppendInfo, AppendError> {
         let size_bytes: usize = batches.iter().map(StampedBatch::size_bytes).sum();
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Ok(AppendInfo::default()) };
-        let mut info = AppendInfo {
+        let info = AppendInfo {
             first_offset: first.header.base_offset,
             last_offset: last.header.last_offset(),
             last_leader_epoch: last.header.partition_leader_epoch,
@@ -227,11 +234,7 @@ impl Log {
             if origin == AppendOrigin::Client
                 && let Some(known) = writer.producers.find_duplicate(&producer_batch)
             {
-                info.first_offset = known.first_offset();
-                info.last_offset = known.last_offset;
-                info.log_append_time_ms = known.timestamp;
-                info.duplicate = true;
-                return Ok(info);
+                return Ok(info.of_duplicate(known));
             }
             let (producer_id, producers) = (producer_batch.producer_id, &writer.producers);
             if producer_batch.is_transactional
@@ -247,7 +250,13 @@ impl Log {
             let update = updates.entry(producer_id).or_insert_with(|| {
                 producers.prepare_update(producer_id).by_rules_of(transaction.version, producers.verifications.get(producer_id))
             });
-            completed_txns.extend(update.append(&producer_batch, origin, &self.topic_partition)?);
+            match update.append(&producer_batch, origin, &self.topic_partition) {
+                Ok(completed) => completed_txns.extend(completed),
+                Err(error @ AppendError::OutOfOrderSequence(_)) if origin == AppendOrigin::Client => {
+                    return self.find_forgotten(writer, &producer_batch)?.map(|known| info.of_duplicate(known)).ok_or(error);
+                }
+                Err(error) => return Err(error),
+            }
         }
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
         self.note_unless_full(written)?;

@@ -440,6 +440,26 @@ fn a_batch_that_is_sent_again_after_a_crash_is_known() {
     assert_eq!(log.log_end_offset(), 7);
 }
 
+#[test]
+fn each_of_the_last_five_batches_is_known_after_a_clean_stop() {
+    let fixture = Fixture::new(small_segments());
+    let log = fixture.open();
+    let batches: Vec<_> = (0..5).map(|number| idempotent_batch(7, 2 * number, false, &["a", "b"])).collect();
+    let append = |batch: &Vec<u8>| {
+        (0..50).for_each(|_| drop(produce(&log, &plain_batch(START_MS, &["of", "others"]))));
+        produce(&log, batch).first_offset
+    };
+    let offsets: Vec<i64> = batches.iter().map(append).collect();
+    log.flush().expect("flushed");
+    log.close().expect("closed");
+    let log = Log::open(LogOptions { had_clean_shutdown: true, ..fixture.options() }).expect("opened");
+    let end = log.log_end_offset();
+    assert_eq!(batches.iter().map(|batch| produce(&log, batch).first_offset).collect::<Vec<_>>(), offsets);
+    let other_bounds = log.append_as_leader(&idempotent_batch(7, 1, false, &["a", "b"]), 0, AppendOrigin::Client);
+    assert!(matches!(other_bounds, Err(AppendError::OutOfOrderSequence(_))), "{other_bounds:?}");
+    assert_eq!(log.log_end_offset(), end);
+}
+
 fn files(fixture: &Fixture) -> Vec<(PathBuf, Vec<u8>)> {
     let paths = fs::list(&fixture.dir.path().join("t-0")).expect("listed");
     paths.into_iter().map(|path| (path.clone(), fs::read(&path).expect("read"))).collect()
