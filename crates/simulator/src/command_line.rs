@@ -1,0 +1,63 @@
+//! The simulator's options, and the two commands with which it starts its own processes.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::{Arg, ArgAction, Command, value_parser};
+
+use crate::history::histories_for_all_pairs;
+use crate::kernel::tracee::become_program;
+use crate::load::Task;
+use crate::runs::{self, Options};
+use crate::world::Programs;
+
+fn command() -> Command {
+    let number = |name: &'static str, help: String| Arg::new(name).long(name).value_name("N").value_parser(value_parser!(u64)).help(help);
+    let path = |name: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name("PATH").value_parser(value_parser!(PathBuf)).help(help)
+    };
+    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
+    Command::new("ottla-simulator").about(env!("CARGO_PKG_DESCRIPTION")).args([
+        path("ottla", "The program to test [default: the ottla beside this one]"),
+        number("seed", "The first seed [default: 0]".to_owned()),
+        number("histories", format!("The number of histories [default: {}, for every pair of faults]", histories_for_all_pairs())),
+        number("seconds", "Begins histories for this long".to_owned()),
+        number("jobs", "The number of processors to use [default: all]".to_owned()),
+        flag("keep-going", "Goes on after a history has failed"),
+        flag("repeat", "Plays each history twice, and fails if they differ"),
+        Arg::new("tell")
+            .long("tell")
+            .value_name("RUST_LOG")
+            .num_args(0..=1)
+            .default_missing_value("")
+            .help("Prints the faults and all that the programs print. Another level than info changes the history"),
+        path("keep", "Leaves the disks of each history in this directory"),
+    ])
+}
+
+/// Returns whether the run has passed.
+pub fn run() -> Result<bool> {
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    match &arguments[1..] {
+        [command, rest @ ..] if command == "launch" => return become_program(rest).map(|()| true),
+        [command, task] if command == "load" => return serde_json::from_str::<Task>(&task.to_string_lossy())?.run().map(|()| true),
+        _ => {}
+    }
+    let matches = command().get_matches_from(arguments);
+    let number = |name: &str| matches.get_one::<u64>(name).copied();
+    let simulator = std::env::current_exe()?;
+    let ottla = matches.get_one::<PathBuf>("ottla").cloned().unwrap_or_else(|| simulator.with_file_name("ottla"));
+    let ottla = ottla.canonicalize().with_context(|| format!("{}; build it, or name it with --ottla", ottla.display()))?;
+    runs::run(&Options {
+        programs: Programs { ottla, simulator, tells: matches.get_one::<String>("tell").cloned() },
+        first_seed: number("seed").unwrap_or(0),
+        histories: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(histories_for_all_pairs),
+        time_limit: number("seconds").map_or(Duration::MAX, Duration::from_secs),
+        jobs: number("jobs").map_or(usize::MAX, |jobs| jobs.max(1) as usize),
+        stops_at_failure: !matches.get_flag("keep-going"),
+        repeats: matches.get_flag("repeat"),
+        keep: matches.get_one::<PathBuf>("keep").cloned(),
+    })
+}

@@ -1,0 +1,35 @@
+//! The reasons for which a node may end by itself. `docs/durability.md` lists the same.
+
+/// What must have happened for a reason to be true.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    DiskFault,
+    /// Any fault can keep a starting broker from a controller.
+    NoController,
+    SecondProcess,
+    WrongFormat,
+}
+
+/// Words of the node's last line, each with its cause.
+pub(crate) const ENDINGS: &[(&str, Cause)] = &[
+    ("every log directory has failed", Cause::DiskFault),
+    ("the metadata log directory", Cause::DiskFault),
+    ("the controller failed", Cause::DiskFault),
+    ("is not formatted", Cause::DiskFault),
+    ("read-only file system", Cause::DiskFault),
+    ("Input/output error", Cause::DiskFault),
+    ("No space left on device", Cause::DiskFault),
+    ("no active controller could be reached", Cause::NoController),
+    ("has the same node.id", Cause::SecondProcess),
+    ("without --standalone", Cause::WrongFormat),
+];
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_docs_name_every_ending() {
+        let page = include_str!("../../../docs/durability.md");
+        let missing: Vec<_> = super::ENDINGS.iter().filter(|(words, _)| !page.contains(&format!("`{words}`"))).collect();
+        assert!(missing.is_empty(), "{missing:?}");
+    }
+}

@@ -1,0 +1,473 @@
+//! What can happen to a cluster in a round, and how each fault ends.
+//!
+//! No fault here is aimed at one bug. Most bugs need two events that meet in one place, so a round
+//! has a victim and a partition, on which most of its events fall.
+
+use anyhow::Result;
+
+use crate::ambush::{Ambush, Work};
+use crate::kernel::disk::{Health, Image};
+use crate::kernel::network::{Connection, Host};
+use crate::kernel::{MILLISECOND, ProcessId, SECOND};
+use crate::operator::{Format, is_disposable};
+use crate::plan::{CONTROLLER_PORT, TOPICS, pick};
+use crate::witness::Amnesia;
+use crate::world::{World, registered};
+
+/// How long a service manager waits for a node to stop.
+pub(crate) const STOP_PATIENCE_NS: u64 = 20 * SECOND;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Kill,
+    Stop,
+    PowerCut,
+    Pause,
+    /// The other brokers stop, so that the victim alone has the newest records.
+    StopOthers,
+    StopAll,
+    KillAll,
+    PowerCutAll,
+    /// A node is started and stopped again, whether or not it was ready.
+    ShortLife,
+    Ambush(Work),
+    /// A second machine with the same `node.id` starts.
+    Twin,
+    /// A broker freezes, and a new machine takes its `node.id`.
+    Successor,
+    Disk(Health),
+    /// A node starts without one of its disks mounted.
+    MissingDisk,
+    /// The operator takes a disk out of `log.dirs`, and later puts it back.
+    UnlistedDisk,
+    EmptyDisk,
+    /// A disk comes back as it was at the beginning of a round.
+    OldDisk,
+    /// The operator deletes a partition's directory on a stopped node.
+    DeletedReplica,
+    Isolation,
+    CutFromControllers,
+    OneWayCut,
+    Firewall,
+    /// Some connections go silent for ever.
+    SilentConnections,
+    /// A node's answers are held back, and then arrive or are lost.
+    LateAnswers,
+    /// A node's or a client's requests are held back, and arrive when it may have given them up.
+    LateRequests,
+    Reassignment,
+    Move,
+    Compaction,
+    Retention,
+    DeleteRecords,
+    TopicMadeAgain,
+    Churn,
+    PreferredElection,
+    UncleanElection,
+    ClientKill,
+    ClientPause,
+    ClientIsolation,
+}
+
+pub(crate) const FAULTS: &[Fault] = &[
+    Fault::Kill,
+    Fault::Stop,
+    Fault::PowerCut,
+    Fault::Pause,
+    Fault::StopOthers,
+    Fault::StopAll,
+    Fault::KillAll,
+    Fault::PowerCutAll,
+    Fault::ShortLife,
+    Fault::Ambush(Work::Start),
+    Fault::Ambush(Work::Stop),
+    Fault::Ambush(Work::Roll),
+    Fault::Ambush(Work::Truncation),
+    Fault::Ambush(Work::Compaction),
+    Fault::Ambush(Work::Deletion),
+    Fault::Ambush(Work::Move),
+    Fault::Ambush(Work::Snapshot),
+    Fault::Ambush(Work::Installation),
+    Fault::Twin,
+    Fault::Successor,
+    Fault::Disk(Health::Full(300)),
+    Fault::Disk(Health::ReadOnly),
+    Fault::Disk(Health::Broken),
+    Fault::Disk(Health::Hung),
+    Fault::MissingDisk,
+    Fault::UnlistedDisk,
+    Fault::EmptyDisk,
+    Fault::OldDisk,
+    Fault::DeletedReplica,
+    Fault::Isolation,
+    Fault::CutFromControllers,
+    Fault::OneWayCut,
+    Fault::Firewall,
+    Fault::SilentConnections,
+    Fault::LateAnswers,
+    Fault::LateRequests,
+    Fault::Reassignment,
+    Fault::Move,
+    Fault::Compaction,
+    Fault::Retention,
+    Fault::DeleteRecords,
+    Fault::TopicMadeAgain,
+    Fault::Churn,
+    Fault::PreferredElection,
+    Fault::UncleanElection,
+    Fault::ClientKill,
+    Fault::ClientPause,
+    Fault::ClientIsolation,
+];
+
+/// What ends a fault. Disks are named by their machine and their place in it.
+pub(crate) enum Cure {
+    Start(usize),
+    Resume(ProcessId),
+    Repair(usize, usize),
+    Mount(usize, usize, Image),
+    List(usize, usize),
+    Connect(Vec<(Host, Host)>),
+    Reset(Vec<Connection>),
+}
+
+/// The faults of one round.
+pub(crate) struct Round {
+    victim: usize,
+    topic: &'static str,
+    partition: i32,
+    /// An earlier content of each disk.
+    old_disks: Vec<Image>,
+    pub(crate) cures: Vec<Cure>,
+}
+
+impl Round {
+    pub(crate) fn new(world: &mut World<'_>, old_disks: Vec<Image>) -> Round {
+        let topic = &TOPICS[world.random.below(TOPICS.len() as u64) as usize];
+        let partition = world.random.below(topic.partitions as u64) as i32;
+        let mut round = Round { victim: 0, topic: topic.name, partition, old_disks, cures: Vec::new() };
+        round.victim = round.anybody(world);
+        round
+    }
+
+    /// Returns the partition's leader, the active controller or any machine.
+    fn anybody(&self, world: &mut World<'_>) -> usize {
+        let image = world.witness.image();
+        let leader = image.topics.topic(self.topic).and_then(|topic| topic.partition(self.partition)).map(|it| it.leader);
+        let chosen = match world.random.below(4) {
+            0 | 1 => leader.and_then(|id| registered(&world.machines, &image, id)),
+            2 => world.machines.iter().position(|machine| Some(machine.id()) == world.witness.active_controller()),
+            _ => None,
+        };
+        let all = in_service(world);
+        chosen.filter(|index| all.contains(index)).unwrap_or_else(|| pick(&mut world.random, &all))
+    }
+
+    pub(crate) fn inflict(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
+        let index = if world.random.one_in(4) { self.anybody(world) } else { self.victim };
+        let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
+        world.tell("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
+        let mut everybody = in_service(world);
+        world.random.shuffle(&mut everybody);
+        everybody.sort_by_key(|&other| other == index);
+        let client = world.random.below(world.clients.len() as u64) as usize;
+        let topic = if is_disposable(self.topic) { self.topic } else { pick(&mut world.random, &["compacted", "plain", "single"]) };
+        match fault {
+            Fault::Kill | Fault::Stop | Fault::PowerCut => {
+                self.bring_down(world, fault, index)?;
+                if world.random.one_in(2) {
+                    world.machines[index].starts_at_ns = Some(world.kernel.now_ns + world.random.below(2 * SECOND));
+                }
+            }
+            Fault::StopOthers => {
+                everybody.retain(|&other| other != index && world.plan.brokers.contains(&world.machines[other].node_id));
+                everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
+            }
+            Fault::StopAll => {
+                everybody.sort_by_key(|&other| !world.plan.brokers.contains(&world.machines[other].node_id));
+                everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
+            }
+            Fault::KillAll => everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Kill, other))?,
+            Fault::PowerCutAll => everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::PowerCut, other))?,
+            Fault::Pause => self.pause(world, world.machines[index].process()),
+            Fault::ShortLife => {
+                self.bring_down(world, Fault::Stop, index)?;
+                world.start(index)?;
+                linger(world)?;
+                world.stop(index, STOP_PATIENCE_NS)?;
+            }
+            Fault::Ambush(work) => self.ambush(world, index, work)?,
+            Fault::Twin | Fault::Successor => self.duplicate(world, index, fault == Fault::Successor)?,
+            Fault::Disk(health) => {
+                let place = self.disk(world, index);
+                world.kernel.set_health(world.machines[index].disks[place], health);
+                world.machines[index].life.iter_mut().for_each(|life| life.had_disk_fault = true);
+                world.witness.stopped_cleanly.remove(&i32::from(node_id));
+                self.cures.push(Cure::Repair(index, place));
+            }
+            Fault::MissingDisk | Fault::UnlistedDisk | Fault::EmptyDisk | Fault::OldDisk | Fault::DeletedReplica => {
+                self.change_disk(world, index, fault)?;
+            }
+            Fault::Isolation => self.cut(world, host, (1..=Host::MAX).collect(), true),
+            Fault::CutFromControllers => self.cut(world, host, world.plan.controllers.clone(), true),
+            Fault::OneWayCut => self.cut(world, host, vec![world.machines[everybody[0]].host], false),
+            Fault::Firewall => {
+                let pairs: Vec<_> = world.plan.controllers.iter().map(|&controller| (controller, host)).collect();
+                world.kernel.network.rejecting.extend(&pairs);
+                self.cures.push(Cure::Connect(pairs));
+            }
+            Fault::SilentConnections | Fault::LateAnswers | Fault::LateRequests => self.stall(world, fault, host, client),
+            Fault::Reassignment => {
+                let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, "__consumer_offsets", "__transaction_state"]);
+                world.reassign(topic, if topic == self.topic { self.partition } else { 0 }, node_id)?;
+            }
+            Fault::Move => drop(world.move_replica(index, self.topic, self.partition)?),
+            Fault::Compaction => drop(world.toggle(topic, "cleanup.policy", "compact")?),
+            Fault::Retention => drop(world.toggle(topic, "retention.ms", "2000")?),
+            Fault::DeleteRecords => world.delete_records(topic, 0)?,
+            Fault::TopicMadeAgain => {
+                let tool = world.delete(topic)?;
+                world.run_until(2 * SECOND, |world| !world.kernel.is_running(tool))?;
+                TOPICS.iter().filter(|it| it.name == topic).try_for_each(|it| world.create(it).map(drop))?;
+            }
+            Fault::Churn => drop(world.churn()?),
+            Fault::PreferredElection | Fault::UncleanElection => drop(world.elect(fault == Fault::UncleanElection)?),
+            Fault::ClientKill => {
+                world.kill_client(client);
+                world.start_client(client)?;
+            }
+            Fault::ClientPause => self.pause(world, world.clients[client].process),
+            Fault::ClientIsolation => self.cut(world, world.clients[client].host, (1..=Host::MAX).collect(), true),
+        }
+        Ok(())
+    }
+
+    fn bring_down(&mut self, world: &mut World<'_>, how: Fault, index: usize) -> Result<()> {
+        self.cures.push(Cure::Start(index));
+        match how {
+            Fault::Stop => world.stop(index, STOP_PATIENCE_NS)?,
+            Fault::PowerCut => world.cut_power(index)?,
+            _ => world.kill(index),
+        }
+        Ok(())
+    }
+
+    fn pause(&mut self, world: &mut World<'_>, process: Option<ProcessId>) {
+        process.into_iter().for_each(|process| world.kernel.set_paused(process, true));
+        self.cures.extend(process.map(Cure::Resume));
+    }
+
+    /// Lays an ambush, and gives the node a reason for the work.
+    fn ambush(&mut self, world: &mut World<'_>, index: usize, work: Work) -> Result<()> {
+        let ambush = Ambush::new(index, work, &mut world.random);
+        world.ambushes.push(ambush);
+        match work {
+            Work::Start | Work::Stop => {
+                let how =
+                    if work == Work::Stop { Fault::Stop } else { pick(&mut world.random, &[Fault::Stop, Fault::Kill, Fault::PowerCut]) };
+                self.bring_down(world, how, index)?;
+            }
+            Work::Truncation | Work::Installation => {
+                // The clients still reach it, so a leader appends what the others never get.
+                self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
+                world.churn()?;
+                world.run_for(6 * SECOND)?;
+            }
+            Work::Move => drop(world.move_replica(index, self.topic, self.partition)?),
+            Work::Snapshot => drop(world.churn()?),
+            Work::Roll | Work::Compaction | Work::Deletion => {}
+        }
+        Ok(())
+    }
+
+    /// Starts a second machine with the ID of a broker. Two voters with one ID would break any Raft.
+    fn duplicate(&mut self, world: &mut World<'_>, index: usize, replaces: bool) -> Result<()> {
+        let is_free = |&other: &usize| {
+            let id = world.machines[other].node_id;
+            !world.plan.controllers.contains(&id) && in_service(world).iter().filter(|&&it| world.machines[it].node_id == id).count() == 1
+        };
+        let Some(index) = [index].into_iter().chain(in_service(world)).find(is_free) else { return Ok(()) };
+        if replaces {
+            self.pause(world, world.machines[index].process());
+            world.run_for(4 * SECOND)?;
+        }
+        world.witness.forgets(world.machines[index].id(), Amnesia::Noticed);
+        let twin = world.add_machine(20 + world.machines.len() as Host, world.machines[index].node_id)?;
+        world.start(twin)
+    }
+
+    /// Returns the place of a disk, mostly of the one with the round's partition.
+    fn disk(&self, world: &mut World<'_>, index: usize) -> usize {
+        let machine = &world.machines[index];
+        let has_it = |log_dir: std::path::PathBuf| log_dir.join(format!("{}-{}", self.topic, self.partition)).exists();
+        let with_partition = machine.log_dirs().into_iter().position(has_it).map(|at| machine.data_disks[at]);
+        with_partition.filter(|_| !world.random.one_in(3)).unwrap_or_else(|| world.random.below(machine.disks.len() as u64) as usize)
+    }
+
+    /// Changes what a disk holds while its node is down.
+    fn change_disk(&mut self, world: &mut World<'_>, index: usize, fault: Fault) -> Result<()> {
+        let place = self.disk(world, index);
+        let machine = &world.machines[index];
+        let (disk, id, is_whole) = (
+            machine.disks[place],
+            machine.id(),
+            machine.disks.len() == machine.data_disks.len() + usize::from(world.plan.has_metadata_disk),
+        );
+        // A voter that forgets can undo Raft in any system. `replace_voter` takes the needed care.
+        let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
+        let is_possible = match fault {
+            Fault::UnlistedDisk => place != 0 && machine.data_disks.len() > 1,
+            Fault::EmptyDisk => !has_votes,
+            Fault::OldDisk => !has_votes && disk < self.old_disks.len(),
+            _ => true,
+        };
+        if !is_possible || !is_whole || world.has_disk_fault(index) {
+            return Ok(());
+        }
+        let how = pick(&mut world.random, &[Fault::Stop, Fault::Stop, Fault::Kill]);
+        world.ambushes.retain(|ambush| ambush.machine != index);
+        self.bring_down(world, how, index)?;
+        match fault {
+            Fault::MissingDisk => {
+                self.cures.push(Cure::Mount(index, place, world.kernel.disks[disk].image()?));
+                world.kernel.disks[disk].restore(&Image::default())?;
+                world.machines[index].lacks_disk = true;
+                world.witness.stopped_cleanly.remove(&id);
+            }
+            Fault::UnlistedDisk => {
+                world.witness.forgets(id, Amnesia::Unnoticed);
+                world.machines[index].data_disks.retain(|&other| other != place);
+                world.configure(index)?;
+                self.cures.push(Cure::List(index, place));
+            }
+            Fault::EmptyDisk => {
+                world.witness.forgets(id, Amnesia::Noticed);
+                world.kernel.disks[disk].restore(&Image::default())?;
+                world.format(index, Format::Joining)?;
+            }
+            Fault::OldDisk => {
+                world.witness.forgets(id, Amnesia::Noticed);
+                world.kernel.disks[disk].restore(&self.old_disks[disk])?;
+            }
+            _ => {
+                world.witness.deleted_replicas.push((id, self.topic, self.partition));
+                world.witness.stopped_cleanly.remove(&id);
+                let directory = world.kernel.disks[disk].root.join(format!("data/{}-{}", self.topic, self.partition));
+                if directory.exists() {
+                    std::fs::remove_dir_all(directory)?;
+                    let image = world.kernel.disks[disk].image()?;
+                    world.kernel.disks[disk].restore(&image)?;
+                }
+            }
+        }
+        if world.random.one_in(3) { Ok(()) } else { world.start(index) }
+    }
+
+    fn cut(&mut self, world: &mut World<'_>, host: Host, others: Vec<Host>, is_both_ways: bool) {
+        let others = others.into_iter().filter(|&other| other != host);
+        let pairs: Vec<_> =
+            others.flat_map(|other| [(host, other), (other, host)].into_iter().take(1 + usize::from(is_both_ways))).collect();
+        world.kernel.network.cut.extend(&pairs);
+        self.cures.push(Cure::Connect(pairs));
+    }
+
+    fn stall(&mut self, world: &mut World<'_>, fault: Fault, host: Host, client: usize) {
+        let sender = if world.random.one_in(2) { host } else { world.clients[client].host };
+        let only_controllers = world.random.one_in(3);
+        let mut chosen = world.kernel.network.connections();
+        chosen.retain(|connection| match fault {
+            Fault::LateAnswers if world.clients.iter().any(|client| client.host == connection.from) => connection.to == host,
+            Fault::LateAnswers => connection.to == host && only_controllers,
+            Fault::LateRequests => connection.from == sender && world.random.one_in(2),
+            _ if only_controllers => connection.from == host && connection.port == CONTROLLER_PORT && world.random.one_in(2),
+            _ => [connection.from, connection.to].contains(&host) && world.random.one_in(3),
+        });
+        let until_ns = if fault == Fault::SilentConnections { u64::MAX } else { world.kernel.now_ns + world.random.below(12 * SECOND) };
+        for connection in &chosen {
+            if fault != Fault::LateAnswers {
+                world.kernel.network.stall(connection.client, until_ns);
+            }
+            if fault != Fault::LateRequests {
+                world.kernel.network.stall(connection.server, until_ns);
+            }
+        }
+        if fault == Fault::LateAnswers && world.random.one_in(2) {
+            self.cures.push(Cure::Reset(chosen));
+        }
+    }
+
+    /// Ends one of the faults, and returns whether there was one.
+    pub(crate) fn cure_one(&mut self, world: &mut World<'_>) -> Result<bool> {
+        if self.cures.is_empty() {
+            return Ok(false);
+        }
+        match self.cures.swap_remove(world.random.below(self.cures.len() as u64) as usize) {
+            Cure::Start(index) => world.start(index)?,
+            Cure::Resume(process) => {
+                world.tell("cure", "a paused process wakes up");
+                world.kernel.set_paused(process, false);
+            }
+            Cure::Repair(index, place) => {
+                world.tell("cure", &format!("disk {place} of node {} works again", world.machines[index].host));
+                world.kernel.set_health(world.machines[index].disks[place], Health::Good);
+            }
+            Cure::Mount(index, place, image) => {
+                self.bring_down(world, Fault::Stop, index)?;
+                world.tell("cure", &format!("disk {place} of node {} is mounted", world.machines[index].host));
+                world.kernel.disks[world.machines[index].disks[place]].restore(&image)?;
+                world.machines[index].lacks_disk = false;
+            }
+            Cure::List(index, place) => {
+                self.bring_down(world, Fault::Stop, index)?;
+                world.tell("cure", &format!("disk {place} of node {} is in log.dirs again", world.machines[index].host));
+                world.machines[index].data_disks.push(place);
+                world.machines[index].data_disks.sort_unstable();
+                world.witness.forgets(world.machines[index].id(), Amnesia::Unnoticed);
+                world.configure(index)?;
+            }
+            Cure::Connect(pairs) => {
+                world.tell("cure", "a link works again");
+                for pair in pairs {
+                    world.kernel.network.cut.remove(&pair);
+                    world.kernel.network.rejecting.remove(&pair);
+                }
+            }
+            Cure::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
+        }
+        Ok(true)
+    }
+
+    /// Gives a voter of a calm cluster new disks, sometimes with the wrong flag at first.
+    pub(crate) fn replace_voter(&mut self, world: &mut World<'_>) -> Result<()> {
+        let (index, voters) = (self.victim, &world.plan.controllers);
+        if voters.len() < 3 || !voters.contains(&world.machines[index].node_id) {
+            return Ok(());
+        }
+        world.tell("fault", &format!("the voter {} gets new disks", world.machines[index].host));
+        world.witness.forgets(world.machines[index].id(), Amnesia::Noticed);
+        let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
+        for format in [Format::Standalone, Format::Joining].into_iter().skip(usize::from(!is_mistaken)) {
+            world.kill(index);
+            // The other two must have all that is committed before this one votes without a memory.
+            world.run_for(8 * SECOND)?;
+            world.machines[index].disks.iter().try_for_each(|&disk| world.kernel.disks[disk].restore(&Image::default()))?;
+            world.machines[index].is_misformatted = format == Format::Standalone;
+            world.format(index, format)?;
+            world.start(index)?;
+            world.run_for(6 * SECOND)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the places of the machines that belong to the cluster.
+pub(crate) fn in_service(world: &World<'_>) -> Vec<usize> {
+    (0..world.machines.len()).filter(|&index| !world.machines[index].is_retired).collect()
+}
+
+/// Lets a moment pass, or more than a session.
+pub(crate) fn linger(world: &mut World<'_>) -> Result<()> {
+    let most_ms = pick(&mut world.random, &[10, 300, 1500, 4000, 8000]);
+    let duration_ns = world.random.below(most_ms * MILLISECOND);
+    world.run_for(duration_ns)
+}

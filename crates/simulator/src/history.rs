@@ -1,0 +1,219 @@
+//! One history: a cluster is founded, goes through rounds of faults under load, and is examined.
+//!
+//! Each round has one pair of faults, and some more by chance. Consecutive seeds go through all
+//! ordered pairs. Then the faults end in a random order, and the cluster must become calm.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+
+use crate::faults::{FAULTS, Round, STOP_PATIENCE_NS, in_service, linger};
+use crate::kernel::disk::Image;
+use crate::kernel::{MILLISECOND, SECOND};
+use crate::load::{OUTPUT, Role};
+use crate::plan::{TOPICS, pick};
+use crate::violation::require;
+use crate::witness::segments::list;
+use crate::world::{Client, World, registered, topics};
+
+const ROUNDS: u64 = 5;
+
+/// The time in which a healed cluster must serve again: some of its longest timeouts in a row.
+const CALM_WITHIN_NS: u64 = 60 * SECOND;
+
+/// Returns the number of histories that go through every pair of faults once.
+pub(crate) fn histories_for_all_pairs() -> u64 {
+    (FAULTS.len() as u64).pow(2).div_ceil(ROUNDS)
+}
+
+pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
+    found(world)?;
+    let mut old_disks = copy_disks(world)?;
+    for number in 0..ROUNDS {
+        let mut round = Round::new(world, old_disks.clone());
+        if world.random.one_in(12) {
+            round.replace_voter(world)?;
+            settle(world)?;
+        }
+        // A step that is prime to the number of pairs reaches each, and unlike ones in a row.
+        let pair = ((seed % (1 << 32) * ROUNDS + number) * 1009) as usize % FAULTS.len().pow(2);
+        let mut faults = vec![FAULTS[pair / FAULTS.len()], FAULTS[pair % FAULTS.len()]];
+        for _ in 0..world.random.below(4) {
+            faults.insert(world.random.below(faults.len() as u64 + 1) as usize, pick(&mut world.random, FAULTS));
+        }
+        for fault in faults {
+            round.inflict(world, fault)?;
+            linger(world)?;
+            if world.random.one_in(4) {
+                round.cure_one(world)?;
+            }
+        }
+        while round.cure_one(world)? {
+            linger(world)?;
+        }
+        settle(world)?;
+        if world.random.one_in(2) {
+            old_disks = copy_disks(world)?;
+        }
+    }
+    examine(world)
+}
+
+fn copy_disks(world: &World<'_>) -> Result<Vec<Image>> {
+    world.kernel.disks.iter().map(|disk| Ok(disk.image()?)).collect()
+}
+
+fn found(world: &mut World<'_>) -> Result<()> {
+    world.tell("plan", &format!("{:?}", world.plan));
+    let mut hosts = [world.plan.brokers.clone(), world.plan.controllers.clone()].concat();
+    hosts.sort_unstable();
+    hosts.dedup();
+    for host in hosts {
+        world.add_machine(host, host)?;
+    }
+    settle(world)?;
+    if world.plan.first_offset > 0 {
+        for index in in_service(world) {
+            world.kill(index);
+            for disk in world.machines[index].disks.clone() {
+                let log_dir = world.kernel.disks[disk].root.join("data");
+                for (topic, partitions) in topics() {
+                    (0..partitions).try_for_each(|it| begin_at(&log_dir.join(format!("{topic}-{it}")), world.plan.first_offset))?;
+                }
+                let image = world.kernel.disks[disk].image()?;
+                world.kernel.disks[disk].restore(&image)?;
+            }
+        }
+    }
+    let roles = [Role::Writer, Role::Reader, Role::Copier(1), Role::Copier(2)];
+    let starts_at_ns = Some(world.kernel.now_ns);
+    world.clients.extend((101..).zip(roles).map(|(host, role)| Client { role, host, process: None, starts_at_ns }));
+    settle(world)?;
+    world.run_for(3 * SECOND)
+}
+
+/// Makes an empty log look like one whose records up to an offset were deleted.
+fn begin_at(directory: &Path, offset: i64) -> Result<()> {
+    if directory.exists() {
+        let is_segment = |path: &std::path::PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('0'));
+        list(directory).into_iter().filter(is_segment).try_for_each(std::fs::remove_file)?;
+        std::fs::write(directory.join(format!("{offset:020}.log")), "")?;
+    }
+    Ok(())
+}
+
+/// Does what an operator does after the faults, waits until the cluster is calm, and has the witness
+/// judge it.
+fn settle(world: &mut World<'_>) -> Result<()> {
+    if !world.ambushes.is_empty() {
+        world.run_until(4 * SECOND, |world| world.ambushes.is_empty())?;
+        world.ambushes.clear();
+    }
+    retire_twins(world);
+    for index in in_service(world) {
+        // A log directory that has failed comes back only with a restart, as in Kafka.
+        if world.machines[index].life.as_ref().is_some_and(|life| life.had_disk_fault) {
+            world.stop(index, STOP_PATIENCE_NS)?;
+        }
+        world.start(index)?;
+    }
+    world.tell("cure", "all faults have ended");
+    world.witness.served().clear();
+    let deadline_ns = world.kernel.now_ns + CALM_WITHIN_NS;
+    while let Some(trouble) = trouble(world) {
+        if world.kernel.now_ns > deadline_ns {
+            world.witness.check_doubts()?;
+            require!(false, "a_healed_cluster_serves", "{trouble}");
+        }
+        let is_idle = world.tools.values().all(|(end, _)| end.is_some());
+        let image = world.witness.image();
+        if let Some(topic) = TOPICS.iter().find(|topic| image.topics.topic(topic.name).is_none())
+            && is_idle
+            && in_service(world).iter().all(|&index| world.machines[index].is_ready())
+        {
+            world.create(topic)?;
+        }
+        world.run_for(100 * MILLISECOND)?;
+    }
+    world.tell("cure", "the cluster is calm");
+    judge(world)
+}
+
+fn judge(world: &mut World<'_>) -> Result<()> {
+    let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
+    world.witness.calm(&nodes)
+}
+
+/// Switches off the one of two machines with one ID that the controller does not know.
+fn retire_twins(world: &mut World<'_>) {
+    let image = world.witness.image();
+    for index in in_service(world) {
+        if registered(&world.machines, &image, world.machines[index].id()).is_some_and(|it| it != index && !world.machines[it].is_retired) {
+            world.kill(index);
+            world.machines[index].is_retired = true;
+        }
+    }
+}
+
+/// Returns what keeps the cluster from being calm.
+fn trouble(world: &mut World<'_>) -> Option<String> {
+    let image = world.witness.image();
+    for machine in world.machines.iter().filter(|machine| !machine.is_retired) {
+        let is_broker = world.plan.brokers.contains(&machine.node_id);
+        if !machine.is_ready() || (is_broker && !image.cluster.is_active(machine.id())) {
+            return Some(format!("node {} is not in service", machine.host));
+        }
+    }
+    if world.witness.voters().is_some_and(|voters| voters.len() < world.plan.controllers.len()) {
+        return Some("a voter is missing".to_owned());
+    }
+    for topic in image.topics.iter() {
+        for (index, partition) in &topic.partitions {
+            if !partition.has_leader() || partition.isr.len() < partition.replicas.len() || partition.is_reassigning() {
+                return Some(format!("{}-{index} is {partition:?}", topic.name));
+            }
+        }
+    }
+    if let Some((_, (_, output))) = world.tools.iter().find(|(_, (end, _))| end.is_none()) {
+        return Some(format!("a tool has not ended: {output}"));
+    }
+    let is_written = world.clients.iter().any(|client| client.role == Role::Writer);
+    for topic in &TOPICS {
+        if image.topics.topic(topic.name).is_none() {
+            return Some(format!("the topic {} cannot be created", topic.name));
+        }
+        if is_written && topic.name != OUTPUT && world.witness.served().iter().all(|(name, _)| name != topic.name) {
+            return Some(format!("{} acknowledges nothing", topic.name));
+        }
+    }
+    None
+}
+
+/// Ends the load, has every topic read, stops the cluster and has its disks compared.
+fn examine(world: &mut World<'_>) -> Result<()> {
+    world.kill_client(0);
+    world.run_for(SECOND)?;
+    world.run_until(CALM_WITHIN_NS, |world| world.witness.not_copied().is_none())?;
+    let left = world.witness.not_copied();
+    require!(left.is_none(), "exactly_once", "the copiers never copy {left:?}");
+    world.run_for(SECOND)?;
+    (0..world.clients.len()).for_each(|index| world.kill_client(index));
+    world.clients = vec![Client { role: Role::Auditor, host: 110, process: None, starts_at_ns: Some(world.kernel.now_ns) }];
+    let has_read =
+        world.run_until(CALM_WITHIN_NS, |world| world.clients[0].process.is_none() && world.clients[0].starts_at_ns.is_none())?;
+    require!(has_read, "a_healed_cluster_serves", "the auditor cannot read all topics");
+    judge(world)?;
+    world.witness.conclude(&topics())?;
+
+    let mut directories = Vec::new();
+    for index in in_service(world) {
+        world.stop(index, STOP_PATIENCE_NS)?;
+        let machine = &world.machines[index];
+        directories.extend((0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)));
+    }
+    let tool = world.tool(world.root.clone(), &format!("check {}", directories.join(" ")))?;
+    let findings = world.failure_of(tool)?;
+    require!(findings.is_none() || world.witness.permitted_losses() > 0, "replicas_are_equal", "{}", findings.unwrap_or_default());
+    ensure!(world.witness.committed_records() > 0, "the witness has seen no record");
+    Ok(())
+}

@@ -1,0 +1,218 @@
+//! The calls about files. The real kernel makes them if the simulated disk's health allows it, and
+//! the disk notes what they change.
+
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use nix::libc;
+
+use super::{Call, Outcome, REAL, fails, returns};
+use crate::kernel::disk::{Health, Inode, Sync};
+use crate::kernel::process::{Descriptor, DiskId, Next, Wait};
+use crate::kernel::{Event, FileOperation, SECOND, WALL_LEAD_NS};
+
+impl Call<'_> {
+    /// Reads a path, which is relative to a descriptor or to the working directory.
+    pub(super) fn path(&self, directory: Option<u64>, address: u64) -> Result<PathBuf> {
+        let path = if address == 0 { PathBuf::new() } else { self.tracee.read_path(address)? };
+        Ok(match directory.filter(|&number| number as i32 != libc::AT_FDCWD).map(|number| self.descriptor(number)) {
+            None => self.process.directory.join(path),
+            Some(Descriptor::Stored(_, _, directory)) => directory.join(path),
+            Some(_) => path,
+        })
+    }
+
+    fn disk_of(&self, path: &Path) -> Option<DiskId> {
+        self.disks.iter().position(|disk| path.starts_with(&disk.root))
+    }
+
+    /// Returns what becomes of the call if the disk's health keeps it from being made.
+    pub(super) fn obstacle(&self, disk: DiskId, changes: bool) -> Option<Result<Outcome>> {
+        match self.disks[disk].health {
+            Health::Hung => Some(Ok(Outcome::After(Wait::Disk(disk), u64::MAX, Next::Call))),
+            Health::Broken => Some(fails(libc::EIO)),
+            Health::ReadOnly if changes => Some(fails(libc::EROFS)),
+            Health::Good | Health::Full(_) | Health::ReadOnly => None,
+        }
+    }
+
+    fn report(&mut self, operation: FileOperation, path: PathBuf) {
+        self.events.push_back(Event::Changed { process: self.id, operation, path });
+    }
+
+    pub(super) fn open(&mut self, path: PathBuf, flags: i32) -> Result<Outcome> {
+        let Some(disk) = self.disk_of(&path) else { return REAL };
+        let existing = self.disks[disk].inode(&path);
+        let creates = existing.is_none() && flags & libc::O_CREAT != 0;
+        if let Some(outcome) = self.obstacle(disk, creates || (existing.is_some() && flags & libc::O_ACCMODE != libc::O_RDONLY)) {
+            return outcome;
+        }
+        if creates && self.disks[disk].health == Health::Full(0) {
+            return fails(libc::ENOSPC);
+        }
+        if let Some(inode) = existing.filter(|_| flags & libc::O_TRUNC != 0) {
+            self.disks[disk].will_write(inode, self.now_ns)?;
+        }
+        let number = self.tracee.make_call()? as i32;
+        if number >= 0 {
+            if creates {
+                self.disks[disk].created(&path, self.now_ns)?;
+                self.report(FileOperation::Create, path.clone());
+            }
+            let inode = existing.or_else(|| self.disks[disk].inode(&path)).context("an opened file is on its disk")?;
+            self.process.descriptors.insert(number, Descriptor::Stored(disk, inode, path));
+        }
+        REAL
+    }
+
+    /// Makes a call that changes a name, and has `note` tell the disk if it succeeds.
+    fn change_name(
+        &mut self,
+        operation: FileOperation,
+        path: PathBuf,
+        note: impl FnOnce(&mut Self, DiskId, &Path) -> std::io::Result<()>,
+    ) -> Result<Outcome> {
+        let Some(disk) = self.disk_of(&path) else { return REAL };
+        if let Some(outcome) = self.obstacle(disk, true) {
+            return outcome;
+        }
+        if self.tracee.make_call()? == 0 {
+            note(self, disk, &path)?;
+            self.report(operation, path);
+        }
+        REAL
+    }
+
+    pub(super) fn make_directory(&mut self, path: PathBuf) -> Result<Outcome> {
+        match self.disk_of(&path).map(|disk| self.disks[disk].health) {
+            Some(Health::Full(_) | Health::ReadOnly) if path.exists() => fails(libc::EEXIST),
+            Some(Health::Full(0)) => fails(libc::ENOSPC),
+            _ => self.change_name(FileOperation::Create, path, |call, disk, path| call.disks[disk].created(path, call.now_ns)),
+        }
+    }
+
+    pub(super) fn rename(&mut self, from: PathBuf, to: PathBuf) -> Result<Outcome> {
+        if self.disk_of(&from) != self.disk_of(&to) {
+            return fails(libc::EXDEV);
+        }
+        self.change_name(FileOperation::Rename, to, |call, disk, to| call.disks[disk].renamed(&from, to))
+    }
+
+    pub(super) fn link(&mut self, from: PathBuf, to: PathBuf) -> Result<Outcome> {
+        if self.disk_of(&from) != self.disk_of(&to) {
+            return fails(libc::EXDEV);
+        }
+        self.change_name(FileOperation::Create, to, |call, disk, to| call.disks[disk].linked(to))
+    }
+
+    pub(super) fn remove(&mut self, path: PathBuf) -> Result<Outcome> {
+        self.change_name(FileOperation::Remove, path, |call, disk, path| call.disks[disk].removed(path))
+    }
+
+    pub(super) fn read_file(&self) -> Result<Outcome> {
+        match self.descriptor(self.arguments[0]) {
+            Descriptor::Stored(disk, ..) => self.obstacle(disk, false).unwrap_or(REAL),
+            _ => REAL,
+        }
+    }
+
+    pub(super) fn write_file(
+        &mut self,
+        disk: DiskId,
+        inode: Inode,
+        path: PathBuf,
+        pieces: &[(u64, usize)],
+        position: Option<u64>,
+    ) -> Result<Outcome> {
+        if let Some(outcome) = self.obstacle(disk, true) {
+            return outcome;
+        }
+        self.disks[disk].will_write(inode, self.now_ns)?;
+        if let Health::Full(free) = self.disks[disk].health {
+            let file = self.disks[disk].real_file(inode).context("a directory cannot be written")?;
+            let (size, len) = (file.metadata()?.len(), pieces.iter().map(|piece| piece.1 as u64).sum::<u64>());
+            let position = position.unwrap_or(size);
+            let growth = (position + len).saturating_sub(size);
+            if growth > free {
+                file.write_all_at(&self.tracee.gather(pieces)?[..(size + free).saturating_sub(position) as usize], position)?;
+            }
+            self.disks[disk].health = Health::Full(free.saturating_sub(growth));
+            if growth > free {
+                return fails(libc::ENOSPC);
+            }
+        }
+        // The disk has noted the write, so it must happen before a sync can begin.
+        self.tracee.make_call()?;
+        self.report(FileOperation::Write, path);
+        REAL
+    }
+
+    pub(super) fn truncate(&mut self) -> Result<Outcome> {
+        let Descriptor::Stored(disk, inode, path) = self.descriptor(self.arguments[0]) else { return REAL };
+        if let Some(outcome) = self.obstacle(disk, true) {
+            return outcome;
+        }
+        self.disks[disk].will_write(inode, self.now_ns)?;
+        self.tracee.make_call()?;
+        self.report(FileOperation::Truncate, path);
+        REAL
+    }
+
+    pub(super) fn begin_sync(&mut self, whole_disk: bool) -> Result<Outcome> {
+        let Descriptor::Stored(disk, inode, _) = self.descriptor(self.arguments[0]) else { return returns(0) };
+        if let Some(outcome) = self.obstacle(disk, true) {
+            return outcome;
+        }
+        let sync = self.disks[disk].begin_sync((!whole_disk).then_some(inode))?;
+        Ok(Outcome::After(Wait::Time, self.now_ns + self.random.below(self.max_sync_ns), Next::EndSync(disk, sync)))
+    }
+
+    pub(super) fn end_sync(&mut self, disk: DiskId, sync: Sync) -> Result<Outcome> {
+        if let Some(outcome) = self.obstacle(disk, true) {
+            return outcome;
+        }
+        self.disks[disk].end_sync(sync);
+        if let Descriptor::Stored(_, _, path) = self.descriptor(self.arguments[0]) {
+            self.report(FileOperation::Sync, path);
+        }
+        returns(0)
+    }
+
+    /// Answers `statx` with the simulated time of the last change.
+    pub(super) fn status(&mut self, path: PathBuf) -> Result<Outcome> {
+        const INODE_AT: u64 = 32;
+        const MODIFIED_AT: u64 = 112;
+        // The kernel keeps names in memory, so they can be looked up on a broken disk too.
+        let Some(disk) = self.disk_of(&path) else { return REAL };
+        if self.tracee.make_call()? == 0
+            && let Some(inode) = self.disks[disk].inode_of_real(u64::from_le_bytes(self.tracee.read(self.arguments[4] + INODE_AT)?))
+        {
+            let modified_ns = self.disks[disk].modified_ns(inode).wrapping_add(WALL_LEAD_NS);
+            let time = [modified_ns / SECOND, modified_ns % SECOND].map(u64::to_le_bytes);
+            self.tracee.write(self.arguments[4] + MODIFIED_AT, time.as_flattened())?;
+        }
+        REAL
+    }
+
+    pub(super) fn set_times(&mut self) -> Result<Outcome> {
+        let Descriptor::Stored(disk, inode, _) = self.descriptor(self.arguments[0]) else { return REAL };
+        if let Some(outcome) = self.obstacle(disk, true) {
+            return outcome;
+        }
+        let (seconds, nanoseconds) = self.tracee.read_pair(self.arguments[2] + 16)?;
+        *self.disks[disk].modified_ns(inode) = (seconds * SECOND + nanoseconds).wrapping_sub(WALL_LEAD_NS);
+        returns(0)
+    }
+
+    /// Answers `statfs`.
+    pub(super) fn space(&self, path: PathBuf) -> Result<Outcome> {
+        const BLOCK: u64 = 4096;
+        const BLOCKS: u64 = 1 << 24;
+        let Some(disk) = self.disk_of(&path) else { return REAL };
+        let free = if let Health::Full(bytes) = self.disks[disk].health { bytes / BLOCK } else { BLOCKS };
+        let fields: [u64; 15] = [0, BLOCK, BLOCKS, free, free, 0, 0, 0, 255, BLOCK, 0, 0, 0, 0, 0];
+        self.tracee.write(self.arguments[1], fields.map(u64::to_le_bytes).as_flattened())?;
+        returns(0)
+    }
+}

@@ -1,0 +1,157 @@
+//! The calls about sockets. Each simulated socket has a real one that is never used, so that it
+//! takes a descriptor.
+
+use std::net::SocketAddrV4;
+use std::os::unix::fs::FileExt;
+
+use anyhow::{Context, Result, bail};
+use nix::libc;
+
+use super::{Call, Outcome, REAL, fails, returns};
+use crate::kernel::Event;
+use crate::kernel::network::SocketId;
+use crate::kernel::process::Descriptor;
+
+impl Call<'_> {
+    fn socket_id(&self) -> Result<SocketId> {
+        match self.descriptor(self.arguments[0]) {
+            Descriptor::Socket(socket) => Ok(socket),
+            other => bail!("{other:?} is not a socket"),
+        }
+    }
+
+    fn own(&mut self, number: i32, socket: SocketId) {
+        self.process.descriptors.insert(number, Descriptor::Socket(socket));
+        self.socket_owners.insert(socket, self.id);
+    }
+
+    fn read_address(&self) -> Result<SocketAddrV4> {
+        let [_, _, high, low, ip @ ..] = self.tracee.read::<8>(self.arguments[1])?;
+        Ok(SocketAddrV4::new(ip.into(), u16::from_be_bytes([high, low])))
+    }
+
+    fn write_address(&self, address: SocketAddrV4) -> Result<()> {
+        let bytes = [&(libc::AF_INET as u16).to_le_bytes()[..], &address.port().to_be_bytes(), &address.ip().octets(), &[0; 8]].concat();
+        self.tracee.write(self.arguments[1], &bytes)?;
+        self.tracee.write(self.arguments[2], &(bytes.len() as u32).to_le_bytes())
+    }
+
+    pub(super) fn socket(&mut self) -> Result<Outcome> {
+        if self.arguments[0] as i32 != libc::AF_INET || self.arguments[1] as i32 & 0xf != libc::SOCK_STREAM {
+            return fails(libc::EAFNOSUPPORT);
+        }
+        let number = self.tracee.make_call()? as i32;
+        if number >= 0 {
+            let socket = self.network.open(self.process.host);
+            self.own(number, socket);
+        }
+        REAL
+    }
+
+    pub(super) fn socket_pair(&mut self) -> Result<Outcome> {
+        if self.tracee.make_call()? == 0 {
+            for (socket, address) in self.network.open_pair(self.process.host).into_iter().zip([self.arguments[3], self.arguments[3] + 4]) {
+                self.own(i32::from_le_bytes(self.tracee.read(address)?), socket);
+            }
+        }
+        REAL
+    }
+
+    pub(super) fn bind(&mut self) -> Result<Outcome> {
+        let (socket, address) = (self.socket_id()?, self.read_address()?);
+        self.network.bind(socket, address).map_or_else(fails, |()| returns(0))
+    }
+
+    pub(super) fn listen(&mut self) -> Result<Outcome> {
+        let socket = self.socket_id()?;
+        self.network.listen(socket);
+        returns(0)
+    }
+
+    pub(super) fn connect(&mut self) -> Result<Outcome> {
+        let (socket, address) = (self.socket_id()?, self.read_address()?);
+        self.network.connect(socket, address, self.now_ns);
+        fails(libc::EINPROGRESS)
+    }
+
+    pub(super) fn accept(&mut self) -> Result<Outcome> {
+        let listener = self.socket_id()?;
+        let Some(&socket) = self.network.sockets[listener].backlog.front() else { return fails(libc::EAGAIN) };
+        let unused = [libc::AF_INET as u64, libc::SOCK_STREAM as u64 | self.arguments[3], 0];
+        let number = self.tracee.make_other_call(&self.registers, libc::SYS_socket, unused)?;
+        if number >= 0 {
+            self.network.sockets[listener].backlog.pop_front();
+            self.own(number as i32, socket);
+            self.write_address(self.network.sockets[socket].remote.context("an accepted socket has a peer")?)?;
+        }
+        self.tracee.answer(&self.registers, number)?;
+        REAL
+    }
+
+    pub(super) fn socket_name(&self, of_peer: bool) -> Result<Outcome> {
+        let socket = &self.network.sockets[self.socket_id()?];
+        match if of_peer { socket.remote.filter(|_| socket.is_connected()) } else { Some(socket.local) } {
+            Some(address) => self.write_address(address).and(returns(0)),
+            None => fails(libc::ENOTCONN),
+        }
+    }
+
+    pub(super) fn socket_option(&mut self) -> Result<Outcome> {
+        if (self.arguments[1] as i32, self.arguments[2] as i32) != (libc::SOL_SOCKET, libc::SO_ERROR) {
+            return REAL;
+        }
+        let socket = self.socket_id()?;
+        self.tracee.write(self.arguments[3], &std::mem::take(&mut self.network.sockets[socket].error).to_le_bytes())?;
+        returns(0)
+    }
+
+    pub(super) fn shut_down(&mut self) -> Result<Outcome> {
+        let socket = self.socket_id()?;
+        self.network.shut_down(socket, self.now_ns);
+        returns(0)
+    }
+
+    pub(super) fn receive(&mut self, only_peeks: bool) -> Result<Outcome> {
+        let id = self.socket_id()?;
+        let socket = &mut self.network.sockets[id];
+        if socket.received.is_empty() {
+            return match std::mem::take(&mut socket.error) {
+                0 if socket.has_ended() => returns(0),
+                0 => fails(libc::EAGAIN),
+                error => fails(error),
+            };
+        }
+        let len = socket.received.len().min(self.arguments[2] as usize);
+        self.tracee.write(self.arguments[1], &socket.received.make_contiguous()[..len])?;
+        if !only_peeks {
+            socket.received.drain(..len);
+        }
+        returns(len)
+    }
+
+    pub(super) fn send(&mut self, id: SocketId, bytes: Vec<u8>) -> Result<Outcome> {
+        let socket = &self.network.sockets[id];
+        let Some(peer) = socket.peer.filter(|_| socket.is_connected()) else { return fails(libc::EPIPE) };
+        if socket.remote.is_some() {
+            let (connection, is_server) = (if socket.is_server { peer } else { id }, socket.is_server);
+            self.events.push_back(Event::Sent { process: self.id, connection, is_server, bytes: bytes.clone() });
+        }
+        let len = bytes.len();
+        self.network.send(id, bytes, self.now_ns);
+        returns(len)
+    }
+
+    pub(super) fn send_file(&mut self) -> Result<Outcome> {
+        let [_, file, position_address, len, ..] = self.arguments;
+        let Descriptor::Stored(disk, inode, _) = self.descriptor(file) else { return fails(libc::EINVAL) };
+        if let Some(outcome) = self.obstacle(disk, false) {
+            return outcome;
+        }
+        let position = u64::from_le_bytes(self.tracee.read(position_address)?);
+        let mut bytes = vec![0; len as usize];
+        let read = self.disks[disk].real_file(inode).context("a directory cannot be sent")?.read_at(&mut bytes, position)?;
+        bytes.truncate(read);
+        self.tracee.write(position_address, &(position + read as u64).to_le_bytes())?;
+        self.send(self.socket_id()?, bytes)
+    }
+}

@@ -1,0 +1,393 @@
+//! A disk that can lose its power, fill up, turn read-only, fail and hang.
+//!
+//! The files are real, and show what a running program sees. Beside them the disk remembers what
+//! was synced: the names in each directory, and the content of each file that has changed since.
+//! A power cut keeps a random part of the rest. Of a file's changes it keeps all, none, the part
+//! before some position, or some sectors. It keeps names in any order, except that a change of a
+//! name needs the earlier changes of that name.
+//!
+//! Invariant: synced content under synced names survives, and nothing else is sure to. Nothing
+//! reaches the disk by itself, however long it waits.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use ottla_wire::common::random::Random;
+
+/// The number of bytes that reach a disk together.
+const SECTOR: usize = 512;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Health {
+    Good,
+    /// Only this many more bytes fit.
+    Full(u64),
+    ReadOnly,
+    /// Every operation fails.
+    Broken,
+    /// Every operation waits.
+    Hung,
+}
+
+/// The number of a file or directory. The root has 0.
+pub(super) type Inode = usize;
+
+/// A name in a directory.
+type Name = (Inode, OsString);
+
+enum Content {
+    /// The names that are synced.
+    Directory(BTreeMap<OsString, Inode>),
+    /// The real file, and its content at the last sync if it has changed since.
+    File { real: File, synced: Option<Vec<u8>> },
+}
+
+struct Node {
+    content: Content,
+    modified_ns: u64,
+    /// The moment of the last write, and of the beginning of the last sync that has ended.
+    written_at: u64,
+    synced_at: u64,
+}
+
+/// What one operation did to names. It reaches the disk whole or not at all.
+struct Change {
+    at: u64,
+    names: Vec<(Name, Option<Inode>)>,
+}
+
+/// A sync that has begun. It covers only what was written before.
+pub(super) struct Sync {
+    at: u64,
+    nodes: Vec<(Inode, Option<Vec<u8>>)>,
+}
+
+/// A copy of a disk: the content of each file, or `None` for a directory, and when it was changed.
+#[derive(Clone, Default)]
+pub(crate) struct Image(BTreeMap<PathBuf, (Option<Vec<u8>>, u64)>);
+
+pub(crate) struct Disk {
+    pub(crate) root: PathBuf,
+    pub(crate) health: Health,
+    nodes: Vec<Node>,
+    by_real_inode: HashMap<u64, Inode>,
+    unsynced: Vec<Change>,
+    /// Counts operations, and so orders them.
+    moment: u64,
+}
+
+impl Disk {
+    pub(super) fn new(root: PathBuf) -> io::Result<Disk> {
+        let (nodes, by_real_inode, unsynced) = Default::default();
+        let mut disk = Disk { root, health: Health::Good, nodes, by_real_inode, unsynced, moment: 0 };
+        disk.restore(&Image::default())?;
+        Ok(disk)
+    }
+
+    fn tick(&mut self) -> u64 {
+        self.moment += 1;
+        self.moment
+    }
+
+    pub(super) fn inode(&self, path: &Path) -> Option<Inode> {
+        self.inode_of_real(fs::metadata(path).ok()?.ino())
+    }
+
+    pub(super) fn inode_of_real(&self, real: u64) -> Option<Inode> {
+        self.by_real_inode.get(&real).copied()
+    }
+
+    fn name(&self, path: &Path) -> io::Result<Name> {
+        let name = path.parent().and_then(|parent| self.inode(parent)).zip(path.file_name().map(OsString::from));
+        name.ok_or_else(|| io::Error::other(format!("{} is not on the disk", path.display())))
+    }
+
+    fn adopt(&mut self, path: &Path, modified_ns: u64) -> io::Result<Inode> {
+        let metadata = fs::metadata(path)?;
+        let content = match metadata.is_dir() {
+            true => Content::Directory(BTreeMap::new()),
+            false => Content::File { real: File::options().read(true).write(true).open(path)?, synced: None },
+        };
+        self.nodes.push(Node { content, modified_ns, written_at: 0, synced_at: 0 });
+        self.by_real_inode.insert(metadata.ino(), self.nodes.len() - 1);
+        Ok(self.nodes.len() - 1)
+    }
+
+    fn change(&mut self, names: Vec<(Name, Option<Inode>)>) {
+        let at = self.tick();
+        self.unsynced.push(Change { at, names });
+    }
+
+    pub(super) fn created(&mut self, path: &Path, now_ns: u64) -> io::Result<()> {
+        let inode = self.adopt(path, now_ns)?;
+        self.change(vec![(self.name(path)?, Some(inode))]);
+        Ok(())
+    }
+
+    pub(super) fn renamed(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        self.change(vec![(self.name(from)?, None), (self.name(to)?, self.inode(to))]);
+        Ok(())
+    }
+
+    pub(super) fn linked(&mut self, path: &Path) -> io::Result<()> {
+        self.change(vec![(self.name(path)?, self.inode(path))]);
+        Ok(())
+    }
+
+    pub(super) fn removed(&mut self, path: &Path) -> io::Result<()> {
+        self.change(vec![(self.name(path)?, None)]);
+        Ok(())
+    }
+
+    pub(super) fn will_write(&mut self, inode: Inode, now_ns: u64) -> io::Result<()> {
+        let at = self.tick();
+        let node = &mut self.nodes[inode];
+        (node.written_at, node.modified_ns) = (at, now_ns);
+        if let Content::File { real, synced: synced @ None } = &mut node.content {
+            *synced = Some(read_all(real)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn real_file(&self, inode: Inode) -> Option<&File> {
+        match &self.nodes[inode].content {
+            Content::File { real, .. } => Some(real),
+            Content::Directory(_) => None,
+        }
+    }
+
+    pub(super) fn modified_ns(&mut self, inode: Inode) -> &mut u64 {
+        &mut self.nodes[inode].modified_ns
+    }
+
+    /// Begins to sync one file or directory, or with `None` the whole disk.
+    pub(super) fn begin_sync(&mut self, only: Option<Inode>) -> io::Result<Sync> {
+        let mut nodes = Vec::new();
+        for inode in only.map_or(0..self.nodes.len(), |inode| inode..inode + 1) {
+            match &self.nodes[inode].content {
+                Content::Directory(_) => nodes.push((inode, None)),
+                Content::File { real, synced: Some(_) } => nodes.push((inode, Some(read_all(real)?))),
+                Content::File { synced: None, .. } => {}
+            }
+        }
+        Ok(Sync { at: self.tick(), nodes })
+    }
+
+    pub(super) fn end_sync(&mut self, sync: Sync) {
+        let mut directories = BTreeSet::new();
+        for (inode, content) in sync.nodes {
+            let node = &mut self.nodes[inode];
+            match &mut node.content {
+                Content::Directory(_) => directories.extend([inode]),
+                Content::File { synced, .. } if node.synced_at < sync.at => {
+                    node.synced_at = sync.at;
+                    *synced = content.filter(|_| node.written_at > sync.at);
+                }
+                Content::File { .. } => {}
+            }
+        }
+        if !directories.is_empty() {
+            self.store_names(|change| change.at < sync.at && change.names.iter().any(|((parent, _), _)| directories.contains(parent)));
+        }
+    }
+
+    /// Stores the chosen changes of names, and the earlier ones on which they rest.
+    fn store_names(&mut self, mut is_chosen: impl FnMut(&Change) -> bool) {
+        let mut needed: BTreeSet<Name> = BTreeSet::new();
+        let mut stored = Vec::new();
+        for change in std::mem::take(&mut self.unsynced).into_iter().rev() {
+            if is_chosen(&change) || change.names.iter().any(|(name, _)| needed.contains(name)) {
+                needed.extend(change.names.iter().map(|(name, _)| name.clone()));
+                stored.push(change);
+            } else {
+                self.unsynced.push(change);
+            }
+        }
+        self.unsynced.reverse();
+        for ((parent, name), target) in stored.into_iter().rev().flat_map(|change| change.names) {
+            if let Content::Directory(names) = &mut self.nodes[parent].content {
+                match target {
+                    Some(inode) => names.insert(name, inode),
+                    None => names.remove(&name),
+                };
+            }
+        }
+    }
+
+    /// Loses a random part of what was not synced. No process may have the disk open.
+    pub(super) fn cut_power(&mut self, random: &mut Random) -> io::Result<()> {
+        // A journaling file system usually has the names before the content.
+        let names_kept_of_4 = [0, 2, 3, 4, 4][random.below(5) as usize];
+        let loses_all_content = random.one_in(3);
+        self.store_names(|_| random.below(4) < names_kept_of_4);
+        let mut image = Image::default();
+        let mut open = vec![(PathBuf::new(), 0)];
+        while let Some((path, inode)) = open.pop() {
+            let content = match &self.nodes[inode].content {
+                Content::Directory(names) => {
+                    open.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
+                    None
+                }
+                Content::File { real, synced: None } => Some(read_all(real)?),
+                Content::File { synced: Some(synced), .. } if loses_all_content => Some(synced.clone()),
+                Content::File { real, synced: Some(synced) } => Some(torn(synced, read_all(real)?, random)),
+            };
+            if inode != 0 {
+                image.0.insert(path, (content, self.nodes[inode].modified_ns));
+            }
+        }
+        self.restore(&image)
+    }
+
+    /// Returns a copy of what a program sees now.
+    pub(crate) fn image(&self) -> io::Result<Image> {
+        let mut image = Image::default();
+        let mut open = vec![PathBuf::new()];
+        while let Some(directory) = open.pop() {
+            for entry in fs::read_dir(self.root.join(&directory))? {
+                let entry = entry?;
+                let path = directory.join(entry.file_name());
+                let content = if entry.file_type()?.is_dir() { None } else { Some(fs::read(entry.path())?) };
+                open.extend(content.is_none().then(|| path.clone()));
+                image.0.insert(path, (content, self.inode(&entry.path()).map_or(0, |inode| self.nodes[inode].modified_ns)));
+            }
+        }
+        Ok(image)
+    }
+
+    /// Replaces all content by an image, synced. No process may have the disk open.
+    pub(crate) fn restore(&mut self, image: &Image) -> io::Result<()> {
+        (self.nodes, self.by_real_inode, self.unsynced) = Default::default();
+        if self.root.exists() {
+            fs::remove_dir_all(&self.root)?;
+        }
+        fs::create_dir_all(&self.root)?;
+        self.adopt(&self.root.clone(), 0)?;
+        for (path, (content, modified_ns)) in &image.0 {
+            let path = self.root.join(path);
+            match content {
+                Some(content) => fs::write(&path, content)?,
+                None => fs::create_dir(&path)?,
+            }
+            self.created(&path, *modified_ns)?;
+        }
+        self.store_names(|_| true);
+        Ok(())
+    }
+}
+
+fn read_all(file: &File) -> io::Result<Vec<u8>> {
+    let mut content = vec![0; file.metadata()?.len() as usize];
+    file.read_exact_at(&mut content, 0)?;
+    Ok(content)
+}
+
+/// Returns a content between the synced one and the written one.
+fn torn(synced: &[u8], mut written: Vec<u8>, random: &mut Random) -> Vec<u8> {
+    match random.below(4) {
+        0 => synced.to_vec(),
+        1 => written,
+        2 => {
+            written.truncate(random.below(written.len() as u64 + 1) as usize / SECTOR * SECTOR);
+            written.extend(synced.iter().skip(written.len()));
+            written
+        }
+        // The new length with some of the sectors. Lost sectors beyond the old length are zero.
+        _ => {
+            let mut left = synced.to_vec();
+            left.resize(written.len(), 0);
+            for (sector, new) in left.chunks_mut(SECTOR).zip(written.chunks(SECTOR)) {
+                if random.one_in(2) {
+                    sector.copy_from_slice(new);
+                }
+            }
+            left
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(disk: &mut Disk, name: &str, content: &str) {
+        let path = disk.root.join(name);
+        if !path.exists() {
+            fs::write(&path, "").expect("created");
+            disk.created(&path, 0).expect("noted");
+        }
+        disk.will_write(disk.inode(&path).expect("known"), 0).expect("noted");
+        fs::write(path, content).expect("written");
+    }
+
+    fn begin_sync(disk: &mut Disk, name: &str) -> Sync {
+        disk.begin_sync(disk.inode(&disk.root.join(name))).expect("read")
+    }
+
+    fn sync(disk: &mut Disk, name: &str) {
+        let sync = begin_sync(disk, name);
+        disk.end_sync(sync);
+    }
+
+    fn rename(disk: &mut Disk, from: &str, to: &str) {
+        let (from, to) = (disk.root.join(from), disk.root.join(to));
+        fs::rename(&from, &to).expect("renamed");
+        disk.renamed(&from, &to).expect("noted");
+    }
+
+    /// Returns all that a power cut after `work` can leave.
+    fn outcomes(work: impl Fn(&mut Disk)) -> Vec<String> {
+        let outcome = |seed| {
+            let folder = tempfile::tempdir().expect("a directory");
+            let mut disk = Disk::new(folder.path().join("disk")).expect("a disk");
+            work(&mut disk);
+            disk.cut_power(&mut Random::new(seed)).expect("cut");
+            let file = |(path, (content, _)): (PathBuf, (Option<Vec<u8>>, u64))| {
+                format!("{}={}", path.display(), String::from_utf8_lossy(&content.unwrap_or_default()))
+            };
+            disk.image().expect("read").0.into_iter().map(file).collect::<Vec<_>>().join(" ")
+        };
+        (0..200).map(outcome).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    #[test]
+    fn content_and_name_each_need_their_sync() {
+        let synced = |names: &'static [&str]| {
+            outcomes(move |disk| {
+                write(disk, "a", "1");
+                names.iter().for_each(|name| sync(disk, name));
+            })
+        };
+        assert_eq!(synced(&["a", ""]), ["a=1"]);
+        assert_eq!(synced(&["a"]), ["", "a=1"]);
+        assert_eq!(synced(&[""]), ["a=", "a=\0", "a=1"]);
+    }
+
+    #[test]
+    fn a_sync_does_not_cover_what_is_written_while_it_runs() {
+        let found = outcomes(|disk| {
+            write(disk, "a", "1");
+            sync(disk, "");
+            let running = begin_sync(disk, "a");
+            write(disk, "a", "2");
+            disk.end_sync(running);
+        });
+        assert_eq!(found, ["a=1", "a=2"]);
+    }
+
+    #[test]
+    fn names_arrive_in_any_order_but_a_renamed_file_is_not_overwritten() {
+        let found = outcomes(|disk| {
+            write(disk, "a", "old");
+            ["a", ""].iter().for_each(|name| sync(disk, name));
+            rename(disk, "a", "b");
+            write(disk, "a", "");
+            write(disk, "c", "");
+        });
+        assert_eq!(found, ["a= b=old", "a= b=old c=", "a=old", "a=old c=", "b=old", "b=old c="]);
+    }
+}

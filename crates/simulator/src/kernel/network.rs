@@ -1,0 +1,277 @@
+//! TCP between the simulated hosts. No byte of it reaches a real socket.
+//!
+//! A connection delivers in order and loses nothing, as TCP does. A cut link holds segments back
+//! until it heals, and a stalled connection until its time is over, which may be never. A host
+//! without power says nothing; when it is back, it resets the connections that it no longer knows.
+//! Buffers have no limit.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use nix::libc;
+use ottla_wire::common::random::Random;
+
+/// The last byte of a host's address.
+pub(crate) type Host = u8;
+pub(crate) type SocketId = usize;
+
+pub(crate) fn address_of(host: Host) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 1, host)
+}
+
+enum Segment {
+    Connect(SocketAddrV4),
+    Accepted,
+    Data(Vec<u8>),
+    End,
+    Reset,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    New,
+    Listening,
+    Connecting,
+    Connected,
+    Failed,
+    Closed,
+}
+
+pub(super) struct Socket {
+    host: Host,
+    state: State,
+    pub(super) local: SocketAddrV4,
+    pub(super) remote: Option<SocketAddrV4>,
+    pub(super) peer: Option<SocketId>,
+    /// The socket was accepted, so it answers requests.
+    pub(super) is_server: bool,
+    pub(super) error: i32,
+    pub(super) backlog: VecDeque<SocketId>,
+    pub(super) received: VecDeque<u8>,
+    has_end: bool,
+    under_way: VecDeque<(u64, Segment)>,
+    stalled_until_ns: u64,
+}
+
+impl Socket {
+    pub(super) fn is_connected(&self) -> bool {
+        self.state == State::Connected
+    }
+
+    /// Returns whether nothing more will arrive.
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_end || self.state == State::Failed
+    }
+
+    /// Returns the events of `epoll` that hold now.
+    pub(super) fn readiness(&self) -> u32 {
+        let only_if = |holds: bool, events: i32| if holds { events as u32 } else { 0 };
+        only_if(!self.received.is_empty() || !self.backlog.is_empty(), libc::EPOLLIN)
+            | only_if(self.is_connected(), libc::EPOLLOUT)
+            | only_if(self.has_ended(), libc::EPOLLIN | libc::EPOLLRDHUP)
+            | only_if(self.state == State::Failed, libc::EPOLLOUT | libc::EPOLLHUP)
+            | only_if(self.error != 0, libc::EPOLLERR)
+    }
+}
+
+/// An open connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Connection {
+    pub(crate) client: SocketId,
+    pub(crate) server: SocketId,
+    pub(crate) from: Host,
+    pub(crate) to: Host,
+    pub(crate) port: u16,
+}
+
+pub(crate) struct Network {
+    pub(super) sockets: Vec<Socket>,
+    listeners: BTreeMap<SocketAddrV4, SocketId>,
+    /// The sockets that have segments under way.
+    sending: BTreeSet<SocketId>,
+    /// The sockets whose readiness may have grown.
+    pub(super) changed: Vec<SocketId>,
+    /// Nothing passes from the first host to the second.
+    pub(crate) cut: BTreeSet<(Host, Host)>,
+    /// A firewall refuses new connections from the first host to the second.
+    pub(crate) rejecting: BTreeSet<(Host, Host)>,
+    pub(super) powerless: BTreeSet<Host>,
+    pub(crate) max_latency_ns: u64,
+    random: Random,
+}
+
+impl Network {
+    pub(super) fn new(random: Random) -> Network {
+        let (sockets, listeners, sending, changed, cut, rejecting, powerless) = Default::default();
+        Network { sockets, listeners, sending, changed, cut, rejecting, powerless, max_latency_ns: 1_000_000, random }
+    }
+
+    pub(super) fn open(&mut self, host: Host) -> SocketId {
+        let local = SocketAddrV4::new(address_of(host), 32768 + (self.sockets.len() % 28000) as u16);
+        let (remote, peer, is_server, error, backlog, received, has_end, under_way, stalled_until_ns) = Default::default();
+        let state = State::New;
+        let socket = Socket { host, state, local, remote, peer, is_server, error, backlog, received, has_end, under_way, stalled_until_ns };
+        self.sockets.push(socket);
+        self.sockets.len() - 1
+    }
+
+    /// Returns two sockets that are connected without a network between them.
+    pub(super) fn open_pair(&mut self, host: Host) -> [SocketId; 2] {
+        let pair = [self.open(host), self.open(host)];
+        for (own, other) in [(pair[0], pair[1]), (pair[1], pair[0])] {
+            (self.sockets[own].state, self.sockets[own].peer) = (State::Connected, Some(other));
+        }
+        pair
+    }
+
+    pub(super) fn bind(&mut self, id: SocketId, address: SocketAddrV4) -> Result<(), i32> {
+        let socket = &mut self.sockets[id];
+        let local = SocketAddrV4::new(*socket.local.ip(), if address.port() == 0 { socket.local.port() } else { address.port() });
+        if !address.ip().is_unspecified() && address.ip() != local.ip() {
+            return Err(libc::EADDRNOTAVAIL);
+        }
+        if self.listeners.contains_key(&local) {
+            return Err(libc::EADDRINUSE);
+        }
+        socket.local = local;
+        Ok(())
+    }
+
+    pub(super) fn listen(&mut self, id: SocketId) {
+        self.sockets[id].state = State::Listening;
+        self.listeners.insert(self.sockets[id].local, id);
+    }
+
+    pub(super) fn connect(&mut self, id: SocketId, to: SocketAddrV4, now_ns: u64) {
+        (self.sockets[id].state, self.sockets[id].remote) = (State::Connecting, Some(to));
+        self.transmit(id, Segment::Connect(to), now_ns);
+    }
+
+    pub(super) fn send(&mut self, id: SocketId, mut bytes: Vec<u8>, now_ns: u64) {
+        if bytes.len() > 1 && self.random.one_in(32) {
+            let rest = bytes.split_off(1 + self.random.below(bytes.len() as u64 - 1) as usize);
+            self.transmit(id, Segment::Data(std::mem::replace(&mut bytes, rest)), now_ns);
+        }
+        self.transmit(id, Segment::Data(bytes), now_ns);
+    }
+
+    pub(super) fn shut_down(&mut self, id: SocketId, now_ns: u64) {
+        if self.sockets[id].is_connected() {
+            self.transmit(id, Segment::End, now_ns);
+        }
+    }
+
+    pub(super) fn close(&mut self, id: SocketId, now_ns: u64) {
+        let socket = &mut self.sockets[id];
+        let has_unread = !std::mem::take(&mut socket.received).is_empty();
+        match std::mem::replace(&mut socket.state, State::Closed) {
+            State::Listening => {
+                self.listeners.remove(&socket.local);
+                std::mem::take(&mut socket.backlog).into_iter().for_each(|waiting| self.close(waiting, now_ns));
+            }
+            State::Connected => self.transmit(id, if has_unread { Segment::Reset } else { Segment::End }, now_ns),
+            State::Connecting => socket.under_way.clear(),
+            State::New | State::Failed | State::Closed => {}
+        }
+    }
+
+    /// Forgets what a host was about to send. Its sockets are closed already.
+    pub(super) fn cut_power(&mut self, host: Host) {
+        self.powerless.insert(host);
+        self.sockets.iter_mut().filter(|socket| socket.host == host).for_each(|socket| socket.under_way.clear());
+    }
+
+    pub(crate) fn connections(&self) -> Vec<Connection> {
+        let accepted = self.sockets.iter().enumerate().filter(|(_, socket)| socket.is_server && socket.is_connected());
+        let connection = |(server, socket): (SocketId, &Socket)| {
+            let client = socket.peer.filter(|&client| self.sockets[client].is_connected())?;
+            Some(Connection { client, server, from: self.sockets[client].host, to: socket.host, port: socket.local.port() })
+        };
+        accepted.filter_map(connection).collect()
+    }
+
+    /// Holds back what a socket sends.
+    pub(crate) fn stall(&mut self, id: SocketId, until_ns: u64) {
+        self.sockets[id].stalled_until_ns = until_ns;
+    }
+
+    /// Breaks a connection, and loses what is under way.
+    pub(crate) fn reset(&mut self, connection: Connection) {
+        for id in [connection.client, connection.server] {
+            self.sockets[id].under_way.clear();
+            self.fail(id, libc::ECONNRESET);
+        }
+    }
+
+    fn fail(&mut self, id: SocketId, error: i32) {
+        if matches!(self.sockets[id].state, State::Connecting | State::Connected) {
+            (self.sockets[id].state, self.sockets[id].error) = (State::Failed, error);
+            self.changed.push(id);
+        }
+    }
+
+    fn transmit(&mut self, id: SocketId, segment: Segment, now_ns: u64) {
+        // Whole steps let segments arrive together, which saves wake-ups.
+        const STEP_NS: u64 = 100_000;
+        let arrives_ns = (now_ns + self.random.below(self.max_latency_ns)).next_multiple_of(STEP_NS);
+        self.sockets[id].under_way.push_back((arrives_ns, segment));
+        self.sending.insert(id);
+    }
+
+    /// Returns when the next segment of a socket arrives, unless something holds it back for now.
+    fn next_of(&self, id: SocketId) -> Option<u64> {
+        let socket = &self.sockets[id];
+        let (arrives_ns, _) = socket.under_way.front()?;
+        let to = socket.remote.map_or(socket.host, |remote| remote.ip().octets()[3]);
+        let passes = !self.cut.contains(&(socket.host, to)) && !self.powerless.contains(&to) && socket.stalled_until_ns != u64::MAX;
+        passes.then_some(socket.stalled_until_ns.max(*arrives_ns))
+    }
+
+    pub(super) fn next_arrival_ns(&self) -> Option<u64> {
+        self.sending.iter().filter_map(|&id| self.next_of(id)).min()
+    }
+
+    pub(super) fn deliver(&mut self, now_ns: u64) {
+        for id in self.sending.clone() {
+            while self.next_of(id).is_some_and(|arrives_ns| arrives_ns <= now_ns)
+                && let Some((_, segment)) = self.sockets[id].under_way.pop_front()
+            {
+                self.arrive(id, segment, now_ns);
+            }
+            if self.sockets[id].under_way.is_empty() || self.sockets[id].stalled_until_ns == u64::MAX {
+                self.sending.remove(&id);
+            }
+        }
+    }
+
+    fn arrive(&mut self, from: SocketId, segment: Segment, now_ns: u64) {
+        if let Segment::Connect(address) = segment {
+            return self.accept(from, address, now_ns);
+        }
+        let Some(to) = self.sockets[from].peer else { return };
+        let socket = &mut self.sockets[to];
+        match (segment, socket.state) {
+            (Segment::Reset, _) => self.fail(to, libc::ECONNRESET),
+            (Segment::Accepted, State::Connecting) => socket.state = State::Connected,
+            (Segment::Data(bytes), State::Connected) => socket.received.extend(bytes),
+            (Segment::End, State::Connected) => socket.has_end = true,
+            _ => self.transmit(to, Segment::Reset, now_ns),
+        }
+        self.changed.push(to);
+    }
+
+    fn accept(&mut self, client: SocketId, address: SocketAddrV4, now_ns: u64) {
+        let (from, to) = (self.sockets[client].host, address.ip().octets()[3]);
+        let Some(&listener) = self.listeners.get(&address).filter(|_| !self.rejecting.contains(&(from, to))) else {
+            return self.fail(client, libc::ECONNREFUSED);
+        };
+        let (server, remote) = (self.open(to), self.sockets[client].local);
+        let socket = &mut self.sockets[server];
+        (socket.state, socket.local, socket.remote) = (State::Connected, address, Some(remote));
+        (socket.peer, socket.is_server) = (Some(client), true);
+        self.sockets[client].peer = Some(server);
+        self.sockets[listener].backlog.push_back(server);
+        self.changed.push(listener);
+        self.transmit(server, Segment::Accepted, now_ns);
+    }
+}

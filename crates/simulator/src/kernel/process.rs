@@ -1,0 +1,113 @@
+//! What the kernel knows of a process: its threads and its descriptors.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use nix::sys::signal::Signal;
+
+use super::disk::{Inode, Sync};
+use super::network::{Host, SocketId};
+use super::tracee::{Registers, Tracee};
+use super::vdso::Clock;
+
+pub(crate) type ProcessId = usize;
+pub(crate) type DiskId = usize;
+
+/// What a descriptor stands for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Descriptor {
+    Socket(SocketId),
+    /// An `epoll` instance, by its number in the process.
+    Poller(usize),
+    /// An `eventfd`, by its first descriptor.
+    Waker(i32),
+    /// A file or directory on a simulated disk, with the path by which it was opened.
+    Stored(DiskId, Inode, PathBuf),
+    /// Any other file, such as a library.
+    Other,
+}
+
+/// What a thread does when it has its next turn.
+pub(super) enum Next {
+    /// It runs on from where it is.
+    Run,
+    /// It returns this from its system call.
+    Return(i64),
+    /// It begins its system call, or tries it again.
+    Call,
+    /// It takes the events of `epoll`, even if there are none.
+    TakeEvents,
+    EndSync(DiskId, Sync),
+    Handle(Signal),
+}
+
+/// What ends the wait of a thread before its deadline.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    Futex { address: u64, value: u32 },
+    Poller(usize),
+    Disk(DiskId),
+    Time,
+}
+
+pub(super) struct Thread {
+    pub(super) tracee: Tracee,
+    /// The registers at its current system call.
+    pub(super) registers: Registers,
+    pub(super) next: Next,
+    /// What it waits for, and until when.
+    pub(super) wait: Option<(Wait, u64)>,
+}
+
+/// An `epoll` instance. Tokio asks only for edges, so an event is reported once.
+#[derive(Default)]
+pub(super) struct Poller {
+    pub(super) tokens: Vec<(Descriptor, u64)>,
+    pub(super) edges: Vec<Descriptor>,
+}
+
+pub(super) struct Process {
+    pub(super) host: Host,
+    pub(super) directory: PathBuf,
+    pub(super) first_thread: Tracee,
+    pub(super) threads: Vec<Thread>,
+    pub(super) clock: Clock,
+    pub(super) descriptors: BTreeMap<i32, Descriptor>,
+    pub(super) pollers: Vec<Poller>,
+    pub(super) is_paused: bool,
+    pub(super) pending_signal: Option<Signal>,
+    /// The unfinished lines of standard output and standard error.
+    pub(super) output: [Vec<u8>; 2],
+}
+
+impl Process {
+    /// Ends the waits that `chosen` picks, `most` at most, and returns their number.
+    pub(super) fn wake(&mut self, most: usize, chosen: impl Fn(Wait) -> bool) -> usize {
+        let waiting = self.threads.iter_mut().filter(|thread| thread.wait.is_some_and(|(wait, _)| chosen(wait)));
+        let wake = |thread: &mut Thread| {
+            if let Some((Wait::Futex { .. }, _)) = thread.wait.take() {
+                thread.next = Next::Return(0);
+            }
+        };
+        waiting.take(most).map(wake).count()
+    }
+
+    /// Tells the pollers that watch a descriptor that it has news.
+    pub(super) fn signal_edge(&mut self, source: &Descriptor) {
+        for index in 0..self.pollers.len() {
+            let poller = &mut self.pollers[index];
+            if poller.tokens.iter().any(|(watched, _)| watched == source) {
+                if !poller.edges.contains(source) {
+                    poller.edges.push(source.clone());
+                }
+                self.wake(1, |wait| wait == Wait::Poller(index));
+            }
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.first_thread.kill(self.threads.iter().map(|thread| thread.tracee));
+    }
+}

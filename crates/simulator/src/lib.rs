@@ -1,0 +1,31 @@
+//! Runs a cluster of unmodified `ottla` processes, with ottla's tools and clients, on simulated
+//! time, sockets and disks, under faults that a seed chooses. `docs/simulator.md` is its manual.
+//!
+//! | Module | Holds |
+//! |---|---|
+//! | `kernel` | threads, time, TCP and disks, below the system calls |
+//! | `plan`, `machine`, `world` | the cluster, and the loop that runs it |
+//! | `load`, `operator` | what clients and an operator do |
+//! | `faults`, `ambush` | what goes wrong |
+//! | `witness`, `endings` | what must hold |
+//! | `history`, `runs` | the course of one history, and of many |
+
+// The kernel knows the registers and system calls of one kind of processor.
+#![cfg(target_arch = "x86_64")]
+
+mod ambush;
+mod command_line;
+mod endings;
+mod faults;
+mod history;
+mod kernel;
+mod load;
+mod machine;
+mod operator;
+mod plan;
+mod runs;
+mod violation;
+mod witness;
+mod world;
+
+pub use command_line::run;

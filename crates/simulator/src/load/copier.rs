@@ -1,0 +1,75 @@
+//! Copies one topic to another exactly once, as a stream application does. It sometimes aborts,
+//! and sometimes works on its records for longer than its session lasts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_client::consumer::{Consumer, ConsumerRecord, OffsetAndMetadata};
+use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord, TransactionError};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::{INPUT, OUTPUT, Report, Task, pause};
+
+pub(super) async fn copy(task: &Task, number: u8) -> Result<()> {
+    let mut random = Random::from_entropy();
+    let id = format!("copier-{number}");
+    let properties =
+        [("transactional.id", &*id), ("transaction.timeout.ms", "15000"), ("delivery.timeout.ms", "5000"), ("max.block.ms", "10000")];
+    let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
+    producer.init_transactions().await?;
+    let consumer = Consumer::new(&task.consumer_config(Some("copiers"))?).await?;
+    consumer.subscribe([INPUT])?;
+    for attempt in 0.. {
+        let records = consumer.poll(Duration::from_secs(1)).await?;
+        if records.is_empty() {
+            continue;
+        }
+        let work_ms = if random.one_in(12) { 7000 } else { 600 };
+        pause(&mut random, work_ms).await;
+        let name = format!("{}-{attempt}", task.name);
+        producer.begin_transaction()?;
+        let outcome = match write(&producer, &consumer, &records, &name).await? {
+            Ok(()) if random.one_in(8) => Ok(false),
+            Ok(()) => producer.commit_transaction().await.map(|()| true),
+            Err(error) => Err(error),
+        };
+        let is_committed = match outcome {
+            Err(ClientError::Transaction(TransactionError::Abortable(_))) => false,
+            other => other?,
+        };
+        if !is_committed {
+            producer.abort_transaction().await?;
+            rewind(&consumer).await?;
+        }
+        Report::TransactionEnded { name, is_committed, records: records.len() }.print();
+    }
+    Ok(())
+}
+
+/// Adds the records and the offsets after them to the open transaction.
+async fn write(producer: &Producer, consumer: &Consumer, records: &[ConsumerRecord], name: &str) -> Result<Result<(), ClientError>> {
+    let mut offsets = BTreeMap::new();
+    for record in records {
+        let (partition, key, value) = (Some(record.partition), Some(name.as_bytes()), record.value.as_deref());
+        if let Err(error) = producer.send(ProducerRecord { topic: OUTPUT, partition, key, value, ..Default::default() }).await {
+            return Ok(Err(error));
+        }
+        let next = OffsetAndMetadata { leader_epoch: record.leader_epoch, ..OffsetAndMetadata::from(record.offset + 1) };
+        offsets.insert(TopicPartition::new(INPUT, record.partition), next);
+    }
+    Ok(producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata()?).await)
+}
+
+async fn rewind(consumer: &Consumer) -> Result<()> {
+    let assigned = consumer.assignment();
+    let mut committed = consumer.committed(&assigned).await?;
+    for partition in assigned {
+        match committed.remove(&partition) {
+            Some(offset) => consumer.seek(&partition, offset)?,
+            None => consumer.seek_to_beginning(&[partition])?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! The clients of a history. Each is a process of this program, built on the client that ships,
+//! and prints a [`Report`] for all that a broker tells it.
+
+mod copier;
+mod reader;
+mod writer;
+
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::random::Random;
+use serde::{Deserialize, Serialize};
+
+/// The topic that the copiers read, and the one that they write in transactions. The operator
+/// removes no record from either.
+pub(crate) const INPUT: &str = "input";
+pub(crate) const OUTPUT: &str = "output";
+
+/// What a client is to do.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Task {
+    pub(crate) role: Role,
+    /// No other process of the history has this name.
+    pub(crate) name: String,
+    pub(crate) servers: String,
+    /// Each with its number of partitions.
+    pub(crate) topics: Vec<(String, i32)>,
+    pub(crate) group_protocol: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Role {
+    /// Writes to all topics with idempotent producers.
+    Writer,
+    /// Reads all topics in a group, and commits.
+    Reader,
+    /// Copies [`INPUT`] to [`OUTPUT`] exactly once, under the transactional ID with this number.
+    Copier(u8),
+    /// Reads all topics from their beginning to their end, and exits.
+    Auditor,
+}
+
+/// A record's place.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Report {
+    /// The offset is -1 if the broker no longer knew it.
+    Acknowledged {
+        place: Place,
+        value: String,
+    },
+    Read {
+        place: Place,
+        value: String,
+    },
+    /// The reader's group has committed this offset.
+    Committed(Place),
+    /// The records of a transaction have its name as their key.
+    TransactionEnded {
+        name: String,
+        is_committed: bool,
+        records: usize,
+    },
+}
+
+impl Report {
+    fn print(&self) {
+        let mut line = serde_json::to_vec(self).expect("a report is JSON");
+        line.push(b'\n');
+        std::io::stdout().write_all(&line).expect("the simulator reads all output");
+    }
+}
+
+impl Task {
+    fn config(&self, kind: ClientKind, properties: &[(&str, &str)]) -> Result<ClientConfig> {
+        let usual = [
+            ("request.timeout.ms", "3000"),
+            ("metadata.max.age.ms", "5000"),
+            ("socket.connection.setup.timeout.ms", "2000"),
+            ("socket.connection.setup.timeout.max.ms", "4000"),
+        ];
+        let builder = ClientConfig::builder(kind).flag("bootstrap.servers", &self.servers).property("client.id", &self.name);
+        Ok(usual.iter().chain(properties).fold(builder, |builder, (key, value)| builder.property(*key, *value)).build()?)
+    }
+
+    fn consumer_config(&self, group: Option<&str>) -> Result<ClientConfig> {
+        let mut properties = vec![
+            ("enable.auto.commit", "false"),
+            ("auto.offset.reset", "earliest"),
+            ("isolation.level", "read_committed"),
+            ("allow.auto.create.topics", "false"),
+            ("default.api.timeout.ms", "10000"),
+        ];
+        if let Some(group) = group {
+            properties.extend([("group.id", group), ("group.protocol", &self.group_protocol), ("max.poll.interval.ms", "10000")]);
+            if self.group_protocol == "classic" {
+                properties.extend([("session.timeout.ms", "4000"), ("heartbeat.interval.ms", "1000")]);
+            }
+        }
+        self.config(ClientKind::Consumer, &properties)
+    }
+
+    /// Runs the client. It ends with an error where an application would start again.
+    pub(crate) fn run(self) -> Result<()> {
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            match self.role {
+                Role::Writer => writer::write(self).await,
+                Role::Reader => reader::read(&self).await,
+                Role::Copier(number) => copier::copy(&self, number).await,
+                Role::Auditor => reader::audit(&self).await,
+            }
+        })
+    }
+}
+
+async fn pause(random: &mut Random, max_ms: u64) {
+    tokio::time::sleep(Duration::from_millis(random.below(max_ms))).await;
+}
+
+fn text(value: Option<&[u8]>) -> String {
+    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
+}

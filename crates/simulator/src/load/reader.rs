@@ -1,0 +1,52 @@
+//! Reads committed records: as they come, or once from the beginning.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_client::consumer::{Consumer, ConsumerRecord};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::{Place, Report, Task, pause, text};
+
+fn place(record: &ConsumerRecord) -> Place {
+    Place { topic: record.topic.to_string(), partition: record.partition, offset: record.offset }
+}
+
+async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
+    let records = consumer.poll(Duration::from_millis(500)).await?;
+    for record in &records {
+        Report::Read { place: place(record), value: text(record.value.as_deref()) }.print();
+    }
+    Ok(records)
+}
+
+pub(super) async fn read(task: &Task) -> Result<()> {
+    let mut random = Random::from_entropy();
+    let consumer = Consumer::new(&task.consumer_config(Some("readers"))?).await?;
+    consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
+    loop {
+        let records = poll(&consumer).await?;
+        let assigned = consumer.assignment();
+        if !records.is_empty() && random.one_in(2) && consumer.commit_sync().await.is_ok() && consumer.assignment() == assigned {
+            for last in records.chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition)).filter_map(<[_]>::last) {
+                Report::Committed(Place { offset: last.offset + 1, ..place(last) }).print();
+            }
+        }
+        pause(&mut random, 1000).await;
+    }
+}
+
+pub(super) async fn audit(task: &Task) -> Result<()> {
+    let consumer = Consumer::new(&task.consumer_config(None)?).await?;
+    let all = task.topics.iter().flat_map(|(topic, count)| (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index)));
+    let partitions: Vec<TopicPartition> = all.collect();
+    consumer.assign(partitions.clone());
+    for (partition, end) in consumer.end_offsets(&partitions).await {
+        let end = end?.offset;
+        while consumer.position(&partition).await? < end {
+            poll(&consumer).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! Writes numbered records in bursts, so that several batches of a partition are under way at once.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_client::producer::RecordMetadata;
+use ottla_client::{ClientKind, Producer, ProducerRecord};
+use ottla_wire::common::random::Random;
+use tokio::task::JoinSet;
+
+use super::{OUTPUT, Place, Report, Task, pause};
+
+pub(super) async fn write(task: Task) -> Result<()> {
+    let mut writers = JoinSet::new();
+    for (topic, partitions) in task.topics.iter().filter(|(topic, _)| topic != OUTPUT) {
+        writers.spawn(write_topic(task.clone(), topic.clone(), *partitions));
+    }
+    writers.join_next().await.transpose()?.unwrap_or(Ok(()))
+}
+
+async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
+    let mut random = Random::from_entropy();
+    let properties = [
+        ("linger.ms", "0"),
+        ("max.block.ms", "2000"),
+        // Each record makes a batch, or several do.
+        ("batch.size", ["1", "16384"][random.below(2) as usize]),
+        ("delivery.timeout.ms", ["4000", "20000"][random.below(2) as usize]),
+        ("compression.type", ["none", "none", "lz4", "snappy"][random.below(4) as usize]),
+    ];
+    let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
+    let mut number = 0;
+    loop {
+        let partition = random.below(partitions as u64) as i32;
+        for _ in 0..=random.below(3) {
+            number += 1;
+            let value = format!("{}-{number}", task.name);
+            // Compaction removes every other record, and so leaves gaps.
+            let key = if random.one_in(2) { "same" } else { &value };
+            let (key, bytes) = (Some(key.as_bytes()), Some(value.as_bytes()));
+            let record = ProducerRecord { topic: &topic, partition: Some(partition), key, value: bytes, ..Default::default() };
+            let (topic, value) = (topic.clone(), value.clone());
+            let report = move |result: Result<RecordMetadata, _>| {
+                if let Ok(RecordMetadata { offset, .. }) = result {
+                    Report::Acknowledged { place: Place { topic, partition, offset: offset.unwrap_or(-1) }, value }.print();
+                }
+            };
+            // A record that is not accepted is not promised either.
+            drop(producer.send_with(record, report).await);
+            tokio::time::sleep(Duration::from_millis(random.below(2))).await;
+        }
+        pause(&mut random, 1400).await;
+    }
+}

@@ -1,0 +1,23 @@
+//! The simulator's program; `lib.rs` is the map of its modules.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+#[cfg(target_arch = "x86_64")]
+use ottla_simulator::run;
+
+#[cfg(not(target_arch = "x86_64"))]
+fn run() -> anyhow::Result<bool> {
+    anyhow::bail!("the simulator runs only on x86-64")
+}
+
+fn main() -> ExitCode {
+    match run() {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "error: {error:#}");
+            ExitCode::from(2)
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! What an operator does with ottla's tools. Changes of the running cluster are not waited for, so
+//! that faults can meet them; they may fail.
+
+use anyhow::{Result, bail};
+use ottla_log::metadata::image::ConfigResource;
+use serde_json::{Value, json};
+
+use crate::kernel::ProcessId;
+use crate::kernel::network::Host;
+use crate::load::{INPUT, OUTPUT};
+use crate::machine::Machine;
+use crate::plan::{Topic, pick};
+use crate::world::World;
+
+/// How a controller of a dynamic quorum is formatted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    Founding,
+    Joining,
+    Standalone,
+}
+
+/// Returns whether the operator may remove records of a topic.
+pub(crate) fn is_disposable(topic: &str) -> bool {
+    topic != INPUT && topic != OUTPUT && !topic.starts_with("__")
+}
+
+impl World<'_> {
+    /// Adds a machine with formatted disks, and returns its place.
+    pub(crate) fn add_machine(&mut self, host: Host, node_id: Host) -> Result<usize> {
+        let is_broker = self.plan.brokers.contains(&node_id);
+        let first = usize::from(is_broker && self.plan.has_metadata_disk);
+        let data_disks: Vec<usize> = (first..first + if is_broker { self.plan.data_disks } else { 1 }).collect();
+        let directory = self.root.join(format!("host{host}"));
+        let disks = (0..first + data_disks.len()).map(|place| self.kernel.add_disk(directory.join(format!("disk{place}"))));
+        let disks = disks.collect::<Result<_>>()?;
+        let (life, starts_at_ns, lacks_disk, is_misformatted, is_retired) = Default::default();
+        self.machines.push(Machine {
+            host,
+            node_id,
+            directory,
+            disks,
+            data_disks,
+            life,
+            starts_at_ns,
+            lacks_disk,
+            is_misformatted,
+            is_retired,
+        });
+        let index = self.machines.len() - 1;
+        self.configure(index)?;
+        self.format(index, Format::Founding)?;
+        Ok(index)
+    }
+
+    /// Writes a machine's `server.properties`.
+    pub(crate) fn configure(&self, index: usize) -> Result<()> {
+        let machine = &self.machines[index];
+        let log_dirs: Vec<String> = machine.data_disks.iter().map(|&place| Machine::log_dir(place)).collect();
+        let properties = self.plan.properties(machine.node_id, machine.host, &log_dirs, &Machine::log_dir(0));
+        Ok(std::fs::write(machine.directory.join("server.properties"), properties)?)
+    }
+
+    /// Formats the empty disks of a machine.
+    pub(crate) fn format(&mut self, index: usize, format: Format) -> Result<()> {
+        let machine = &self.machines[index];
+        let mut command = format!("storage format --ignore-formatted --config server.properties --cluster-id={}", self.plan.cluster_id);
+        command.extend(self.plan.features.iter().map(|feature| format!(" --feature {feature}")));
+        if self.plan.dynamic_quorum.is_some() && self.plan.controllers.contains(&machine.node_id) {
+            command += &match format {
+                Format::Founding => format!(" --initial-controllers {}", self.plan.voters()),
+                Format::Joining => " --no-initial-controllers".to_owned(),
+                Format::Standalone => " --standalone".to_owned(),
+            };
+        }
+        let tool = self.tool(machine.directory.clone(), &command)?;
+        if let Some(output) = self.failure_of(tool)? {
+            bail!("a machine cannot be formatted: {output}");
+        }
+        Ok(())
+    }
+
+    /// Starts a tool that talks to the cluster.
+    fn ask(&mut self, tool: &str, options: &str) -> Result<ProcessId> {
+        let servers = self.bootstrap_servers();
+        self.tool(self.root.clone(), &format!("{tool} --bootstrap-server {servers} {options}"))
+    }
+
+    /// Writes a file for a tool, and returns its name.
+    fn file(&self, partition: Value) -> Result<String> {
+        let name = format!("{}.json", self.tools.len());
+        std::fs::write(self.root.join(&name), json!({ "version": 1, "partitions": [partition] }).to_string())?;
+        Ok(name)
+    }
+
+    pub(crate) fn create(&mut self, topic: &Topic) -> Result<ProcessId> {
+        let Topic { name, partitions, replication_factor, config } = topic;
+        let config = config.map_or(String::new(), |config| format!(" --config {config}"));
+        self.ask("topics", &format!("--create --topic {name} --partitions {partitions} --replication-factor {replication_factor}{config}"))
+    }
+
+    pub(crate) fn delete(&mut self, topic: &str) -> Result<ProcessId> {
+        self.ask("topics", &format!("--delete --topic {topic}"))
+    }
+
+    /// Creates or deletes a topic with many partitions, which fills the metadata log.
+    pub(crate) fn churn(&mut self) -> Result<ProcessId> {
+        match self.witness.image().topics.topic("wide") {
+            Some(_) => self.delete("wide"),
+            None => self.create(&Topic { name: "wide", partitions: 20, replication_factor: 2, config: None }),
+        }
+    }
+
+    /// Sets a config of a topic, or removes it if it is set.
+    pub(crate) fn toggle(&mut self, topic: &str, name: &str, value: &str) -> Result<ProcessId> {
+        let change = match self.witness.image().configs.value(&ConfigResource::topic(topic), name) {
+            Some(_) => format!("--delete-config {name}"),
+            None => format!("--add-config {name}={value}"),
+        };
+        self.ask("configs", &format!("--alter --topic {topic} {change}"))
+    }
+
+    pub(crate) fn delete_records(&mut self, topic: &str, partition: i32) -> Result<()> {
+        if let Some(offset) = self.witness.image().topics.topic(topic).and_then(|it| self.witness.allow_deletion((it.id, partition))) {
+            let file = self.file(json!({ "topic": topic, "partition": partition, "offset": offset }))?;
+            self.ask("delete-records", &format!("--offset-json-file {file}"))?;
+        }
+        Ok(())
+    }
+
+    /// Gives a partition other replicas, or cancels the reassignment that runs.
+    pub(crate) fn reassign(&mut self, topic: &str, partition: i32, to: Host) -> Result<()> {
+        let image = self.witness.image();
+        let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
+        let mut replicas = self.plan.brokers.clone();
+        self.random.shuffle(&mut replicas);
+        replicas.sort_by_key(|&id| id != to);
+        replicas.truncate(if now.replicas.len() == 1 { 1 } else { pick(&mut self.random, &[2, 3, 3]) });
+        let file = self.file(json!({ "topic": topic, "partition": partition, "replicas": replicas }))?;
+        let action = if now.is_reassigning() { "--cancel" } else { "--execute --additional" };
+        self.ask("reassign-partitions", &format!("--reassignment-json-file {file} {action}")).map(drop)
+    }
+
+    /// Moves a machine's replica to another of its disks, and returns whether it has such a replica.
+    pub(crate) fn move_replica(&mut self, index: usize, topic: &str, partition: i32) -> Result<bool> {
+        let (image, machine) = (self.witness.image(), &self.machines[index]);
+        let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(false) };
+        let other = machine.log_dirs().into_iter().find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists());
+        let Some(other) = other.filter(|_| now.replicas.contains(&machine.id())) else { return Ok(false) };
+        let log_dirs: Vec<Value> = now.replicas.iter().map(|&id| if id == machine.id() { json!(other) } else { json!("any") }).collect();
+        let file = self.file(json!({ "topic": topic, "partition": partition, "replicas": now.replicas, "log_dirs": log_dirs }))?;
+        self.ask("reassign-partitions", &format!("--reassignment-json-file {file} --execute --additional"))?;
+        Ok(true)
+    }
+
+    pub(crate) fn elect(&mut self, is_unclean: bool) -> Result<ProcessId> {
+        self.witness.elects_uncleanly |= is_unclean;
+        let kind = if is_unclean { "unclean" } else { "preferred" };
+        self.ask("leader-election", &format!("--election-type {kind} --all-topic-partitions"))
+    }
+}

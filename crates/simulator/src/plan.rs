@@ -1,0 +1,156 @@
+//! The cluster of a history: its machines, their settings and the topics. The seed chooses among
+//! layouts and settings that people run. Intervals are shorter than Kafka's, in the same
+//! proportions, so that a history meets more of what happens at each.
+
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+
+use crate::kernel::network::{Host, address_of};
+use crate::load::{INPUT, OUTPUT};
+
+pub(crate) const BROKER_PORT: u16 = 9092;
+pub(crate) const CONTROLLER_PORT: u16 = 9093;
+
+pub(crate) fn pick<T: Clone>(random: &mut Random, choices: &[T]) -> T {
+    choices[random.below(choices.len() as u64) as usize].clone()
+}
+
+pub(crate) struct Topic {
+    pub(crate) name: &'static str,
+    pub(crate) partitions: i32,
+    pub(crate) replication_factor: u8,
+    pub(crate) config: Option<&'static str>,
+}
+
+pub(crate) const TOPICS: [Topic; 6] = [
+    Topic { name: INPUT, partitions: 2, replication_factor: 3, config: None },
+    Topic { name: OUTPUT, partitions: 2, replication_factor: 3, config: None },
+    Topic { name: "compacted", partitions: 1, replication_factor: 3, config: Some("cleanup.policy=compact") },
+    Topic { name: "synced", partitions: 1, replication_factor: 3, config: Some("flush.messages=1") },
+    Topic { name: "plain", partitions: 1, replication_factor: 3, config: None },
+    Topic { name: "single", partitions: 1, replication_factor: 1, config: None },
+];
+
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    pub(crate) cluster_id: Uuid,
+    /// The IDs of the nodes, which are their hosts too.
+    pub(crate) controllers: Vec<Host>,
+    pub(crate) brokers: Vec<Host>,
+    /// The directory IDs of the first voters, if the voters stand in the metadata log.
+    pub(crate) dynamic_quorum: Option<Vec<Uuid>>,
+    pub(crate) data_disks: usize,
+    pub(crate) has_metadata_disk: bool,
+    /// The features that are not at their default levels.
+    pub(crate) features: Vec<&'static str>,
+    pub(crate) syncs_all: bool,
+    /// The offset at which the topics begin.
+    pub(crate) first_offset: i64,
+    pub(crate) max_open_files: u64,
+    pub(crate) worker_threads: &'static str,
+    pub(crate) group_protocol: &'static str,
+    settings: Vec<(&'static str, u64)>,
+}
+
+impl Plan {
+    pub(crate) fn new(random: &mut Random) -> Plan {
+        let layouts: [(&[Host], &[Host]); 4] =
+            [(&[1, 2, 3], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3, 4]), (&[9], &[1, 2, 3]), (&[7, 8, 9], &[1, 2, 3])];
+        let (controllers, brokers) = pick(random, &layouts);
+        let checkpoint_ms = pick(random, &[3000, 20_000, 60_000]);
+        Plan {
+            cluster_id: Uuid::random(random),
+            dynamic_quorum: random.one_in(2).then(|| controllers.iter().map(|_| Uuid::random(random)).collect()),
+            controllers: controllers.to_vec(),
+            brokers: brokers.to_vec(),
+            data_disks: pick(random, &[1, 2, 2, 2]),
+            has_metadata_disk: !random.one_in(3),
+            features: ["eligible.leader.replicas.version=0", "transaction.version=1"].into_iter().filter(|_| random.one_in(3)).collect(),
+            syncs_all: random.one_in(5),
+            first_offset: pick(random, &[0, 0, 0, 0, (1 << 31) - 40, (1 << 32) - 40]),
+            max_open_files: pick(random, &[200, 4096]),
+            worker_threads: pick(random, &["1", "2"]),
+            group_protocol: pick(random, &["classic", "consumer"]),
+            settings: vec![
+                ("log.roll.ms", pick(random, &[1500, 5000, 15_000])),
+                ("log.flush.offset.checkpoint.interval.ms", checkpoint_ms),
+                ("log.flush.start.offset.checkpoint.interval.ms", checkpoint_ms),
+                ("replica.high.watermark.checkpoint.interval.ms", pick(random, &[2000, 5000])),
+                ("log.cleaner.backoff.ms", pick(random, &[3000, 8000, 15_000])),
+                ("metadata.log.max.record.bytes.between.snapshots", pick(random, &[1000, 4000])),
+                ("metadata.max.retention.bytes", pick(random, &[1, 1, 20_000])),
+                ("metadata.max.idle.interval.ms", pick(random, &[500, 2000])),
+                ("initial.broker.registration.timeout.ms", pick(random, &[8000, 20_000])),
+            ],
+        }
+    }
+
+    /// Returns the voters as `controller.quorum.voters` or `--initial-controllers` takes them.
+    pub(crate) fn voters(&self) -> String {
+        let voter = |(index, &id): (usize, &Host)| {
+            let directory = self.dynamic_quorum.as_ref().map_or(String::new(), |ids| format!(":{}", ids[index]));
+            format!("{id}@{}:{CONTROLLER_PORT}{directory}", address_of(id))
+        };
+        self.controllers.iter().enumerate().map(voter).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the `server.properties` of the node `id` on a host.
+    pub(crate) fn properties(&self, id: Host, host: Host, log_dirs: &[String], metadata_dir: &str) -> String {
+        let roles = [(&self.brokers, "broker", "PLAINTEXT", BROKER_PORT), (&self.controllers, "controller", "CONTROLLER", CONTROLLER_PORT)];
+        let roles: Vec<_> = roles.into_iter().filter(|(ids, ..)| ids.contains(&id)).collect();
+        let listeners: Vec<String> = roles.iter().map(|(_, _, name, port)| format!("{name}://{}:{port}", address_of(host))).collect();
+        let mut lines = vec![
+            format!("node.id={id}"),
+            format!("process.roles={}", roles.iter().map(|role| role.1).collect::<Vec<_>>().join(",")),
+            format!("listeners={}", listeners.join(",")),
+            format!("log.dirs={}", log_dirs.join(",")),
+            format!("metadata.log.dir={metadata_dir}"),
+        ];
+        if self.dynamic_quorum.is_some() {
+            lines.push(format!("controller.quorum.bootstrap.servers={}", servers(&self.controllers, CONTROLLER_PORT)));
+            lines.push(format!("controller.quorum.auto.join.enable={}", self.controllers.contains(&id)));
+        } else {
+            lines.push(format!("controller.quorum.voters={}", self.voters()));
+        }
+        lines.extend(self.syncs_all.then(|| "log.flush.interval.messages=1".to_owned()));
+        lines.extend(self.settings.iter().map(|(name, value)| format!("{name}={value}")));
+        lines.join("\n") + SETTINGS
+    }
+}
+
+pub(crate) fn servers(hosts: &[Host], port: u16) -> String {
+    hosts.iter().map(|&host| format!("{}:{port}", address_of(host))).collect::<Vec<_>>().join(",")
+}
+
+const SETTINGS: &str = "
+controller.listener.names=CONTROLLER
+auto.create.topics.enable=false
+min.insync.replicas=2
+offsets.topic.num.partitions=2
+offsets.topic.replication.factor=3
+transaction.state.log.num.partitions=1
+transaction.state.log.replication.factor=3
+transaction.state.log.min.isr=2
+transaction.abort.timed.out.transaction.cleanup.interval.ms=3000
+broker.heartbeat.interval.ms=800
+broker.session.timeout.ms=3600
+replica.lag.time.max.ms=8000
+replica.socket.timeout.ms=8000
+request.timeout.ms=8000
+socket.connection.setup.timeout.ms=3000
+socket.connection.setup.timeout.max.ms=8000
+leader.imbalance.check.interval.seconds=20
+log.dir.failure.timeout.ms=10000
+log.initial.task.delay.ms=1000
+log.retention.check.interval.ms=2000
+log.segment.delete.delay.ms=3000
+log.cleaner.dedupe.buffer.size=4194304
+log.cleaner.min.cleanable.ratio=0.1
+metadata.log.segment.ms=3000
+group.initial.rebalance.delay.ms=0
+group.min.session.timeout.ms=1000
+group.consumer.min.session.timeout.ms=4000
+group.consumer.session.timeout.ms=4000
+group.consumer.min.heartbeat.interval.ms=1000
+group.consumer.heartbeat.interval.ms=1000
+";

@@ -1,0 +1,123 @@
+//! Plays histories on each processor, and reports them.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::Pid;
+
+use crate::history;
+use crate::kernel::SECOND;
+use crate::violation::Violation;
+use crate::world::{Programs, World};
+
+pub(crate) struct Options {
+    pub(crate) programs: Programs,
+    pub(crate) first_seed: u64,
+    pub(crate) histories: u64,
+    /// No history begins after this time.
+    pub(crate) time_limit: Duration,
+    pub(crate) jobs: usize,
+    pub(crate) stops_at_failure: bool,
+    /// Each history is played twice, and must be the same.
+    pub(crate) repeats: bool,
+    /// Where the disks of the histories are left.
+    pub(crate) keep: Option<PathBuf>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Outcome {
+    /// The invariant that failed, and how.
+    failure: Option<(&'static str, String)>,
+    simulated_ns: u64,
+    calls: u64,
+    fingerprint: u64,
+    records: usize,
+    permitted_losses: usize,
+}
+
+fn play(seed: u64, options: &Options) -> Result<Outcome> {
+    // The disks are in memory if possible. Their paths are equally long in every run.
+    let memory = Path::new("/dev/shm");
+    let parent = options.keep.clone().unwrap_or_else(|| if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() });
+    let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
+    let mut world = World::new(seed, &options.programs, root.path());
+    let failure = history::play(&mut world, seed).err().map(|error| match error.downcast::<Violation>() {
+        Ok(Violation { invariant, detail }) => (invariant, detail),
+        Err(error) => ("the simulator failed", format!("{error:#}")),
+    });
+    Ok(Outcome {
+        failure,
+        simulated_ns: world.kernel.now_ns,
+        calls: world.kernel.calls,
+        fingerprint: world.kernel.fingerprint,
+        records: world.witness.committed_records(),
+        permitted_losses: world.witness.permitted_losses(),
+    })
+}
+
+/// Returns whether all histories passed.
+pub(crate) fn run(options: &Options) -> Result<bool> {
+    // The disks keep each of their files open.
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
+    let allowed = sched_getaffinity(Pid::from_raw(0))?;
+    let processors: Vec<usize> = (0..CpuSet::count()).filter(|&cpu| allowed.is_set(cpu).unwrap_or(false)).take(options.jobs).collect();
+    let (started, next) = (Instant::now(), AtomicU64::new(0));
+    let outcomes = Mutex::new(BTreeMap::new());
+    let work = |processor: usize| -> Result<()> {
+        // The simulator and its programs take turns, which is fastest on one processor.
+        let mut only = CpuSet::new();
+        only.set(processor)?;
+        sched_setaffinity(Pid::from_raw(0), &only)?;
+        while let Some(number) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|&it| it < options.histories)
+            && started.elapsed() < options.time_limit
+        {
+            let seed = options.first_seed + number;
+            let mut outcome = play(seed, options)?;
+            if options.repeats && outcome.failure.is_none() {
+                let again = play(seed, options)?;
+                outcome.failure = (again != outcome).then(|| ("the simulator failed", format!("{outcome:?} became {again:?}")));
+            }
+            if let Some((invariant, detail)) = &outcome.failure {
+                writeln!(std::io::stdout(), "seed {seed}, at {} s: {invariant}: {detail}", outcome.simulated_ns / SECOND)?;
+                if options.stops_at_failure {
+                    next.store(options.histories, Ordering::Relaxed);
+                }
+            }
+            outcomes.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, outcome);
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = processors.iter().map(|&processor| scope.spawn(move || work(processor))).collect();
+        workers.into_iter().try_for_each(|worker| worker.join().ok().context("the simulator has panicked")?)
+    })?;
+    summarize(&outcomes.into_inner().unwrap_or_else(PoisonError::into_inner), started.elapsed())
+}
+
+fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<bool> {
+    let sum = |field: fn(&Outcome) -> u64| outcomes.values().map(field).sum::<u64>();
+    let mut out = std::io::stdout();
+    writeln!(
+        out,
+        "{} minutes simulated in {} s: {} system calls, {} committed records, {} partitions in which Kafka permits a loss",
+        sum(|it| it.simulated_ns) / SECOND / 60,
+        elapsed.as_secs(),
+        sum(|it| it.calls),
+        sum(|it| it.records as u64),
+        sum(|it| it.permitted_losses as u64),
+    )?;
+    let failed: Vec<u64> = outcomes.iter().filter(|(_, outcome)| outcome.failure.is_some()).map(|(&seed, _)| seed).collect();
+    if let Some(seed) = failed.first() {
+        writeln!(out, "to see a history, add: --seed {seed} --histories 1 --tell")?;
+    }
+    writeln!(out, "histories: {} passed, {} failed", outcomes.len() - failed.len(), failed.len())?;
+    Ok(failed.is_empty())
+}

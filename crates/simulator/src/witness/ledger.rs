@@ -1,0 +1,154 @@
+//! All records of a partition that a leader ever called committed.
+//!
+//! A replica that contradicts the ledger raises a doubt, and the ledger then follows the replica.
+//! Doubts are judged when the cluster is calm again, because the election that permits a loss may
+//! not be known yet.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use super::segments::{Kind, Record, Records};
+use crate::violation::Violation;
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) records: Records,
+    /// The committed records that a leader has replaced.
+    pub(super) lost: Vec<(i64, Record)>,
+    /// The operator has allowed that records below this offset are deleted.
+    pub(super) deletable_below: i64,
+    /// The operator has allowed that records below this offset are compacted.
+    pub(super) compactable_below: i64,
+    /// The first contradiction since the last calm.
+    pub(super) doubt: Option<Violation>,
+    /// An election since the last calm may lose records, in Apache Kafka too.
+    pub(super) may_lose: bool,
+    /// There has been such an election at some time.
+    pub(super) may_have_lost: bool,
+}
+
+impl Ledger {
+    pub(super) fn end(&self) -> i64 {
+        self.records.last_key_value().map_or(0, |(offset, _)| offset + 1)
+    }
+
+    pub(super) fn doubt(&mut self, invariant: &'static str, detail: String) {
+        self.doubt.get_or_insert(Violation { invariant, detail: format!("{}-{}: {detail}", self.topic, self.partition) });
+    }
+
+    /// Returns whether a replica may lack this record.
+    pub(super) fn is_dispensable(&self, offset: i64, replica: &Records) -> bool {
+        let record = &self.records[&offset];
+        let is_replaced = || self.records.range(offset + 1..).chain(replica.range(offset + 1..)).any(|(_, later)| later.key == record.key);
+        let is_compacted = || match record.kind {
+            Kind::Plain => record.value.is_none() || is_replaced(),
+            Kind::Transactional(producer_id) => {
+                commits(self.records.range(offset..).chain(replica.range(offset..)), producer_id) == Some(false) || is_replaced()
+            }
+            Kind::Marker { .. } => true,
+        };
+        offset < self.deletable_below || (offset < self.compactable_below && is_compacted())
+    }
+
+    /// Returns the first offset in a range at which a replica contradicts the ledger, and how.
+    pub(super) fn contradiction(&self, replica: &Records, from: i64, to: i64) -> Option<(i64, &'static str, String)> {
+        self.records.range(from..to.max(from)).find_map(|(&offset, record)| match replica.get(&offset) {
+            Some(own) if own != record => Some((offset, "no_offset_is_given_twice", format!("has {own:?} at {offset}, not {record:?}"))),
+            None if !self.is_dispensable(offset, replica) => {
+                Some((offset, "committed_records_survive", format!("lacks {record:?} at {offset}")))
+            }
+            _ => None,
+        })
+    }
+
+    /// Takes a leader's records in a range as committed. Returns the first record that is lost by that.
+    pub(super) fn adopt(&mut self, node: i32, replica: &Records, mut from: i64, to: i64) -> Option<(i64, Record)> {
+        let mut first_lost = None;
+        // A lost record may have been the one that replaced an earlier, compacted one.
+        while let Some((offset, invariant, detail)) = self.contradiction(replica, from, to) {
+            self.doubt(invariant, format!("the leader {node} {detail}"));
+            first_lost = Some((offset, self.records[&offset].clone()));
+            self.lost.extend(self.records.split_off(&offset));
+        }
+        from = from.max(self.end());
+        self.records.extend(replica.range(from..to.max(from)).map(|(&offset, record)| (offset, record.clone())));
+        first_lost
+    }
+
+    /// Returns the records that a reader of committed records gets.
+    pub(super) fn visible(&self) -> BTreeMap<i64, &Record> {
+        let mut visible = BTreeMap::new();
+        let mut open: HashMap<i64, Vec<(i64, &Record)>> = HashMap::new();
+        for (&offset, record) in &self.records {
+            match record.kind {
+                Kind::Plain => visible.extend([(offset, record)]),
+                Kind::Transactional(producer_id) => open.entry(producer_id).or_default().push((offset, record)),
+                Kind::Marker { producer_id, commits } => visible.extend(open.remove(&producer_id).filter(|_| commits).unwrap_or_default()),
+            }
+        }
+        visible
+    }
+
+    /// Returns the offset of a visible record whose value stands at an earlier offset too.
+    pub(super) fn duplicate(&self) -> Option<i64> {
+        let mut seen = HashSet::new();
+        // A replica that begins after deleted records does not know their producers, as in Kafka.
+        self.visible().range(self.deletable_below..).find(|(_, record)| !seen.insert(&record.value)).map(|(&offset, _)| offset)
+    }
+}
+
+/// Returns how the first transaction of a producer in these records ends.
+fn commits<'a>(mut records: impl Iterator<Item = (&'a i64, &'a Record)>, of: i64) -> Option<bool> {
+    records.find_map(|(_, record)| match record.kind {
+        Kind::Marker { producer_id, commits } if producer_id == of => Some(commits),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log(records: &[(i64, &'static str, &'static str)]) -> Records {
+        let record =
+            |key: &'static str, value: &'static str| Record { kind: Kind::Plain, key: Some(key.into()), value: Some(value.into()) };
+        records.iter().map(|&(offset, key, value)| (offset, record(key, value))).collect()
+    }
+
+    /// Returns the invariant that a second leader with these records breaks.
+    fn verdict(ledger: Ledger, second: &[(i64, &'static str, &'static str)]) -> Option<&'static str> {
+        let mut ledger = ledger;
+        ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
+        ledger.adopt(2, &log(second), 0, 3);
+        ledger.doubt.map(|doubt| doubt.invariant)
+    }
+
+    #[test]
+    fn a_hole_and_another_record_at_an_offset_are_noticed() {
+        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "3"), (3, "c", "4")]), None);
+        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (2, "a", "3")]), Some("committed_records_survive"));
+        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]), Some("no_offset_is_given_twice"));
+    }
+
+    #[test]
+    fn compaction_and_deletion_excuse_only_what_they_may_remove() {
+        let compacted = || Ledger { compactable_below: i64::MAX, ..Default::default() };
+        assert_eq!(verdict(compacted(), &[(1, "b", "2"), (2, "a", "3")]), None);
+        assert_eq!(verdict(compacted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+        let deleted = || Ledger { deletable_below: 1, ..Default::default() };
+        assert_eq!(verdict(deleted(), &[(1, "b", "2"), (2, "a", "3")]), None);
+        assert_eq!(verdict(deleted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+    }
+
+    #[test]
+    fn a_value_counts_twice_only_if_both_transactions_commit() {
+        let duplicate = |first_commits| {
+            let record = |kind| Record { kind, key: None, value: Some("1".into()) };
+            let marker = |commits| record(Kind::Marker { producer_id: 7, commits });
+            let records = [record(Kind::Transactional(7)), marker(first_commits), record(Kind::Transactional(7)), marker(true)];
+            Ledger { records: (0..).zip(records).collect(), ..Default::default() }.duplicate()
+        };
+        assert_eq!((duplicate(false), duplicate(true)), (None, Some(2)));
+    }
+}

@@ -1,0 +1,416 @@
+//! Watches a history from outside, and holds it against the invariants.
+//!
+//! The witness sees what the nodes send, what is on their disks, and what the clients report. When
+//! a node tells anybody that something is committed, the witness reads it from that node's disk.
+//! From then on every leader must have it, and every replica that is in sync.
+
+mod ledger;
+mod metadata;
+mod reports;
+pub(crate) mod segments;
+mod tap;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Result;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
+use ottla_log::raft::quorum_state::QuorumState;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::VoterSet;
+use ottla_wire::common::uuid::Uuid;
+
+use self::ledger::Ledger;
+use self::metadata::Metadata;
+use self::reports::Reports;
+use self::segments::{Record, Records};
+use self::tap::{Claim, Tap};
+use crate::kernel::ProcessId;
+use crate::kernel::network::SocketId;
+use crate::load::{INPUT, OUTPUT, Report, Role};
+use crate::violation::require;
+
+type Key = (Uuid, i32);
+
+/// A process of a node, and where its files are.
+pub(crate) struct Node {
+    pub(crate) id: i32,
+    pub(crate) process: ProcessId,
+    pub(crate) log_dirs: Vec<PathBuf>,
+    pub(crate) metadata_log: PathBuf,
+}
+
+/// How a broker may have lost records since the last calm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Amnesia {
+    /// It has lost what was not synced.
+    PowerCut,
+    /// It has lost a disk's content, and the controller learns that.
+    Noticed,
+    /// It has lost records and may still register as cleanly stopped.
+    Unnoticed,
+}
+
+pub(crate) struct Witness {
+    tap: Tap,
+    metadata: Metadata,
+    ledgers: BTreeMap<Key, Ledger>,
+    reports: Reports,
+    /// The highest offset that each process has called committed, in the metadata and in partitions.
+    metadata_claims: BTreeMap<ProcessId, i64>,
+    claims: BTreeMap<(Key, ProcessId), i64>,
+    /// The last high watermark on each connection, where responses keep their order. The metadata log
+    /// has no key.
+    told: BTreeMap<(SocketId, Option<Key>), i64>,
+    /// Lost records that a running process had called committed. It must keep them.
+    to_keep: Vec<(ProcessId, Key, i64, Record)>,
+    /// Replicas that have joined the ISR and were not looked at yet.
+    joined: Vec<(Key, i32)>,
+    /// The brokers sync every append.
+    syncs_all: bool,
+    pub(crate) amnesia: BTreeMap<i32, Amnesia>,
+    /// The replicas that the operator has deleted since the last calm: broker, topic and partition.
+    pub(crate) deleted_replicas: Vec<(i32, &'static str, i32)>,
+    /// The operator has asked for an unclean election since the last calm.
+    pub(crate) elects_uncleanly: bool,
+    /// The brokers that stopped cleanly and have not registered since.
+    pub(crate) stopped_cleanly: BTreeSet<i32>,
+}
+
+fn changed_partitions<'a>(
+    before: &'a MetadataImage,
+    after: &'a MetadataImage,
+) -> impl Iterator<Item = (&'a Arc<TopicImage>, i32, &'a PartitionRegistration, &'a PartitionRegistration)> {
+    after.topics.iter().flat_map(move |topic| {
+        let old_topic = before.topics.topic_by_id(topic.id).filter(|old| !Arc::ptr_eq(old, topic));
+        let pairs = old_topic
+            .into_iter()
+            .flat_map(|old| &old.partitions)
+            .filter_map(move |(&index, old)| Some((topic, index, &**old, &**topic.partition(index)?)));
+        pairs.filter(|(_, _, old, new)| old != new)
+    })
+}
+
+impl Witness {
+    pub(crate) fn new(syncs_all: bool) -> Witness {
+        Witness {
+            tap: Tap::default(),
+            metadata: Metadata::new(),
+            ledgers: BTreeMap::new(),
+            reports: Reports::default(),
+            metadata_claims: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            told: BTreeMap::new(),
+            to_keep: Vec::new(),
+            joined: Vec::new(),
+            syncs_all,
+            amnesia: BTreeMap::new(),
+            deleted_replicas: Vec::new(),
+            elects_uncleanly: false,
+            stopped_cleanly: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the newest committed metadata.
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(self.metadata.image())
+    }
+
+    pub(crate) fn active_controller(&self) -> Option<i32> {
+        self.metadata.leader()
+    }
+
+    pub(crate) fn voters(&self) -> Option<&VoterSet> {
+        self.metadata.voters.as_ref()
+    }
+
+    pub(crate) fn committed_records(&self) -> usize {
+        self.ledgers.values().map(|ledger| ledger.records.len()).sum()
+    }
+
+    /// Returns the number of partitions in which an election was allowed to lose records.
+    pub(crate) fn permitted_losses(&self) -> usize {
+        self.ledgers.values().filter(|ledger| ledger.may_have_lost).count()
+    }
+
+    pub(crate) fn forgets(&mut self, broker: i32, amnesia: Amnesia) {
+        let worst = self.amnesia.entry(broker).or_insert(amnesia);
+        *worst = amnesia.max(*worst);
+        if amnesia != Amnesia::PowerCut {
+            self.stopped_cleanly.remove(&broker);
+        }
+    }
+
+    /// Allows that the older half of a partition's records is deleted, and returns the offset after them.
+    pub(crate) fn allow_deletion(&mut self, key: Key) -> Option<i64> {
+        let ledger = self.ledgers.get_mut(&key)?;
+        let offset = *ledger.records.keys().nth(ledger.records.len() * 3 / 4)?;
+        ledger.deletable_below = ledger.deletable_below.max(offset);
+        Some(offset)
+    }
+
+    /// Looks at bytes that were sent, and returns whether the sender asks for a snapshot. `node` is
+    /// the sender, if that is a node of the cluster.
+    pub(crate) fn sent(&mut self, node: Option<&Node>, connection: SocketId, is_server: bool, bytes: &[u8]) -> Result<bool> {
+        let mut wants_snapshot = false;
+        for claim in self.tap.sent(connection, is_server, bytes)? {
+            let Some(node) = node else { continue };
+            match claim {
+                Claim::WantsSnapshot => wants_snapshot = true,
+                Claim::MetadataHighWatermark(offset) => {
+                    let before = self.told.insert((connection, None), offset).unwrap_or(0);
+                    require!(offset >= before, "high_watermark_never_falls", "the metadata log of node {}: {before} to {offset}", node.id);
+                    let known = self.metadata_claims.get(&node.process).copied().unwrap_or(0);
+                    if offset > known {
+                        self.metadata_claims.insert(node.process, offset);
+                        self.replay(node, known, offset)?;
+                    }
+                }
+                Claim::HighWatermark { topic_id, partition, offset } => {
+                    let key = (topic_id, partition);
+                    if let Some(before) = self.told.insert((connection, Some(key)), offset).filter(|&before| before > offset)
+                        && let Some(ledger) = self.ledgers.get_mut(&key)
+                    {
+                        ledger.doubt("high_watermark_never_falls", format!("node {}: {before} to {offset}", node.id));
+                    }
+                    self.committed(node, key, offset);
+                }
+                Claim::Acknowledged { topic, topic_id, partition, base_offset, batch } => {
+                    let is_held = |key: &Key, ledger: &Ledger| {
+                        ledger.topic == topic && !segments::directories(&node.log_dirs, &topic, key.0, partition).is_empty()
+                    };
+                    let named =
+                        self.ledgers.iter().filter(|(key, ledger)| key.1 == partition && (key.0 == topic_id || is_held(key, ledger)));
+                    if let [key] = named.map(|(key, _)| *key).collect::<Vec<_>>()[..] {
+                        self.acknowledged(node, key, base_offset, &batch);
+                    }
+                }
+            }
+        }
+        Ok(wants_snapshot)
+    }
+
+    /// Looks at a file that a node has given its final name.
+    pub(crate) fn renamed(&mut self, node: &Node, path: &Path) -> Result<()> {
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        if name == "quorum-state" {
+            self.metadata.quorum_state_stored(node.id, QuorumState::parse(&std::fs::read_to_string(path)?)?)?;
+        } else if let Some(id) = SnapshotId::from_file_name(name).filter(|id| id.end_offset > 0 && name.ends_with(".checkpoint")) {
+            // The log before a snapshot may be deleted before any follower hears that it is committed.
+            if id.end_offset > self.metadata.end_offset() {
+                self.replay(node, self.metadata.end_offset(), id.end_offset)?;
+            }
+            self.metadata.snapshot_stored(node.id, id, std::fs::read(path)?)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn reported(&mut self, role: Role, report: Report) -> Result<()> {
+        self.reports.add(role, report)
+    }
+
+    fn replay(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<()> {
+        for (before, after) in self.metadata.committed(node.id, &node.metadata_log, from, high_watermark)? {
+            self.follow_configs(&after, false);
+            let is_new = |id: &i32| after.cluster.broker(*id).map(|it| it.epoch) != before.cluster.broker(*id).map(|it| it.epoch);
+            let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).collect();
+            for (topic, index, old, new) in changed_partitions(&before, &after) {
+                let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
+                let dropped = returned.iter().find(is_dropped);
+                require!(dropped.is_none(), "a_clean_stop_counts", "{}-{index}: {dropped:?} has left the ELR", topic.name);
+                if old.replicas.iter().any(|id| !new.replicas.contains(id)) {
+                    self.to_keep.retain(|(_, key, ..)| *key != (topic.id, index));
+                    self.told.retain(|(_, key), _| *key != Some((topic.id, index)));
+                }
+                self.joined.extend(new.isr.iter().filter(|id| !old.isr.contains(id)).map(|&id| ((topic.id, index), id)));
+                if self.may_lose(&after, &topic.name, index, old, new)
+                    && let Some(ledger) = self.ledgers.get_mut(&(topic.id, index))
+                {
+                    (ledger.may_lose, ledger.may_have_lost) = (true, true);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether Apache Kafka may lose committed records by this change of a partition too.
+    fn may_lose(&self, image: &MetadataImage, topic: &str, index: i32, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+        if !new.has_leader() || new.leader_epoch == old.leader_epoch {
+            return false;
+        }
+        let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
+        let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
+        let is_synced = self.syncs_all || image.configs.value(&ConfigResource::topic(topic), "flush.messages") == Some("1");
+        (is_unclean && self.elects_uncleanly)
+            || self.deleted_replicas.contains(&(new.leader, topic, index))
+            || match self.amnesia.get(&new.leader) {
+                None => false,
+                Some(Amnesia::PowerCut) => is_last_resort && !is_synced,
+                Some(Amnesia::Noticed) => is_last_resort,
+                Some(Amnesia::Unnoticed) => true,
+            }
+    }
+
+    /// Opens ledgers for new partitions, and notes what the configs allow to be removed. A config
+    /// that was taken back counts until the cluster is calm, because a broker may not know yet.
+    fn follow_configs(&mut self, image: &MetadataImage, is_calm: bool) {
+        for topic in image.topics.iter() {
+            let config = |name| image.configs.value(&ConfigResource::topic(&*topic.name), name);
+            let (expires, is_compacted) = (config("retention.ms").is_some(), config("cleanup.policy") == Some("compact"));
+            for &partition in topic.partitions.keys() {
+                let new = || Ledger { topic: topic.name.clone(), partition, ..Default::default() };
+                let ledger = self.ledgers.entry((topic.id, partition)).or_insert_with(new);
+                let end = ledger.end();
+                for (below, is_allowed) in [(&mut ledger.deletable_below, expires), (&mut ledger.compactable_below, is_compacted)] {
+                    if is_allowed {
+                        *below = i64::MAX;
+                    } else if is_calm && *below == i64::MAX {
+                        // Records that were not committed yet may be affected too.
+                        *below = end + 5;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns a node's records of a partition from an offset on. Of two copies, the one that ends
+    /// later counts, since the other is on a failed disk or about to be deleted.
+    fn replica(&self, node: &Node, key: Key, from: i64) -> Records {
+        let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
+        let mut copies = directories.iter().map(|directory| segments::records(directory, from));
+        let ledger = &self.ledgers[&key];
+        let rank =
+            |copy: &Records| (ledger.contradiction(copy, from, i64::MAX).map_or(i64::MAX, |it| it.0), copy.keys().next_back().copied());
+        if directories.len() > 1 { copies.max_by_key(rank) } else { copies.next() }.unwrap_or_default()
+    }
+
+    /// Returns whether the partition exists. What happens to the records of a deleted one is open.
+    fn exists(&self, key: Key) -> bool {
+        self.metadata.image().topics.topic_by_id(key.0).is_some_and(|topic| topic.partition(key.1).is_some())
+    }
+
+    fn committed(&mut self, node: &Node, key: Key, high_watermark: i64) {
+        let known = self.claims.get(&(key, node.process)).copied().unwrap_or(0);
+        let Some(end) = self.ledgers.get(&key).map(Ledger::end).filter(|_| high_watermark > known) else { return };
+        let from = known.min(end);
+        let replica = self.replica(node, key, from);
+        let Some(ledger) = self.ledgers.get_mut(&key) else { return };
+        if let Some((offset, record)) = ledger.adopt(node.id, &replica, from, high_watermark) {
+            let is_removable = offset < ledger.deletable_below.max(ledger.compactable_below);
+            let claims = self.claims.extract_if(.., |(of, _), _| *of == key).filter(|&(_, claimed)| claimed > offset && !is_removable);
+            self.to_keep.extend(claims.map(|((_, process), _)| (process, key, offset, record.clone())));
+        }
+        self.claims.insert((key, node.process), high_watermark.min(ledger.end()));
+    }
+
+    fn acknowledged(&mut self, node: &Node, key: Key, base_offset: i64, batch: &bytes::Bytes) {
+        let sent: Records = segments::records_of(batch).into_iter().map(|(delta, record)| (base_offset + delta, record)).collect();
+        let end = base_offset + sent.len() as i64;
+        self.committed(node, key, end);
+        let Some(ledger) = self.ledgers.get_mut(&key) else { return };
+        for (offset, record) in sent {
+            // Retention or compaction can remove a record before the witness has read it.
+            let may_be_gone = offset < ledger.deletable_below.max(ledger.compactable_below);
+            if may_be_gone {
+                ledger.records.entry(offset).or_insert_with(|| record.clone());
+            }
+            if ledger.records.get(&offset) != Some(&record) {
+                ledger.doubt("acknowledged_records_survive", format!("node {} acknowledges {record:?} at {offset}, but lacks it", node.id));
+                ledger.lost.push((offset, record));
+            }
+        }
+    }
+
+    /// Checks the replicas that have just joined an ISR. `registered` returns the running process
+    /// that the controller takes for a broker.
+    pub(crate) fn check_joined(&mut self, registered: impl Fn(&MetadataImage, i32) -> Option<Node>) {
+        for (key, id) in std::mem::take(&mut self.joined) {
+            let image = self.image();
+            let partition = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
+            if let Some(node) = registered(&image, id).filter(|_| partition.is_some_and(|it| it.isr.contains(&id))) {
+                self.check_replica(&node, key);
+            }
+        }
+    }
+
+    fn check_replica(&mut self, node: &Node, key: Key) {
+        let replica = self.replica(node, key, 0);
+        if let Some(ledger) = self.ledgers.get_mut(&key)
+            && let Some((_, _, detail)) = ledger.contradiction(&replica, 0, i64::MAX)
+        {
+            ledger.doubt("isr_has_the_committed_records", format!("node {} {detail}", node.id));
+        }
+    }
+
+    /// Returns a doubt that no election excuses so far.
+    pub(crate) fn check_doubts(&self) -> Result<()> {
+        let live = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
+        live.filter_map(|(_, ledger)| ledger.doubt.clone()).next().map_or(Ok(()), |doubt| Err(doubt.into()))
+    }
+
+    /// Judges all that has happened since the last calm. `nodes` are those that are in service.
+    pub(crate) fn calm(&mut self, nodes: &[Node]) -> Result<()> {
+        let image = self.image();
+        for node in nodes {
+            self.metadata.committed(node.id, &node.metadata_log, 0, self.metadata.end_offset())?;
+        }
+        for topic in image.topics.iter() {
+            for (&index, partition) in &topic.partitions {
+                let key = (topic.id, index);
+                for leader in nodes.iter().filter(|node| node.id == partition.leader) {
+                    self.claims.remove(&(key, leader.process));
+                    self.committed(leader, key, self.ledgers[&key].end());
+                }
+                nodes.iter().filter(|node| partition.isr.contains(&node.id)).for_each(|node| self.check_replica(node, key));
+            }
+        }
+        self.check_doubts()?;
+        for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
+            let (topic, node) = (&self.ledgers[&key].topic, nodes.iter().find(|node| node.process == process));
+            let Some(node) = node.filter(|_| self.exists(key)) else { continue };
+            let places = segments::set_aside(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
+            let is_kept = places.into_iter().any(|place| segments::records(&place, offset).get(&offset) == Some(&record));
+            require!(
+                is_kept,
+                "committed_records_are_set_aside",
+                "{topic}-{}: node {} has destroyed {record:?} at {offset}",
+                key.1,
+                node.id
+            );
+        }
+        self.reports.check_records(&self.ledgers.values().collect::<Vec<_>>())?;
+        self.ledgers.values_mut().for_each(|ledger| (ledger.doubt, ledger.may_lose) = (None, false));
+        self.follow_configs(&image, true);
+        self.amnesia.clear();
+        self.deleted_replicas.clear();
+        self.elects_uncleanly = false;
+        Ok(())
+    }
+
+    /// Returns the partitions that have acknowledged a record since this was last cleared.
+    pub(crate) fn served(&mut self) -> &mut BTreeSet<(String, i32)> {
+        &mut self.reports.served
+    }
+
+    /// Returns whether all partitions on which transactions and groups rest are sure to be whole.
+    fn transactions_hold(&self) -> bool {
+        let is_needed = |ledger: &&Ledger| ledger.topic.starts_with("__") || [INPUT, OUTPUT].contains(&&*ledger.topic);
+        self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost)
+    }
+
+    /// Returns a record that the copiers have yet to copy.
+    pub(crate) fn not_copied(&self) -> Option<String> {
+        reports::not_copied(&self.ledgers.values().collect::<Vec<_>>()).filter(|_| self.transactions_hold())
+    }
+
+    /// Judges the whole history, after the auditor has read these topics.
+    pub(crate) fn conclude(&self, audited: &[(String, i32)]) -> Result<()> {
+        if self.transactions_hold() {
+            self.reports.check_groups(&self.ledgers.values().collect::<Vec<_>>())?;
+        }
+        let is_audited = |ledger: &Ledger| audited.iter().any(|(topic, _)| *topic == ledger.topic);
+        let mut ledgers = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && is_audited(ledger));
+        ledgers.try_for_each(|(_, ledger)| self.reports.check_audit(ledger, self.transactions_hold()))
+    }
+}

@@ -1,0 +1,99 @@
+//! Reads a log from its files, without the node's own code for that.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchView, Batches};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Plain,
+    /// In a transaction of this producer.
+    Transactional(i64),
+    Marker {
+        producer_id: i64,
+        commits: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) kind: Kind,
+    pub(super) key: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
+}
+
+/// Records by their offsets.
+pub(super) type Records = BTreeMap<i64, Record>;
+
+/// Returns the valid batches that end at `from` or later, by their base offsets. Each segment counts
+/// up to its first invalid batch. A compacted segment counts from when it is complete.
+pub(super) fn batches(directory: &Path, from: i64) -> BTreeMap<i64, Bytes> {
+    let segment = |path: PathBuf| {
+        let (base_offset, suffix) = path.file_name()?.to_str()?.split_once('.')?;
+        let is_swap = suffix == "log.swap";
+        (is_swap || suffix == "log").then_some((base_offset.parse::<i64>().ok()?, is_swap, path.clone()))
+    };
+    let mut segments: Vec<_> = list(directory).into_iter().filter_map(segment).collect();
+    segments.sort();
+    let first = segments.iter().rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap).unwrap_or(0);
+    let mut found = BTreeMap::new();
+    for (_, (_, _, path)) in segments.iter().enumerate().filter(|&(index, &(_, is_swap, _))| is_swap || index >= first) {
+        let content = Bytes::from(std::fs::read(path).unwrap_or_default());
+        let wanted = Batches::new(&content).map_while(Result::ok).filter(|batch| batch.header().last_offset() >= from);
+        for batch in wanted.take_while(|batch| batch.verify_crc().is_ok()) {
+            found.entry(batch.header().base_offset).or_insert_with(|| content.slice_ref(batch.bytes()));
+        }
+    }
+    found
+}
+
+/// Returns the records of a log from an offset on.
+pub(super) fn records(directory: &Path, from: i64) -> Records {
+    batches(directory, from).values().flat_map(records_of).filter(|(offset, _)| *offset >= from).collect()
+}
+
+pub(super) fn records_of(batch: &Bytes) -> Vec<(i64, Record)> {
+    let Ok(view) = BatchView::parse(batch) else { return Vec::new() };
+    let header = view.header();
+    let records = view.records_shared(batch).map_while(Result::ok).map(|record| {
+        let kind = match (header.is_control(), header.is_transactional()) {
+            (true, _) => Kind::Marker { producer_id: header.producer_id, commits: record.key.as_deref() == Some(&[0, 0, 0, 1]) },
+            (false, true) => Kind::Transactional(header.producer_id),
+            (false, false) => Kind::Plain,
+        };
+        (record.offset, Record { kind, key: record.key, value: record.value })
+    });
+    records.collect()
+}
+
+/// Returns the directories that hold a partition. While it moves, these can be two, or only the
+/// copy.
+pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, partition: i32) -> Vec<PathBuf> {
+    let (name, id) = (format!("{topic}-{partition}"), topic_id.to_string());
+    let is_of_topic = |path: &PathBuf| match std::fs::read_to_string(path.join("partition.metadata")) {
+        Ok(text) => text.contains(&id) || !text.contains("topic_id"),
+        Err(_) => path.is_dir(),
+    };
+    let current: Vec<PathBuf> = log_dirs.iter().map(|log_dir| log_dir.join(&name)).filter(is_of_topic).collect();
+    if !current.is_empty() {
+        return current;
+    }
+    let is_copy = |path: &PathBuf| {
+        path.file_name().and_then(|it| it.to_str()).is_some_and(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-future"))
+    };
+    log_dirs.iter().flat_map(|log_dir| list(log_dir)).filter(is_copy).filter(is_of_topic).collect()
+}
+
+/// Returns the directories in which a node keeps committed records that it had to cut.
+pub(super) fn set_aside(log_dirs: &[PathBuf]) -> Vec<PathBuf> {
+    log_dirs.iter().flat_map(|log_dir| list(log_dir)).map(|stray| stray.join("cut")).filter(|cut| cut.is_dir()).collect()
+}
+
+pub(crate) fn list(directory: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}

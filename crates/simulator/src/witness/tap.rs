@@ -1,0 +1,109 @@
+//! Follows the requests on every connection, and takes from the responses what a node claims to be
+//! committed.
+
+use std::collections::HashMap;
+
+use anyhow::{Context, Result};
+use bytes::{Buf, Bytes, BytesMut};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{Message, Reader};
+use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
+use ottla_wire::protocol::messages::{FetchResponse, ProduceRequest, ProduceResponse};
+
+use crate::kernel::network::SocketId;
+
+/// The ID that stands for the metadata log in a Fetch request.
+const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
+
+pub(super) enum Claim {
+    MetadataHighWatermark(i64),
+    HighWatermark {
+        topic_id: Uuid,
+        partition: i32,
+        offset: i64,
+    },
+    /// The topic has a name or an ID, depending on the version of the request.
+    Acknowledged {
+        topic: String,
+        topic_id: Uuid,
+        partition: i32,
+        base_offset: i64,
+        batch: Bytes,
+    },
+    /// Not a claim, but the sign that the sender installs a snapshot.
+    WantsSnapshot,
+}
+
+#[derive(Default)]
+struct Connection {
+    /// The unfinished frames of the client and of the server.
+    unfinished: [BytesMut; 2],
+    /// The key, the version and the body of requests that matter, by correlation ID.
+    requests: HashMap<i32, (ApiKey, i16, Bytes)>,
+}
+
+#[derive(Default)]
+pub(super) struct Tap {
+    connections: HashMap<SocketId, Connection>,
+}
+
+impl Tap {
+    pub(super) fn sent(&mut self, id: SocketId, is_server: bool, bytes: &[u8]) -> Result<Vec<Claim>> {
+        let connection = self.connections.entry(id).or_default();
+        let unfinished = &mut connection.unfinished[usize::from(is_server)];
+        unfinished.extend_from_slice(bytes);
+        let mut claims = Vec::new();
+        while let Some(len) =
+            unfinished.first_chunk().map(|len| u32::from_be_bytes(*len) as usize).filter(|len| unfinished.len() >= 4 + len)
+        {
+            unfinished.advance(4);
+            let frame = unfinished.split_to(len).freeze();
+            if !is_server {
+                let mut reader = Reader::new(frame);
+                let header = decode_request_header(&mut reader)?;
+                let is = |key: &ApiKey| *key as i16 == header.request_api_key;
+                if let Some(key) = [ApiKey::Produce, ApiKey::Fetch].into_iter().find(is) {
+                    connection.requests.insert(header.correlation_id, (key, header.request_api_version, reader.into_rest()));
+                }
+                claims.extend(is(&ApiKey::FetchSnapshot).then_some(Claim::WantsSnapshot));
+            } else if let Some((key, version, request)) = connection.requests.remove(&frame.clone().try_get_i32()?) {
+                let mut reader = Reader::new(frame);
+                decode_response_header(&mut reader, key, version)?;
+                match key {
+                    ApiKey::Fetch => claims.extend(fetched(FetchResponse::decode(&mut reader, version)?)),
+                    _ => claims
+                        .extend(produced(ProduceRequest::from_bytes(request, version)?, ProduceResponse::decode(&mut reader, version)?)?),
+                }
+            }
+        }
+        Ok(claims)
+    }
+}
+
+fn fetched(response: FetchResponse) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    for topic in response.responses {
+        for data in topic.partitions.iter().filter(|data| data.error_code == 0 && data.high_watermark > 0) {
+            claims.push(match topic.topic_id {
+                METADATA_TOPIC_ID => Claim::MetadataHighWatermark(data.high_watermark),
+                topic_id => Claim::HighWatermark { topic_id, partition: data.partition_index, offset: data.high_watermark },
+            });
+        }
+    }
+    claims
+}
+
+fn produced(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Claim>> {
+    let mut claims = Vec::new();
+    for topic in response.responses.into_iter().filter(|_| request.acks == -1) {
+        let asked = request.topic_data.iter().filter(|asked| (&asked.name, asked.topic_id) == (&topic.name, topic.topic_id));
+        for answer in topic.partition_responses.iter().filter(|answer| answer.error_code == 0) {
+            let data = asked.clone().flat_map(|asked| &asked.partition_data).find(|data| data.index == answer.index);
+            let batch = data.and_then(|data| data.records.as_ref()?.as_bytes().cloned()).context("an answer to no batch")?;
+            let (topic, topic_id) = (topic.name.clone(), topic.topic_id);
+            claims.push(Claim::Acknowledged { topic, topic_id, partition: answer.index, base_offset: answer.base_offset, batch });
+        }
+    }
+    Ok(claims)
+}

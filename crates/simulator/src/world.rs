@@ -1,0 +1,323 @@
+//! All that takes part in a history, and the loop that passes the kernel's events to the witness.
+//!
+//! The world also does what a service manager does: it starts a node or a client again that has
+//! ended by itself.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::common::random::Random;
+
+use crate::ambush::{Ambush, Work};
+use crate::endings::{Cause, ENDINGS};
+use crate::kernel::disk::Health;
+use crate::kernel::network::{Host, address_of};
+use crate::kernel::tracee::Program;
+use crate::kernel::{End, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND};
+use crate::load::{Role, Task};
+use crate::machine::{Life, Machine};
+use crate::plan::{BROKER_PORT, Plan, TOPICS, servers};
+use crate::violation::require;
+use crate::witness::{Amnesia, Witness};
+
+/// The host on which the operator runs tools.
+pub(crate) const OPERATOR: Host = 100;
+
+/// The programs of a history.
+pub(crate) struct Programs {
+    pub(crate) ottla: PathBuf,
+    pub(crate) simulator: PathBuf,
+    /// The filter for the nodes' logs, if the history is told as it happens.
+    pub(crate) tells: Option<String>,
+}
+
+pub(crate) struct Client {
+    pub(crate) role: Role,
+    pub(crate) host: Host,
+    pub(crate) process: Option<ProcessId>,
+    pub(crate) starts_at_ns: Option<u64>,
+}
+
+pub(crate) struct World<'a> {
+    pub(crate) kernel: Kernel,
+    pub(crate) witness: Witness,
+    pub(crate) plan: Plan,
+    pub(crate) random: Random,
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) clients: Vec<Client>,
+    pub(crate) ambushes: Vec<Ambush>,
+    /// The tools that run or have ended, each with its end and its output.
+    pub(crate) tools: BTreeMap<ProcessId, (Option<End>, String)>,
+    pub(crate) programs: &'a Programs,
+    pub(crate) root: PathBuf,
+    started_clients: u32,
+}
+
+/// Returns the topics of the load with their numbers of partitions.
+pub(crate) fn topics() -> Vec<(String, i32)> {
+    TOPICS.iter().map(|topic| (topic.name.to_owned(), topic.partitions)).collect()
+}
+
+/// Returns the place of the machine whose process the controller takes for a broker.
+pub(crate) fn registered(machines: &[Machine], image: &MetadataImage, id: i32) -> Option<usize> {
+    let host = &image.cluster.broker(id)?.listeners.first()?.host;
+    machines.iter().position(|machine| address_of(machine.host).to_string() == *host)
+}
+
+impl<'a> World<'a> {
+    pub(crate) fn new(seed: u64, programs: &'a Programs, root: &Path) -> World<'a> {
+        let mut random = Random::new(seed);
+        let plan = Plan::new(&mut random);
+        let mut kernel = Kernel::new(Random::new(random.next_u64()));
+        kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
+        kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;
+        let (machines, clients, ambushes, tools, started_clients) = Default::default();
+        let (witness, root) = (Witness::new(plan.syncs_all), root.to_owned());
+        World { kernel, witness, plan, random, machines, clients, ambushes, tools, programs, root, started_clients }
+    }
+
+    pub(crate) fn tell(&self, who: &str, what: &str) {
+        if self.programs.tells.is_some() {
+            let _ = writeln!(std::io::stdout(), "{:9.4} {who:10} {what}", self.kernel.now_ns as f64 / SECOND as f64);
+        }
+    }
+
+    fn spawn(&mut self, host: Host, path: &Path, directory: PathBuf, arguments: Vec<String>, max_open_files: u64) -> Result<ProcessId> {
+        // The level is the same whether or not anybody reads the log, because writing it takes turns.
+        let level = self.programs.tells.clone().filter(|filter| !filter.is_empty()).unwrap_or_else(|| "info".to_owned());
+        let variables = [("RUST_LOG", &*level), ("TZ", "UTC0"), ("TOKIO_WORKER_THREADS", self.plan.worker_threads), ("HOME", ".")];
+        let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        self.kernel.spawn(host, &Program { path: path.to_owned(), arguments, directory, variables, max_open_files })
+    }
+
+    /// Starts one of ottla's tools in a directory.
+    pub(crate) fn tool(&mut self, directory: PathBuf, command: &str) -> Result<ProcessId> {
+        self.tell("operator", command);
+        let process = self.spawn(OPERATOR, &self.programs.ottla, directory, command.split(' ').map(str::to_owned).collect(), 4096)?;
+        self.tools.insert(process, (None, String::new()));
+        Ok(process)
+    }
+
+    /// Waits for a tool, and returns its output if it has failed.
+    pub(crate) fn failure_of(&mut self, tool: ProcessId) -> Result<Option<String>> {
+        self.run_until(120 * SECOND, |world| world.tools[&tool].0.is_some())?;
+        self.kernel.kill(tool);
+        let (end, output) = &self.tools[&tool];
+        Ok((*end != Some(End::Exit(0))).then(|| output.clone()))
+    }
+
+    /// Returns the brokers' addresses in a random order.
+    pub(crate) fn bootstrap_servers(&mut self) -> String {
+        let brokers = self.machines.iter().filter(|machine| !machine.is_retired && self.plan.brokers.contains(&machine.node_id));
+        let mut hosts: Vec<Host> = brokers.map(|machine| machine.host).collect();
+        self.random.shuffle(&mut hosts);
+        servers(&hosts, BROKER_PORT)
+    }
+
+    pub(crate) fn has_disk_fault(&self, index: usize) -> bool {
+        let machine = &self.machines[index];
+        machine.lacks_disk || machine.disks.iter().any(|&disk| self.kernel.disks[disk].health != Health::Good)
+    }
+
+    /// Starts a node unless it runs.
+    pub(crate) fn start(&mut self, index: usize) -> Result<()> {
+        let machine = &mut self.machines[index];
+        machine.starts_at_ns = None;
+        if machine.life.is_some() || machine.is_retired {
+            return Ok(());
+        }
+        let (host, directory) = (machine.host, machine.directory.clone());
+        self.tell(&format!("node {host}"), "is started");
+        let arguments = ["serve", "--config", "server.properties"].map(str::to_owned).to_vec();
+        let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;
+        let had_disk_fault = self.has_disk_fault(index);
+        self.machines[index].life = Some(Life { process, is_ready: false, is_stopping: false, had_disk_fault, last_error: String::new() });
+        self.begins(index, Work::Start);
+        Ok(())
+    }
+
+    /// Kills a node, and leaves it down.
+    pub(crate) fn kill(&mut self, index: usize) {
+        self.machines[index].starts_at_ns = None;
+        if let Some(life) = self.machines[index].life.take() {
+            self.tell(&format!("node {}", self.machines[index].host), "is killed");
+            self.witness.stopped_cleanly.remove(&self.machines[index].id());
+            self.kernel.kill(life.process);
+        }
+    }
+
+    pub(crate) fn cut_power(&mut self, index: usize) -> Result<()> {
+        self.kill(index);
+        let machine = &self.machines[index];
+        self.tell(&format!("node {}", machine.host), "loses its power");
+        self.witness.forgets(machine.id(), Amnesia::PowerCut);
+        self.kernel.cut_power(machine.host, &machine.disks)
+    }
+
+    /// Stops a node as a service manager does: with SIGTERM, and with SIGKILL if that takes too long.
+    pub(crate) fn stop(&mut self, index: usize, patience_ns: u64) -> Result<()> {
+        if let Some(life) = &mut self.machines[index].life {
+            life.is_stopping = true;
+            let process = life.process;
+            self.tell(&format!("node {}", self.machines[index].host), "is sent SIGTERM");
+            self.kernel.terminate(process)?;
+            self.begins(index, Work::Stop);
+            self.run_until(patience_ns, |world| world.machines[index].process() != Some(process))?;
+        }
+        self.kill(index);
+        Ok(())
+    }
+
+    pub(crate) fn start_client(&mut self, index: usize) -> Result<()> {
+        self.started_clients += 1;
+        let (role, host) = (self.clients[index].role, self.clients[index].host);
+        let (name, group_protocol) = (format!("c{}", self.started_clients), self.plan.group_protocol.to_owned());
+        self.tell(&format!("{role:?}"), &format!("is started as {name} on {host}"));
+        let task = Task { role, name, servers: self.bootstrap_servers(), topics: topics(), group_protocol };
+        let arguments = vec!["load".to_owned(), serde_json::to_string(&task)?];
+        self.clients[index].process = Some(self.spawn(host, &self.programs.simulator, self.root.clone(), arguments, 4096)?);
+        self.clients[index].starts_at_ns = None;
+        Ok(())
+    }
+
+    /// Kills a client, and leaves it down.
+    pub(crate) fn kill_client(&mut self, index: usize) {
+        self.clients[index].starts_at_ns = None;
+        self.clients[index].process.take().into_iter().for_each(|process| self.kernel.kill(process));
+    }
+
+    fn begins(&mut self, index: usize, work: Work) {
+        self.ambushes.iter_mut().filter(|ambush| ambush.machine == index).for_each(|ambush| ambush.begins(work));
+    }
+
+    /// Runs until a condition holds, and returns whether it did in time.
+    pub(crate) fn run_until(&mut self, patience_ns: u64, mut holds: impl FnMut(&mut Self) -> bool) -> Result<bool> {
+        let deadline_ns = self.kernel.now_ns + patience_ns;
+        while !holds(self) {
+            if self.kernel.now_ns >= deadline_ns {
+                return Ok(false);
+            }
+            self.run_for(50 * MILLISECOND)?;
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn run_for(&mut self, duration_ns: u64) -> Result<()> {
+        let deadline_ns = self.kernel.now_ns + duration_ns;
+        loop {
+            let starts = self.machines.iter().map(|it| it.starts_at_ns).chain(self.clients.iter().map(|it| it.starts_at_ns));
+            let due_ns = starts.chain(self.ambushes.iter().map(|it| it.strikes_at_ns)).flatten().fold(deadline_ns, u64::min);
+            match self.kernel.run_until(due_ns)? {
+                Some(event) => self.handle(event)?,
+                None if due_ns == deadline_ns => return Ok(()),
+                None => self.do_what_is_due()?,
+            }
+        }
+    }
+
+    fn do_what_is_due(&mut self) -> Result<()> {
+        let now_ns = self.kernel.now_ns;
+        let is_due = |at_ns: Option<u64>| at_ns.is_some_and(|at_ns| at_ns <= now_ns);
+        if let Some(index) = self.ambushes.iter().position(|ambush| is_due(ambush.strikes_at_ns)) {
+            let ambush = self.ambushes.remove(index);
+            self.tell("fault", &format!("{ambush:?}"));
+            if ambush.cuts_power {
+                self.cut_power(ambush.machine)?;
+            }
+            self.kill(ambush.machine);
+            self.machines[ambush.machine].starts_at_ns = Some(now_ns + self.random.below(3 * SECOND));
+        } else if let Some(index) = self.machines.iter().position(|machine| is_due(machine.starts_at_ns)) {
+            self.start(index)?;
+        } else if let Some(index) = self.clients.iter().position(|client| is_due(client.starts_at_ns)) {
+            self.start_client(index)?;
+        }
+        Ok(())
+    }
+
+    fn machine_of(&self, process: ProcessId) -> Option<usize> {
+        self.machines.iter().position(|machine| machine.process() == Some(process))
+    }
+
+    fn handle(&mut self, event: Event) -> Result<()> {
+        match event {
+            Event::Sent { process, connection, is_server, bytes } => {
+                let index = self.machine_of(process);
+                let node = index.and_then(|index| self.machines[index].node());
+                if self.witness.sent(node.as_ref(), connection, is_server, &bytes)? {
+                    index.into_iter().for_each(|index| self.begins(index, Work::Installation));
+                }
+                let machines = &self.machines;
+                let running =
+                    |image: &MetadataImage, id| Some(&machines[registered(machines, image, id)?]).filter(|it| it.is_ready())?.node();
+                self.witness.check_joined(running);
+            }
+            Event::Changed { process, operation, path } => {
+                let Some(index) = self.machine_of(process) else { return Ok(()) };
+                if let Some(node) = self.machines[index].node().filter(|_| operation == FileOperation::Rename) {
+                    self.witness.renamed(&node, &path)?;
+                }
+                Work::of(operation, &path).into_iter().for_each(|work| self.begins(index, work));
+                self.ambushes.iter_mut().filter(|it| it.machine == index).for_each(|it| it.counts_operation(self.kernel.now_ns));
+            }
+            Event::Printed { process, is_error, line } => self.printed(process, is_error, line)?,
+            Event::Ended { process, end } => self.ended(process, end)?,
+        }
+        Ok(())
+    }
+
+    fn printed(&mut self, process: ProcessId, is_error: bool, line: String) -> Result<()> {
+        let role = self.clients.iter().find(|client| client.process == Some(process)).map(|client| client.role);
+        let index = self.machine_of(process);
+        let who = index.map(|index| format!("node {}", self.machines[index].host)).or(role.map(|role| format!("{role:?}")));
+        // The node's own time stamp says the same as the history's.
+        self.tell(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
+        require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
+        if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
+            life.is_ready |= line.starts_with("ottla ready");
+            life.last_error = line;
+        } else if let Some((_, output)) = self.tools.get_mut(&process) {
+            *output += &(line + "\n");
+        } else if let Some(role) = role.filter(|_| !is_error) {
+            self.witness.reported(role, serde_json::from_str(&line).context("a client's report")?)?;
+        }
+        Ok(())
+    }
+
+    fn ended(&mut self, process: ProcessId, end: End) -> Result<()> {
+        let again_ns = Some(self.kernel.now_ns + SECOND);
+        if let Some((tool, _)) = self.tools.get_mut(&process) {
+            *tool = Some(end);
+        } else if let Some(client) = self.clients.iter_mut().find(|client| client.process == Some(process)) {
+            (client.process, client.starts_at_ns) = (None, again_ns.filter(|_| end != End::Exit(0)));
+        } else if let Some(index) = self.machine_of(process) {
+            let has_twin = self.machines.iter().filter(|other| other.node_id == self.machines[index].node_id).count() > 1;
+            let machine = &mut self.machines[index];
+            let (life, id, host) = (machine.life.take().context("a life")?, machine.id(), machine.host);
+            let is_true = |cause: Cause| match cause {
+                Cause::DiskFault => life.had_disk_fault,
+                Cause::NoController => !life.is_ready,
+                Cause::SecondProcess => has_twin,
+                Cause::WrongFormat => machine.is_misformatted,
+            };
+            let is_named = ENDINGS.iter().any(|&(words, cause)| is_true(cause) && life.last_error.contains(words));
+            let was_asked = life.is_stopping && matches!(end, End::Exit(0) | End::Signal(nix::sys::signal::Signal::SIGTERM));
+            require!(
+                was_asked || (end == End::Exit(1) && is_named),
+                "nodes_end_for_a_named_cause",
+                "node {host}, {end:?}: {}",
+                life.last_error
+            );
+            machine.starts_at_ns = again_ns.filter(|_| !life.is_stopping);
+            if life.had_disk_fault || has_twin {
+                self.witness.stopped_cleanly.remove(&id);
+            } else if life.is_ready {
+                self.witness.stopped_cleanly.insert(id);
+            }
+            self.tell(&format!("node {host}"), &format!("has ended: {end:?}"));
+        }
+        Ok(())
+    }
+}
