@@ -8,7 +8,6 @@
 mod pipeline;
 
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -110,23 +109,18 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
         let arrived = Instant::now();
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
-        let outcome = {
+        let (socket, session) = (&mut *socket, session.as_deref_mut());
+        // The future is boxed because it is larger than the rest of a connection's state, and most of
+        // the time a connection only waits for a request.
+        let answered = Box::pin(async move {
             let mut work = pin!(dispatch::handle(role, peer, frame));
             let outcome = pipeline::run_until(work.as_mut(), peer, |wait| wait == ProduceWait::Sync).await;
             match outcome {
-                Some(outcome) => ControlFlow::Continue(outcome),
-                None => ControlFlow::Break(
-                    Box::pin(pipeline::serve(role, socket, peer, session.as_deref_mut(), (Box::pin(work), arrived))).await,
-                ),
+                Some(outcome) => respond(node, socket, peer, api_key, arrived, outcome).await,
+                None => Box::pin(pipeline::serve(role, socket, peer, session, (Box::pin(work), arrived))).await,
             }
-        };
-        let throttle_ms = match outcome {
-            // The future is boxed because it is larger than the rest of a connection's state, and
-            // most of the time a connection only waits for a request.
-            ControlFlow::Continue(outcome) => Box::pin(respond(node, socket, peer, api_key, arrived, outcome)).await,
-            ControlFlow::Break(throttle_ms) => throttle_ms,
-        };
-        let Some(throttle_ms) = throttle_ms else { return };
+        });
+        let Some(throttle_ms) = answered.await else { return };
         if throttle_ms > 0 {
             debug!(%address, throttle_ms, "over a quota: not reading");
             tokio::time::sleep(Duration::from_millis(u64::from(throttle_ms))).await;
