@@ -85,7 +85,7 @@ fn found(world: &mut World<'_>) -> Result<()> {
             }
         }
     }
-    let roles = [Role::Writer, Role::Reader, Role::Copier(1), Role::Copier(2)];
+    let roles = world.plan.clients.clone();
     let starts_at_ns = Some(world.kernel.now_ns);
     world.clients.extend((101..).zip(roles).map(|(host, role)| Client { role, host, process: None, starts_at_ns }));
     settle(world)?;
@@ -193,10 +193,12 @@ fn trouble(world: &mut World<'_>) -> Option<String> {
 fn examine(world: &mut World<'_>) -> Result<()> {
     world.kill_client(0);
     world.run_for(SECOND)?;
-    world.run_until(CALM_WITHIN_NS, |world| world.witness.not_copied().is_none())?;
-    let left = world.witness.not_copied();
-    require!(left.is_none(), "exactly_once", "the copiers never copy {left:?}");
-    world.run_for(SECOND)?;
+    if world.plan.clients.contains(&Role::Copier(1)) {
+        world.run_until(CALM_WITHIN_NS, |world| world.witness.not_copied().is_none())?;
+        let left = world.witness.not_copied();
+        require!(left.is_none(), "exactly_once", "the copiers never copy {left:?}");
+        world.run_for(SECOND)?;
+    }
     (0..world.clients.len()).for_each(|index| world.kill_client(index));
     world.clients = vec![Client { role: Role::Auditor, host: 110, process: None, starts_at_ns: Some(world.kernel.now_ns) }];
     let has_read =

@@ -6,7 +6,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
 use crate::kernel::network::{Host, address_of};
-use crate::load::{INPUT, OUTPUT};
+use crate::load::{INPUT, OUTPUT, Role};
 
 pub(crate) const BROKER_PORT: u16 = 9092;
 pub(crate) const CONTROLLER_PORT: u16 = 9093;
@@ -31,6 +31,8 @@ pub(crate) const TOPICS: [Topic; 6] = [
     Topic { name: "single", partitions: 1, replication_factor: 1, config: None },
 ];
 
+const CLIENTS: [Role; 4] = [Role::Writer, Role::Reader, Role::Copier(1), Role::Copier(2)];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) cluster_id: Uuid,
@@ -49,6 +51,8 @@ pub(crate) struct Plan {
     pub(crate) max_open_files: u64,
     pub(crate) worker_threads: &'static str,
     pub(crate) group_protocol: &'static str,
+    /// Groups and transactions are most of the work, so some histories have none.
+    pub(crate) clients: Vec<Role>,
     settings: Vec<(&'static str, u64)>,
 }
 
@@ -71,6 +75,7 @@ impl Plan {
             max_open_files: pick(random, &[200, 4096]),
             worker_threads: pick(random, &["1", "2"]),
             group_protocol: pick(random, &["classic", "consumer"]),
+            clients: pick(random, &[1, 2, 4, 4].map(|count| CLIENTS[..count].to_vec())),
             settings: vec![
                 ("log.roll.ms", pick(random, &[1500, 5000, 15_000])),
                 ("log.flush.offset.checkpoint.interval.ms", checkpoint_ms),

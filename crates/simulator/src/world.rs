@@ -311,7 +311,7 @@ impl<'a> World<'a> {
                 life.last_error
             );
             machine.starts_at_ns = again_ns.filter(|_| !life.is_stopping);
-            if life.had_disk_fault || has_twin {
+            if life.had_disk_fault || has_twin || (life.is_ready && !was_asked) {
                 self.witness.stopped_cleanly.remove(&id);
             } else if life.is_ready {
                 self.witness.stopped_cleanly.insert(id);
