@@ -58,6 +58,8 @@
 //! | `crates/security` | `security` |
 //! | `crates/wire` | `protocol`, `common` |
 //!
+//! `crates/simulator` is not part of the product. It runs the built program under faults.
+//!
 //! - [`tools`]: the command-line tools. Invariant: they reach a broker only over the network, and a
 //!   data directory only through [`storage`].
 //! - [`broker`]: sockets, dispatch, handlers, and the code that connects the parts of a node.

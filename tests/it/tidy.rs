@@ -30,6 +30,7 @@ const PLAIN: &[&str] = &[
     "node/src/coordinator",
     "node/src/replication",
     "security/src",
+    "simulator/src",
     "tools/src",
     "wire/src/common",
     "wire/src/protocol",
@@ -204,7 +205,7 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
 fn no_two_files_import_each_other() {
     let mut known = vec![false; CIRCLES.len()];
     let mut new = Vec::new();
-    for owner in ["client", "log", "node", "security", "tools", "wire"] {
+    for owner in ["client", "log", "node", "security", "simulator", "tools", "wire"] {
         let src = crates().join(owner).join("src");
         for circle in imports::circles(&src, &files_below(&src, "rs")) {
             let is_in =
