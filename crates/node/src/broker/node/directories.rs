@@ -12,6 +12,7 @@ use tracing::{debug, warn};
 
 use crate::broker::context::Broker;
 use crate::broker::controller_link::news::untold_directories;
+use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
 use crate::metadata::image::{MetadataImage, directory};
@@ -25,7 +26,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// `image` is the node's own metadata from before the start.
 ///
 /// Differs: Kafka asks only the directories that are left in `log.dirs`. It may then elect the empty
-/// log that it creates in the place of a missing one.
+/// log that it creates in the place of a missing one, or a log with a hole.
 pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> i64 {
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
     let partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
@@ -35,8 +36,29 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
             warn!("the log directory {id} had replicas and is not in log.dirs, so the last stop does not count as clean");
             -1
         }
+        _ if epoch >= 0 && has_eligible_replica_with_gap(log_dirs, image, broker_id) => -1,
         _ => epoch,
     }
+}
+
+/// Returns whether a replica that the controller could elect may have a hole. It would lead without
+/// those records, or without all later ones while it copies them again.
+fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> bool {
+    for topic in image.topics.iter() {
+        for (&index, partition) in topic.partitions.iter() {
+            if partition.replicas.len() < 2 || !(partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id)) {
+                continue;
+            }
+            let topic_partition = TopicPartition::new(topic.name.clone(), index);
+            let Some(log) = log_dirs.log(&topic_partition) else { continue };
+            // A failure takes the directory offline.
+            if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
+                warn!("{topic_partition} may lack records between its segments, so the last stop does not count as clean");
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Tells the controller which log directories have failed, so that other brokers become the leaders
@@ -147,12 +169,12 @@ pub(super) async fn follow_cordoned(broker: Arc<Broker>) {
 mod tests {
     use super::*;
     use crate::common::clock::SystemClock;
-    use crate::common::topic_partition::TopicPartition;
     use crate::metadata::delta::MetadataDelta;
     use crate::metadata::image::BrokerRegistration;
     use crate::protocol::batch::BatchBuilder;
     use crate::protocol::compression::Compression;
     use crate::protocol::messages::{PartitionRecord, TopicRecord};
+    use crate::storage::config::LogConfig;
     use crate::storage::log::AppendOrigin;
     use crate::storage::log_dirs::LogDirsOptions;
     use crate::storage::meta_properties::MetaProperties;
@@ -185,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_is_not_clean_if_a_disk_or_a_log_has_gone_since() {
+    fn a_stop_is_not_clean_if_a_disk_a_segment_or_a_log_has_gone_since() {
         let dir = tempfile::tempdir().expect("a directory");
         let [topic_id, present, removed] = [7, 1_000, 2_000].map(Uuid::from_u128);
         let meta = MetaProperties { cluster_id: "cluster".to_owned(), node_id: 1, directory_id: Some(present) };
@@ -207,17 +229,30 @@ mod tests {
         let log_dirs = start();
         let mut batch = BatchBuilder::new(Compression::None);
         batch.append(1, None, Some(b"value"), &[]).expect("a small record");
-        let log = log_dirs.create(&TopicPartition::new("t", 0), topic_id, None, Arc::default()).expect("created");
-        log.append_as_leader(&batch.finish().expect("a batch"), 0, AppendOrigin::Client).expect("appended");
+        let (batch, config) = (batch.finish().expect("a batch"), LogConfig { segment_bytes: 100, ..Default::default() });
+        let log = log_dirs.create(&TopicPartition::new("t", 0), topic_id, None, Arc::new(config)).expect("created");
+        for _ in 0..3 {
+            log.append_as_leader(&batch, 0, AppendOrigin::Client).expect("appended");
+        }
         log_dirs.shutdown(42);
-        let epoch = |directory| {
+        let epoch_with = |directory, eligible: &[i32]| {
             let mut delta = MetadataDelta::new(Arc::default());
             delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("a topic");
-            let partition = PartitionRecord { topic_id, replicas: vec![1], directories: vec![directory], ..Default::default() };
+            let partition = PartitionRecord {
+                topic_id,
+                replicas: vec![1, 2],
+                directories: vec![directory, directory::UNASSIGNED],
+                eligible_leader_replicas: Some(eligible.to_vec()),
+                ..Default::default()
+            };
             delta.replay(&partition.into()).expect("a partition");
             previous_broker_epoch(&start(), delta.next(), 1)
         };
+        let epoch = |directory| epoch_with(directory, &[]);
         assert_eq!([present, directory::UNASSIGNED, removed].map(epoch), [42, 42, -1]);
+        assert_eq!(epoch_with(present, &[1]), 42);
+        std::fs::remove_file(dir.path().join("t-0/00000000000000000001.log")).expect("removed");
+        assert_eq!((epoch_with(present, &[2]), epoch_with(present, &[1])), (42, -1));
         std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
         assert_eq!(epoch(present), -1);
     }
