@@ -361,6 +361,7 @@ impl Replicas {
             let topic = &partition.topic_partition().topic;
             if let Some(log) = partition.log().ok().filter(|_| concerns(topic)) {
                 log.update_config((self.log_configs)(image, topic));
+                partition.note_config_change();
                 self.share_syncs(&partition);
             }
         }

@@ -82,6 +82,12 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(true)
     }
 
+    /// Notes that the topic's configs have changed, perhaps to compaction and back. The log's config
+    /// cannot show that, because all topics without overrides share one.
+    pub(crate) fn note_config_change(&self) {
+        self.gaps().set_caught_up(None);
+    }
+
     /// Cuts what the leader does not have, after it has said that the logs diverge.
     pub fn truncate_to_leader(&self, leader_epoch: i32, diverging: EpochEnd) -> Result<Position, PartitionAppendError> {
         self.follow(leader_epoch, |log| {

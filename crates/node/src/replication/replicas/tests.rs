@@ -8,9 +8,11 @@ use crate::metadata::image::{LeaderRecoveryState, Provenance};
 use crate::metadata::record::MetadataRecord;
 use crate::protocol::batch::BatchBuilder;
 use crate::protocol::compression::Compression;
-use crate::protocol::messages::{PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord};
+use crate::protocol::messages::{
+    ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+};
 use crate::replication::leader::{FollowerFetch, IsrChange};
-use crate::replication::partition::{AcceptedIsr, FetchOutcome, FetchParams, PartitionAppendError};
+use crate::replication::partition::{AcceptedIsr, FetchOutcome, FetchParams, FetchedRecords, PartitionAppendError};
 use crate::replication::waiters::Waiter;
 use crate::storage::log::{AppendOrigin, FetchIsolation};
 use crate::storage::log_dirs::LogDirsOptions;
@@ -352,4 +354,30 @@ fn a_loaded_log_gets_the_config_of_the_first_image() {
     log.update_config(Arc::new(LogConfig { retention_ms: 1000, ..LogConfig::default() }));
     it.publish(&records);
     assert_eq!(log.config().retention_ms, LogConfig::default().retention_ms);
+}
+
+#[test]
+fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_it_lagged() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut it = open(dir.path());
+    // As in a broker, a topic without overrides always gets the same config.
+    let defaults = Arc::<LogConfig>::default();
+    it.replicas.log_configs = Box::new(move |_, _| Arc::clone(&defaults));
+    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
+    let follower = it.replicas.partition("t", 0).expect("the partition");
+    let offer = |fetch_offset, base_offset: i64| {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        let mut batch = batch.finish_vec().expect("a batch");
+        batch[..8].copy_from_slice(&base_offset.to_be_bytes());
+        batch[12..16].copy_from_slice(&0_i32.to_be_bytes());
+        let fetched = FetchedRecords { fetch_offset, records: &batch, high_watermark: base_offset + 1, log_start_offset: 0 };
+        follower.append_as_follower(3, &fetched).map(|position| position.fetch_offset).ok()
+    };
+    assert_eq!((offer(0, 0), offer(1, 5)), (Some(1), None));
+    for value in [Some("compact".to_owned()), None] {
+        let (resource_name, name) = ("t".to_owned(), "cleanup.policy".to_owned());
+        it.publish(&[ConfigRecord { resource_type: 2, resource_name, name, value, ..Default::default() }.into()]);
+    }
+    assert_eq!(offer(1, 5), Some(6));
 }
