@@ -53,10 +53,12 @@ pub(super) fn check_no_other_quorum(dir: &Path) -> Result<(), OtherNodes> {
 
 fn other_quorum(dir: &Path) -> OtherNodes {
     OtherNodes {
-        found: "this node was formatted as the only controller, but its cluster has a quorum that knows it with another disk".to_owned(),
+        found: "this node is the only controller of its quorum, but another quorum with its cluster ID counts it among its voters"
+            .to_owned(),
         advice: format!(
-            "to join that quorum, empty this node's directories and run kafka-storage format without --standalone (with \
-             --no-initial-controllers unless controller.quorum.voters is set); if the other quorum is the wrong one, stop it and delete {}",
+            "if this node has the cluster's topics, stop the other controllers and delete {}; if they have them, move this node's \
+             directories away and run kafka-storage format without --standalone (with --no-initial-controllers, or with all voters in \
+             controller.quorum.voters)",
             dir.join(OTHER_QUORUM).display()
         ),
     }

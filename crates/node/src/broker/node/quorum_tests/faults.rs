@@ -37,6 +37,7 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
     cluster.start_node(lost);
     let reason = tokio::time::timeout(PATIENCE, cluster.node(lost).controller.failed()).await.expect("it stops");
     assert!(reason.contains("--no-initial-controllers"), "{reason}");
+    assert!(reason.contains("if this node has the cluster's topics"), "it cannot know which quorum is the right one: {reason}");
     cluster.drop_node(lost).await;
     assert_eq!(cluster.open(lost).err().map(|error| error.to_string()), Some(reason), "it does not start again");
     cluster.write("after").await;
