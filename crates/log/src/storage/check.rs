@@ -107,6 +107,8 @@ pub struct CheckedLog {
     pub compacted_to: i64,
     /// The leader epoch file must be rewritten.
     bad_epochs: bool,
+    /// Recovery would cut the log at `end_offset`.
+    is_damaged: bool,
 }
 
 /// A range of offsets that no batch covers, between two batches.
@@ -325,9 +327,11 @@ impl<'a> Checker<'a> {
         }
         let first_base = bases.first().copied().unwrap_or(checkpointed_start);
         let mut walk = Walk { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..Walk::default() };
+        let mut is_damaged = false;
         for (n, &base) in bases.iter().enumerate() {
             self.counts.segments += 1;
             if !self.check_segment(dir, base, &bases[n + 1..], &mut walk)? {
+                is_damaged = true;
                 break;
             }
         }
@@ -362,6 +366,7 @@ impl<'a> Checker<'a> {
             was_compacted: walk.is_compacted,
             compacted_to: bases.last().copied().unwrap_or(0),
             bad_epochs,
+            is_damaged,
         });
         Ok(())
     }

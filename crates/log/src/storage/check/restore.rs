@@ -31,6 +31,11 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let missing =
         || refusal(format!("the directories have no log of {named} with the same topic id; assign the partition to this broker first"));
     let checked = logs.iter().find(is_its).ok_or_else(missing)?;
+    if checked.is_damaged {
+        // Opening the log recovers all of it, which would destroy every record after the damage.
+        let (dir, offset) = (checked.dir.display(), checked.end_offset);
+        return Err(refusal(format!("{dir} is damaged at offset {offset}; check without --restore to see what --repair would lose")));
+    }
     each_batch(stray, &mut |_| Ok(()))?;
 
     let (topic_partition, first_offset) = (&checked.topic_partition, cut.first_offset);
@@ -146,6 +151,24 @@ mod tests {
         let (logs, all) = check(dir.path());
         restore(all.iter().find(|stray| !strays.contains(stray)).expect("a third"), &logs).expect("restored");
         assert_eq!(letters(dir.path()), "aVWXYZ");
+    }
+
+    #[test]
+    fn a_damaged_log_is_left_as_it_is() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = open(dir.path());
+        append(&log, 1, "ab cd ef");
+        log.truncate_keeping_committed(5).expect("cut");
+        let paths = log.segment_paths();
+        drop(log);
+        let mut first = fs::read(&paths[0]).expect("read");
+        *first.last_mut().expect("a batch") ^= 1;
+        fs::write(&paths[0], &first).expect("written");
+        let contents = || paths.iter().map(|path| fs::read_if_exists(path).expect("read")).collect::<Vec<_>>();
+        let (before, (logs, strays)) = (contents(), check(dir.path()));
+        let restored = restore(&strays[0], &logs);
+        assert_eq!(contents(), before);
+        assert!(restored.is_err_and(|error| error.to_string().contains("damaged at offset 1")));
     }
 
     #[test]
