@@ -69,7 +69,14 @@ impl Log {
             offsets.recovery_point >= log_end_offset
         };
         self.chores.note_roll(&self.topic_partition);
+        if !is_synced {
+            return Ok(());
+        }
         // A flush that ended meanwhile may have missed the last changes of the segment.
-        if is_synced && !was_synced { active.flush() } else { Ok(()) }
+        if !was_synced {
+            active.flush()?;
+        }
+        // The flush after this roll finds nothing to do, so it would leave the mark behind.
+        self.unsynced_tail().advance(&dir, base_offset)
     }
 }

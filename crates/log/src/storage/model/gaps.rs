@@ -105,6 +105,20 @@ fn a_segment_that_was_removed_after_its_sync_takes_no_others_with_it() {
     assert_eq!(offsets(&fixture.open()), [0, 1, 4, 5, 6]);
 }
 
+/// The first append after a clean start often rolls.
+#[test]
+fn damage_to_a_segment_that_was_synced_before_its_roll_takes_no_others_with_it() {
+    let fixture = small();
+    let log = fixture.open();
+    copy(&log, &[0, 1]);
+    log.flush().expect("flushed");
+    copy(&log, &[2, 3]);
+    log.flush_rolled().expect("flushed");
+    fs::write(&log.segment_paths()[0], &replicated(0, 0, "value")).expect("written");
+    drop(log);
+    assert_eq!(offsets(&fixture.open()), [0, 2, 3]);
+}
+
 #[test]
 fn a_follower_crosses_gaps_that_no_segment_can_span() {
     let written = [3 << 30, (3 << 30) + 1, (3 << 30) + 2, 1 << 33, (1 << 33) + 1, (1 << 33) + 2, 1 << 40];
