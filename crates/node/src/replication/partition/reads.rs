@@ -148,7 +148,10 @@ impl<L: ReplicaLog> Partition<L> {
             Ok(info) => Ok(FetchOutcome::Data(info)),
             Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
             Err(ReadError::Storage(error)) => {
-                self.log_failed(&error);
+                // A read holds no lock, so a move may have replaced the log and renamed its files.
+                if self.log().is_ok_and(|current| std::ptr::eq(Arc::as_ptr(&current), log)) {
+                    self.log_failed(&error);
+                }
                 Err(ErrorCode::KafkaStorageError)
             }
         }
@@ -169,7 +172,9 @@ impl Partition {
     /// Fails for a topic whose only cleanup policy is compact. A topic with an empty
     /// `cleanup.policy` keeps every record, so this is the only way to free its space.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
-        let log = self.leader_log(-1)?;
+        // Held over the deletion, so that a move takes over the new start and does not close the log.
+        let state = self.state();
+        let log = state.leader_log(self.host.broker_id)?;
         let policy = log.config().cleanup_policy;
         if policy.compact && !policy.delete {
             return Err(ErrorCode::PolicyViolation);
@@ -178,7 +183,9 @@ impl Partition {
         if offset < 0 {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let result = match log.delete_records_before(offset) {
+        let deleted = log.delete_records_before(offset);
+        drop(state);
+        let result = match deleted {
             Ok(_) => Ok(offset),
             Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
             Err(ReadError::Storage(error)) => {
@@ -188,5 +195,62 @@ impl Partition {
         };
         self.waiters.wake_all();
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::clock::SystemClock;
+    use crate::common::topic_partition::TopicPartition;
+    use crate::common::uuid::Uuid;
+    use crate::metadata::delta::MetadataDelta;
+    use crate::metadata::image::Provenance;
+    use crate::protocol::batch::BatchBuilder;
+    use crate::protocol::compression::Compression;
+    use crate::protocol::messages::{PartitionRecord, TopicRecord};
+    use crate::replication::host::Host;
+    use crate::storage::log::{AppendOrigin, Log, LogOptions};
+
+    #[test]
+    fn a_read_of_a_log_that_a_move_has_replaced_leaves_the_partition_online() {
+        let (dir, name, topic_id) = (tempfile::tempdir().expect("a directory"), TopicPartition::new("t", 0), Uuid::from_u128(1000));
+        let open = |disk: &str| {
+            Arc::new(
+                Log::open(LogOptions::new(dir.path().join(disk), name.clone(), Arc::default(), SystemClock::shared())).expect("opened"),
+            )
+        };
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        open("old").append_as_leader(&batch.finish().expect("a batch"), 0, AppendOrigin::Client).expect("appended");
+        let mut delta = MetadataDelta::new(Arc::default());
+        delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("valid");
+        let record = PartitionRecord {
+            partition_id: 0,
+            topic_id,
+            replicas: vec![1],
+            isr: vec![1],
+            leader: 1,
+            leader_epoch: 0,
+            ..Default::default()
+        };
+        delta.replay(&record.into()).expect("valid");
+        let registration = Arc::clone(delta.apply(Provenance::default()).topics.topic("t").and_then(|it| it.partition(0)).expect("there"));
+        // A log that was just opened has no open files.
+        let (old, host) = (open("old"), Arc::new(Host::new(1, SystemClock::shared(), 30_000)));
+        let partition = Partition::new(&host, name.clone(), topic_id, registration, Some(Arc::clone(&old)));
+
+        assert_eq!(partition.replace_log(|| Ok::<_, ()>(Some(open("new")))), Ok(true));
+        std::fs::remove_dir_all(old.dir()).expect("removed");
+        let params = FetchParams {
+            fetch_offset: 0,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            max_bytes: 1000,
+            min_one_message: true,
+            isolation: FetchIsolation::LogEnd,
+        };
+        assert_eq!(partition.read(&old, &params).err(), Some(ErrorCode::KafkaStorageError));
+        assert!(partition.fetch(&params).is_ok());
     }
 }
