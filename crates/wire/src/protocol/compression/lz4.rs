@@ -2,8 +2,8 @@
 //! KB, a checksum only for the frame descriptor, no content size.
 //!
 //! The decoder is as strict as Kafka's `Lz4BlockInputStream`, so it accepts nothing that would fail
-//! in a Java consumer: no linked blocks, no legacy frames, no dictionaries. Like Kafka, it ignores
-//! the content checksum, since the batch has a CRC.
+//! in a Java consumer: no linked blocks, no legacy frames, no dictionaries. Like Kafka, it skips
+//! the content checksum without comparing it, since the batch has a CRC.
 
 use super::xxhash::xxh32;
 use super::{Block, invalid_data, take, take_array};
@@ -19,6 +19,7 @@ const BLOCK_SIZE: usize = 64 * 1024;
 const UNCOMPRESSED: u32 = 0x8000_0000;
 
 const FLAG_RESERVED: u8 = 0x03;
+const FLAG_CONTENT_CHECKSUM: u8 = 0x04;
 const FLAG_CONTENT_SIZE: u8 = 0x08;
 const FLAG_BLOCK_CHECKSUM: u8 = 0x10;
 const FLAG_INDEPENDENT: u8 = 0x20;
@@ -55,6 +56,7 @@ pub(super) struct Decoder<'a> {
     input: &'a [u8],
     max_block_size: usize,
     block_checksums: bool,
+    has_content_checksum: bool,
     finished: bool,
     block: Block,
 }
@@ -96,6 +98,7 @@ impl<'a> Decoder<'a> {
             input,
             max_block_size: 1 << (2 * (block_descriptor >> 4) + 8),
             block_checksums: flags & FLAG_BLOCK_CHECKSUM != 0,
+            has_content_checksum: flags & FLAG_CONTENT_CHECKSUM != 0,
             finished: false,
             block: Block::default(),
         })
@@ -117,6 +120,7 @@ impl<'a> Decoder<'a> {
         let len = (word & !UNCOMPRESSED) as usize;
         if len == 0 {
             self.finished = true;
+            take(&mut self.input, if self.has_content_checksum { 4 } else { 0 })?;
             return Ok(false);
         }
         if len > self.max_block_size {
@@ -137,5 +141,26 @@ impl<'a> Decoder<'a> {
         let written = lz4_flex::block::decompress_into(stored, &mut out[start..]).map_err(|error| invalid_data(error.to_string()))?;
         out.truncate(start + written);
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_content_checksum_that_is_announced_must_be_there() {
+        let mut frame = Vec::new();
+        compress_into(b"records", &mut frame).expect("compressed");
+        frame[4] |= FLAG_CONTENT_CHECKSUM;
+        frame[6] = header_checksum(&frame[4..6]);
+        let inflate = |frame: &[u8]| {
+            let (mut decoder, mut out) = (Decoder::new(frame)?, Vec::new());
+            while decoder.append_block(&mut out)? {}
+            io::Result::Ok(out)
+        };
+        assert!(inflate(&frame).is_err());
+        frame.extend([0; 4]);
+        assert_eq!(inflate(&frame).expect("inflated"), b"records");
     }
 }
