@@ -354,7 +354,9 @@ impl ProducerState {
     /// Returns the last stable offset that the log will have after `completed`.
     pub(super) fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
         let next = self.ongoing.iter().find(|(_, txn)| txn.producer_id != completed.producer_id);
-        next.map_or(completed.last_offset + 1, |(first_offset, _)| *first_offset)
+        // A follower appends many batches at once, so `ongoing` can hold transactions that begin after
+        // the marker. Kafka counts them, and a search of the index then ends too early.
+        next.map_or(i64::MAX, |(first_offset, _)| *first_offset).min(completed.last_offset + 1)
     }
 
     /// Notes that a marker has ended the transaction. The transaction stays unstable until the

@@ -383,6 +383,23 @@ fn truncation_cuts_data_epochs_and_producers() {
 }
 
 #[test]
+fn a_follower_that_copied_several_transactions_at_once_names_each_aborted_one() {
+    let (leader, follower) = (Fixture::new(LogConfig::default()), Fixture::new(LogConfig::default()));
+    let (leader, follower) = (leader.open(), follower.open());
+    let abort = || leader.append_as_leader(&marker(1, false), 0, AppendOrigin::Coordinator).expect("appended");
+    let first = produce(&leader, &idempotent_batch(1, 0, true, &["aborted"]));
+    abort();
+    produce(&leader, &idempotent_batch(1, 1, true, &["aborted"]));
+    produce(&leader, &idempotent_batch(2, 0, true, &["open"]));
+    abort();
+    follower.append_as_follower(&bytes_of(&leader.read(0, 1000, true, FetchIsolation::LogEnd).expect("read").records)).expect("copied");
+    follower.update_high_watermark(5);
+    let read = follower.read(first.first_offset, 1000, true, FetchIsolation::TransactionCommitted).expect("read");
+    let aborted = [0, 2].map(|first_offset| AbortedTransaction { producer_id: 1, first_offset });
+    assert_eq!(read.aborted_transactions, Some(aborted.to_vec()));
+}
+
+#[test]
 fn a_follower_keeps_offsets_and_epochs() {
     let (leader, follower) = (Fixture::new(small_segments()), Fixture::new(small_segments()));
     let (leader_log, follower_log) = (leader.open(), follower.open());
