@@ -64,11 +64,21 @@ fn other_nodes(config: &BrokerConfig) -> Option<(String, &'static str)> {
     let ports = controller_ports(config);
     let is_own = |server: &&String| {
         let Some((host, port)) = server_address(server) else { return false };
-        (ports.contains(&port) || ports.contains(&0)) && is_this_machine(&host, config)
+        let is_of_neighbour = servers.len() > 1 && listens_elsewhere(&host, config);
+        (ports.contains(&port) || ports.contains(&0)) && is_this_machine(&host, config) && !is_of_neighbour
     };
     let other = servers.iter().find(|server| !is_own(server))?;
     let found = format!("controller.quorum.bootstrap.servers names {other}, which is not this node's controller");
     Some((found, " --initial-controllers LIST (or --no-initial-controllers to join a cluster)"))
+}
+
+/// Returns whether `host` is an address, and this node's controller listens only on others. Several
+/// nodes on one machine can differ in nothing else.
+fn listens_elsewhere(host: &str, config: &BrokerConfig) -> bool {
+    let Ok(address) = host.parse::<IpAddr>() else { return false };
+    let is_other = |own: IpAddr| own != address && !own.is_unspecified();
+    let mut listeners = config.controller_listeners().peekable();
+    listeners.peek().is_some() && listeners.all(|endpoint| endpoint.host.as_deref().and_then(|own| own.parse().ok()).is_some_and(is_other))
 }
 
 /// Returns the ports at which others reach this node's controller; there is at least one.
@@ -162,6 +172,11 @@ mod tests {
             let said = checked(&[(name, value)]).expect_err("refused");
             assert!(said.starts_with(&format!("/new is not formatted, and {found}. Format it first: kafka-storage format")), "{said}");
         }
+        let neighbours = [
+            ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
+            ("controller.quorum.bootstrap.servers", "127.0.0.1:9093,127.0.0.2:9093"),
+        ];
+        assert!(checked(&neighbours).expect_err("refused").contains("names 127.0.0.2:9093"));
         let broker =
             [("process.roles", "broker"), ("listeners", "PLAINTEXT://:9092"), ("controller.quorum.bootstrap.servers", "localhost:9093")];
         assert!(checked(&broker).expect_err("refused").contains("process.roles=broker"));
