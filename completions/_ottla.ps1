@@ -79,6 +79,7 @@ $ottlaPrograms = [ordered]@{
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--repair' = @{ Help = 'Do what recovery does after a crash to every log that needs it; the broker must not be running'; Values = $null }
+            '--restore' = @{ Help = 'Put committed records that a follower has cut back into their log; the broker must not be running'; Values = 'files' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }

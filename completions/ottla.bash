@@ -93,10 +93,11 @@ _ottla_check() {
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --restore) _ottla_offer_files -d; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -d; return; }
-    _ottla_offer $'--color\n--help\n--output\n--quiet\n--repair\n--version\n--yes'
+    _ottla_offer $'--color\n--help\n--output\n--quiet\n--repair\n--restore\n--version\n--yes'
 }
 
 _ottla_client_compatibility() {

@@ -168,6 +168,7 @@ complete -c ottla -n '__ottla_command check' -l help -d 'Print this help'
 complete -c ottla -n '__ottla_command check' -l output -x -a 'plain table json' -d 'How to print the result: Kafka\'s text, a table, or JSON [default: a table on a terminal, else plain]'
 complete -c ottla -n '__ottla_command check' -l quiet -d 'Print no progress and no notices on standard error'
 complete -c ottla -n '__ottla_command check' -l repair -d 'Do what recovery does after a crash to every log that needs it; the broker must not be running'
+complete -c ottla -n '__ottla_command check' -l restore -x -a '(__fish_complete_directories)' -d 'Put committed records that a follower has cut back into their log; the broker must not be running'
 complete -c ottla -n '__ottla_command check' -l version -d 'Print the version of Kafka that this tool is compatible with'
 complete -c ottla -n '__ottla_command check' -l yes -d 'Delete and overwrite without asking'
 
