@@ -11,6 +11,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::checkpoint::{
@@ -31,6 +32,8 @@ type Entries = BTreeMap<TopicPartition, i64>;
 pub(super) struct DirCheckpoints {
     dir: OnceLock<PathBuf>,
     files: Mutex<Files>,
+    /// A follower's log start offset has moved, and waits for the next sweep to write it.
+    pub(super) starts_are_due: AtomicBool,
 }
 
 #[derive(Debug, Default)]

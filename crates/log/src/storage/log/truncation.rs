@@ -3,6 +3,8 @@
 //!
 //! Invariant: a truncation changes the offsets in memory, then the checkpoints, then the files.
 
+use std::sync::atomic::Ordering;
+
 use std::sync::Arc;
 
 use super::{Log, OffsetMetadata, Writer};
@@ -33,7 +35,11 @@ impl Log {
     pub fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError> {
         let mut writer = self.open_writer()?;
         let offset = offset.min(self.high_watermark());
-        let moved = self.increment_log_start_offset_durably(&mut writer, offset);
+        let moved = self.increment_log_start_offset(&mut writer, offset);
+        if matches!(moved, Ok(true)) {
+            // The leader's retention can move thousands of logs at once, so they share one write.
+            self.dir_health.checkpoints.starts_are_due.store(true, Ordering::Release);
+        }
         self.note_unless_full(moved)
     }
 

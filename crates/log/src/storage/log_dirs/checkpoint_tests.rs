@@ -74,6 +74,8 @@ fn deleted_records_stay_deleted_after_a_kill() {
     log.delete_records_before(6).expect("deleted");
     assert_eq!(entries(&node)[1], 6);
     log.maybe_increment_log_start_offset(7).expect("followed");
+    assert_eq!(entries(&node)[1], 6, "a follower's logs share one write");
+    dirs.remove_deleted();
     drop((dirs, log));
     assert_eq!(node.start().log(&tp(0)).expect("there").log_start_offset(), 7);
 }

@@ -164,8 +164,8 @@ impl LogDirs {
         self.forget_deleted_cut_records();
         for (index, dir) in self.dirs.iter().enumerate() {
             self.sync_new(index);
-            if !dir.gone().is_empty() {
-                // If the disk is full, the next call tries again.
+            if dir.health.checkpoints.starts_are_due.swap(false, Ordering::AcqRel) || !dir.gone().is_empty() {
+                // If the disk is full, the next call or the periodic checkpoint tries again.
                 let _ = self.checkpoint_dir(index);
             }
         }
