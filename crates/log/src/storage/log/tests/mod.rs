@@ -463,7 +463,9 @@ fn each_of_the_last_five_batches_is_known_after_a_clean_stop() {
     let log = fixture.open();
     let batches: Vec<_> = (0..5).map(|number| idempotent_batch(7, 2 * number, false, &["a", "b"])).collect();
     let append = |batch: &Vec<u8>| {
-        (0..50).for_each(|_| drop(produce(&log, &plain_batch(START_MS, &["of", "others"]))));
+        for _ in 0..50 {
+            produce(&log, &plain_batch(START_MS, &["of", "others"]));
+        }
         produce(&log, batch).first_offset
     };
     let offsets: Vec<i64> = batches.iter().map(append).collect();
