@@ -361,6 +361,12 @@ impl Witness {
                 for leader in nodes.iter().filter(|node| node.id == partition.leader) {
                     self.claims.remove(&(key, leader.process));
                     self.committed(leader, key, self.ledgers[&key].end());
+                    let end = self.replica(leader, key, 0).keys().next_back().map_or(0, |last| last + 1);
+                    // A lost tail that compaction could have removed too has raised no doubt.
+                    if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
+                        ledger.lost.extend(ledger.records.split_off(&end));
+                        self.claims.retain(|(of, _), _| *of != key);
+                    }
                 }
                 nodes.iter().filter(|node| partition.isr.contains(&node.id)).for_each(|node| self.check_replica(node, key));
             }
