@@ -240,6 +240,7 @@ mod tests {
             delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("a topic");
             let partition = PartitionRecord {
                 topic_id,
+                partition_id: 0,
                 replicas: vec![1, 2],
                 directories: vec![directory, directory::UNASSIGNED],
                 eligible_leader_replicas: Some(eligible.to_vec()),
