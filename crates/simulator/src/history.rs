@@ -163,6 +163,9 @@ fn trouble(world: &mut World<'_>) -> Option<String> {
         if !machine.is_ready() || (is_broker && !image.cluster.is_active(machine.id())) {
             return Some(format!("node {} is not in service", machine.host));
         }
+        if machine.node().is_some_and(|node| !world.witness.follows_the_quorum(&node)) {
+            return Some(format!("node {} does not follow the active controller", machine.host));
+        }
     }
     if world.witness.voters().is_some_and(|voters| voters.len() < world.plan.controllers.len()) {
         return Some("a voter is missing".to_owned());

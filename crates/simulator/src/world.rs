@@ -302,7 +302,8 @@ impl<'a> World<'a> {
                 Cause::SecondProcess => has_twin,
                 Cause::WrongFormat => machine.is_misformatted,
             };
-            let is_named = ENDINGS.iter().any(|&(words, cause)| is_true(cause) && life.last_error.contains(words));
+            let is_named =
+                ENDINGS.iter().any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
             let was_asked = life.is_stopping && matches!(end, End::Exit(0) | End::Signal(nix::sys::signal::Signal::SIGTERM));
             require!(
                 was_asked || (end == End::Exit(1) && is_named),

@@ -14,6 +14,7 @@ use ottla_log::raft::control::{BatchContent, RaftRecord, read_batches};
 use ottla_log::raft::quorum_state::QuorumState;
 use ottla_log::raft::snapshot::{Snapshot, SnapshotId};
 use ottla_log::raft::voters::{ReplicaKey, VoterSet};
+use ottla_wire::protocol::batch::BatchHeader;
 
 use super::segments;
 use crate::violation::require;
@@ -54,6 +55,15 @@ impl Metadata {
 
     pub(super) fn leader(&self) -> Option<i32> {
         self.leaders.values().next_back().copied()
+    }
+
+    /// Returns whether a log has batches of the newest epoch. Before that it may end with some that
+    /// were never committed.
+    pub(super) fn is_followed_in(&self, directory: &Path) -> bool {
+        const RECENT_OFFSETS: i64 = 100;
+        let last = segments::batches(directory, self.end_offset() - RECENT_OFFSETS).pop_last();
+        last.and_then(|(_, batch)| BatchHeader::parse(&batch).ok())
+            .is_some_and(|it| it.partition_leader_epoch >= self.image().provenance.epoch)
     }
 
     /// Holds a node's log between two offsets against what is committed, and replays what is new.

@@ -117,6 +117,10 @@ impl Witness {
         Arc::clone(self.metadata.image())
     }
 
+    pub(crate) fn follows_the_quorum(&self, node: &Node) -> bool {
+        self.metadata.is_followed_in(&node.metadata_log)
+    }
+
     pub(crate) fn active_controller(&self) -> Option<i32> {
         self.metadata.leader()
     }
