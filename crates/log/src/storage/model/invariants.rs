@@ -195,8 +195,13 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &Found) {
         last.insert(record.producer_id, (offset, record.sequence));
     }
     for (producer_id, sequence) in active.iter().filter(|(_, sequence)| **sequence >= 0) {
-        if let Some((_, expected)) = last.get(producer_id).filter(|(offset, _)| *offset >= start) {
-            assert_eq!(sequence, expected, "producer {producer_id}");
+        if let Some((offset, expected)) = last.get(producer_id).filter(|(offset, _)| *offset >= start) {
+            // Compaction keeps a producer's newest batch, as in Kafka. If a truncation then takes that
+            // one, a recovery finds only what compaction has left of the earlier ones.
+            let is_in_log = found.batches.iter().any(|header| (header.base_offset..=header.last_offset()).contains(offset));
+            let left = found.batches.iter().rfind(|header| header.producer_id == *producer_id && !header.is_control());
+            let is_replayed = !is_in_log && left.is_some_and(|header| header.last_sequence() == *sequence);
+            assert!(sequence == expected || is_replayed, "producer {producer_id} is at {sequence}, not {expected}");
         }
     }
     // The log may have forgotten batches that were deleted and came back with a crash.
