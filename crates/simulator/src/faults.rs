@@ -67,6 +67,7 @@ pub(crate) enum Fault {
     ClientKill,
     ClientPause,
     ClientIsolation,
+    MalformedBatches,
 }
 
 pub(crate) const FAULTS: &[Fault] = &[
@@ -118,6 +119,7 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::ClientKill,
     Fault::ClientPause,
     Fault::ClientIsolation,
+    Fault::MalformedBatches,
 ];
 
 /// What ends a fault. Disks are named by their machine and their place in it.
@@ -238,6 +240,7 @@ impl Round {
             }
             Fault::ClientPause => self.pause(world, world.clients[client].process),
             Fault::ClientIsolation => self.cut(world, world.clients[client].host, (1..=Host::MAX).collect(), true),
+            Fault::MalformedBatches => world.forge_batches(topic)?,
         }
         Ok(())
     }

@@ -171,15 +171,25 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    pub(crate) fn start_client(&mut self, index: usize) -> Result<()> {
+    fn spawn_client(&mut self, role: Role, host: Host, topics: Vec<(String, i32)>) -> Result<ProcessId> {
         self.started_clients += 1;
-        let (role, host) = (self.clients[index].role, self.clients[index].host);
         let (name, group_protocol) = (format!("c{}", self.started_clients), self.plan.group_protocol.to_owned());
         self.tell(&format!("{role:?}"), &format!("is started as {name} on {host}"));
-        let task = Task { role, name, servers: self.bootstrap_servers(), topics: topics(), group_protocol };
+        let task = Task { role, name, servers: self.bootstrap_servers(), topics, group_protocol };
         let arguments = vec!["load".to_owned(), serde_json::to_string(&task)?];
-        self.clients[index].process = Some(self.spawn(host, &self.programs.simulator, self.root.clone(), arguments, 4096)?);
+        self.spawn(host, &self.programs.simulator, self.root.clone(), arguments, 4096)
+    }
+
+    pub(crate) fn start_client(&mut self, index: usize) -> Result<()> {
+        self.clients[index].process = Some(self.spawn_client(self.clients[index].role, self.clients[index].host, topics())?);
         self.clients[index].starts_at_ns = None;
+        Ok(())
+    }
+
+    /// Starts a broken client. Like a tool, it runs once and may fail.
+    pub(crate) fn forge_batches(&mut self, topic: &str) -> Result<()> {
+        let process = self.spawn_client(Role::Forger, OPERATOR, vec![(topic.to_owned(), 1)])?;
+        self.tools.insert(process, (None, String::new()));
         Ok(())
     }
 

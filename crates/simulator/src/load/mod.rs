@@ -2,6 +2,7 @@
 //! and prints a [`Report`] for all that a broker tells it.
 
 mod copier;
+mod forger;
 mod reader;
 mod writer;
 
@@ -38,6 +39,8 @@ pub(crate) enum Role {
     Reader,
     /// Copies [`INPUT`] to [`OUTPUT`] exactly once, under the transactional ID with this number.
     Copier(u8),
+    /// Sends a few batches that may be malformed, and exits.
+    Forger,
     /// Reads all topics from their beginning to their end, and exits.
     Auditor,
 }
@@ -115,6 +118,7 @@ impl Task {
                 Role::Writer => writer::write(self).await,
                 Role::Reader => reader::read(&self).await,
                 Role::Copier(number) => copier::copy(&self, number).await,
+                Role::Forger => forger::forge(&self).await,
                 Role::Auditor => reader::audit(&self).await,
             }
         })
