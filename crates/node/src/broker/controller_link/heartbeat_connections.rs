@@ -12,7 +12,10 @@ use crate::broker::request_context::ConnectionFacts;
 pub(crate) struct HeartbeatConnections {
     /// `None` if the connection has ended.
     known: Mutex<BTreeMap<i32, Option<Weak<ConnectionFacts>>>>,
-    /// Notified when one of them has ended.
+    /// The brokers whose id another process has claimed since their last heartbeat, each with the
+    /// quorum's epoch and the monotonic time of the first claim in it.
+    claimed: Mutex<BTreeMap<i32, (i32, u64)>>,
+    /// Notified when one of the connections has ended.
     ended: Notify,
 }
 
@@ -24,6 +27,18 @@ impl HeartbeatConnections {
     /// Notes that a heartbeat of this broker has come over `connection`.
     pub(crate) fn heard(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
         self.known().insert(broker_id, Some(Arc::downgrade(connection)));
+        self.claimed.lock().unwrap_or_else(PoisonError::into_inner).remove(&broker_id);
+    }
+
+    /// Notes that another process claims this broker's id in the quorum's `epoch`. Returns for how
+    /// long that has been so without a heartbeat of the broker.
+    pub(crate) fn claimed_for_ms(&self, broker_id: i32, epoch: i32, now_ms: u64) -> u64 {
+        let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = claimed.entry(broker_id).or_insert((epoch, now_ms));
+        if first.0 != epoch {
+            *first = (epoch, now_ms);
+        }
+        now_ms.saturating_sub(first.1)
     }
 
     /// Notes that `connection` has ended, whatever it was used for.
@@ -72,5 +87,14 @@ mod tests {
         connections.closed(&new);
         assert!(!connections.has(1) && connections.is_lost(1) && !connections.is_lost(2));
         connections.ended().await;
+    }
+
+    #[test]
+    fn a_heartbeat_or_another_controller_voids_a_claim() {
+        let connections = HeartbeatConnections::default();
+        assert_eq!([100, 400].map(|now_ms| connections.claimed_for_ms(1, 5, now_ms)), [0, 300]);
+        assert_eq!([500, 600].map(|now_ms| connections.claimed_for_ms(1, 6, now_ms)), [0, 100]);
+        connections.heard(1, &Arc::default());
+        assert_eq!(connections.claimed_for_ms(1, 6, 700), 0);
     }
 }

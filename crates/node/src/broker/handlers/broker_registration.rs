@@ -2,8 +2,9 @@
 //! Source: `ControllerApis.handleBrokerRegistration`.
 //!
 //! Differs: a broker that was killed need not wait until its last session has run out. If its new
-//! process has the same log directories, it has their locks, so the old process has ended. The
-//! connection for that process's heartbeats must be closed too, in case the directories are copies.
+//! process has the same log directories, it has their locks, so the old process has ended. But the
+//! directories may be copies. So the connection for that process's heartbeats must be closed too, and
+//! stay so for longer than a living broker needs to send its next heartbeat.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
@@ -21,6 +22,11 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerReg
     let registered = image.cluster.broker(request.broker_id);
     let has_its_directories = registered.is_some_and(|broker| broker.directories.iter().any(|id| request.log_dirs.contains(id)));
     if !has_its_directories || node.heartbeat_connections.has(request.broker_id) {
+        return response;
+    }
+    let quorum_epoch = node.controller.leader().borrow().epoch;
+    let patience_ms = u64::try_from(node.config().broker_heartbeat_interval_ms).unwrap_or(0) * 3 / 2;
+    if node.heartbeat_connections.claimed_for_ms(request.broker_id, quorum_epoch, node.clock.monotonic_ms()) < patience_ms {
         return response;
     }
     let broker_epoch = registered.map(|broker| broker.epoch);

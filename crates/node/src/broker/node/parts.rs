@@ -266,7 +266,10 @@ mod tests {
 
     /// Starts a node that is only a controller.
     fn controller(dir: &Path) -> Arc<Node> {
-        let properties = [("log.dirs".to_owned(), dir.display().to_string())].into_iter().collect();
+        // The sessions outlast the tests.
+        let dir = dir.display().to_string();
+        let properties = [("log.dirs", dir.as_str()), ("broker.heartbeat.interval.ms", "20"), ("broker.session.timeout.ms", "600000")];
+        let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
         let (clock, mut random) = (SystemClock::shared(), Random::new(1));
         format_if_new(&format_options(&config, &clock), &mut random).expect("formatted");
@@ -323,6 +326,8 @@ mod tests {
         node.heartbeat_connections.heard(2, &connection);
         node.heartbeat_connections.closed(&connection);
         assert_eq!(register(&node, 2, 2, port).await, ErrorCode::DuplicateBrokerRegistration, "another one has no proof");
+        assert_eq!(register(&node, 2, 1, port).await, ErrorCode::DuplicateBrokerRegistration, "the first one may connect again");
+        tokio::time::sleep(std::time::Duration::from_millis(40)).await;
         assert_eq!(register(&node, 2, 1, port).await, ErrorCode::None);
         node.controller.close().await;
     }
