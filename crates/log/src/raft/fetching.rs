@@ -167,7 +167,12 @@ impl Engine {
                 commands.push(Command::FetchSnapshot(id));
             }
             FetchedContent::Records(records) => {
-                if !self.append_fetched(&records, log)? {
+                let appended = self.append_fetched(&records, log);
+                if matches!(appended, Err(RaftLogError::Full(_))) {
+                    // The leader is there, and a replica without space could not store a vote.
+                    self.leader_answered(now_ms);
+                }
+                if !appended? {
                     return Ok(commands);
                 }
                 self.refused_leader = None;

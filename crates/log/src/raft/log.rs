@@ -62,6 +62,9 @@ pub struct MemoryLog {
     batches: Vec<(super::control::LogBatch, Bytes)>,
     start_offset: i64,
     durable: usize,
+    /// Appends find no space.
+    #[cfg(test)]
+    pub(super) is_full: bool,
 }
 
 impl MemoryLog {
@@ -93,6 +96,10 @@ impl RaftLog for MemoryLog {
     }
 
     fn append_as_follower(&mut self, batches: &[u8]) -> Result<(), RaftLogError> {
+        #[cfg(test)]
+        if self.is_full {
+            return Err(RaftLogError::Full("no space".to_owned()));
+        }
         let bytes = Bytes::copy_from_slice(batches);
         let mut position = 0;
         for batch in super::control::read_batches(&bytes) {

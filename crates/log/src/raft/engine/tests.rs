@@ -187,6 +187,18 @@ fn a_follower_stays_with_a_leader_that_answers() {
 }
 
 #[test]
+fn a_follower_without_space_stays_with_its_leader() {
+    let (mut leader, leader_log, _) = leader_of_three();
+    let (mut follower, mut log) = (engine(3, &[1, 2, 3], None, EMPTY), MemoryLog::default());
+    log.is_full = true;
+    follower.handle(Event::LeaderAnnounced { leader_id: 1, epoch: 1 }, 0);
+    let asked = follower.fetch(1000);
+    let (answer, _) = leader.answer_fetch(asked, &leader_log, 500).expect("read");
+    assert!(follower.take_fetched(&asked, answer, &mut log, 500).is_err());
+    assert_eq!(follower.next_deadline_ms(), Some(2500));
+}
+
+#[test]
 fn a_follower_cuts_off_what_its_leader_does_not_have() {
     let (mut leader, leader_log, _) = leader_of_three();
     let mut log = MemoryLog::default();

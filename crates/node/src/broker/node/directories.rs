@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
+use super::full_disks::FullDirectories;
 use crate::broker::context::Broker;
 use crate::broker::controller_link::news::untold_directories;
 use crate::common::topic_partition::TopicPartition;
@@ -65,17 +66,9 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
 /// of the partitions in them. A full disk counts as failed if that can happen.
 pub(super) async fn report_failures(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
-    let mut full_since_ms = None;
+    let mut full = FullDirectories::default();
     while timeout(INTERVAL, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
-        let now_ms = broker.clock.monotonic_ms();
-        full_since_ms = broker.replicas.log_dirs().has_full_directory().then(|| full_since_ms.unwrap_or(now_ms));
-        if let Some(since_ms) = full_since_ms {
-            let is_overdue = now_ms - since_ms > u64::try_from(broker.config().broker_session_timeout_ms).unwrap_or(0);
-            // Without an active controller the image is old, and nobody can take over.
-            if broker.controller.leader().borrow().id >= 0 && gives_up_full_disks(broker.node_id(), &broker.image(), is_overdue) {
-                broker.replicas.log_dirs().give_up_full_directories();
-            }
-        }
+        full.check(&broker).await;
         let own = (broker.node_id(), broker.controller.broker_epoch());
         let failed = untold_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
         if failed.is_empty() {
@@ -90,12 +83,6 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
             warn!("the controller has not heard of the failed log directory, trying again: {}", code.name());
         }
     }
-}
-
-/// Returns whether a broker leaves the partitions on its full disks to others. Equal disks fill up
-/// together, so the active broker with the lowest id waits for a session to see whether others stay.
-fn gives_up_full_disks(broker_id: i32, image: &MetadataImage, is_overdue: bool) -> bool {
-    image.cluster.brokers.values().any(|other| other.is_active() && other.id != broker_id && (other.id < broker_id || is_overdue))
 }
 
 /// Returns the directories that are offline and that the broker `(id, epoch)` is registered with. A
@@ -190,20 +177,6 @@ mod tests {
             untold_failures((1, 20), &image, &directories)
         };
         assert_eq!((untold(&[sound, failed]), untold(&[sound])), (vec![failed], vec![]));
-    }
-
-    #[test]
-    fn of_brokers_whose_disks_fill_together_one_stays() {
-        let image = |active: &[i32]| {
-            let mut image = MetadataImage::default();
-            for id in 1..=3 {
-                image.cluster.brokers.insert(id, Arc::new(BrokerRegistration { id, fenced: !active.contains(&id), ..Default::default() }));
-            }
-            image
-        };
-        assert_eq!([1, 2, 3].map(|id| gives_up_full_disks(id, &image(&[1, 2, 3]), false)), [false, true, true]);
-        assert!(!gives_up_full_disks(1, &image(&[1]), true));
-        assert!(gives_up_full_disks(1, &image(&[1, 3]), true), "broker 3 has space");
     }
 
     #[test]

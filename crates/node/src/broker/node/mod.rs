@@ -4,6 +4,7 @@
 mod broker_role;
 mod directories;
 pub(crate) mod founding;
+mod full_disks;
 mod housekeeping;
 mod load_bar;
 pub(crate) mod loggers;

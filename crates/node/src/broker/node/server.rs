@@ -11,6 +11,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::task::{JoinHandle, JoinSet};
@@ -19,7 +20,7 @@ use tracing::{error, info, warn};
 use super::broker_role::{BrokerParts, BrokerRole};
 use super::parts::{NodeParts, format_options, metadata_only_dir};
 pub use super::start_error::StartError;
-use super::{directories, founding};
+use super::{directories, founding, full_disks};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::delegation_tokens;
@@ -46,6 +47,8 @@ pub struct Server {
     /// `None` on a node that is only a controller.
     broker: Option<BrokerRole>,
     log_dirs: Arc<LogDirs>,
+    /// Counts the writes of the metadata log that have found no space.
+    metadata_without_space: Arc<AtomicU64>,
     /// The advertised `host:port`.
     address: String,
     /// Serves the controllers' listeners.
@@ -130,6 +133,7 @@ impl Server {
         let broker =
             registration.clone().map(|registration| BrokerParts::new(Arc::clone(&config), &parts, &log_dirs, registration, random));
         let publishers = broker.as_ref().map(BrokerParts::publishers).unwrap_or_default();
+        let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers)?;
 
         // The other controllers can elect a leader only with this one's vote, so it listens to them
@@ -142,7 +146,15 @@ impl Server {
         let (for_controllers, for_brokers) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let role = Role::Controller(Arc::clone(&node));
         let controllers = tokio::spawn(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions)));
-        let mut server = Server { node, broker: None, log_dirs, address: address.unwrap_or_default(), controllers, _chores: chores };
+        let mut server = Server {
+            node,
+            broker: None,
+            log_dirs,
+            metadata_without_space,
+            address: address.unwrap_or_default(),
+            controllers,
+            _chores: chores,
+        };
         if let Some(broker) = broker {
             let replicas = Arc::clone(broker.replicas());
             let started = tokio::select! {
@@ -173,6 +185,11 @@ impl Server {
         self.broker.as_mut().expect("the node is a broker")
     }
 
+    #[cfg(test)]
+    pub(super) fn metadata_without_space(&self) -> &AtomicU64 {
+        &self.metadata_without_space
+    }
+
     /// Returns the `host:port` to which clients connect.
     pub fn address(&self) -> &str {
         &self.address
@@ -196,9 +213,17 @@ impl Server {
 
     async fn log_dirs_failed(&self) -> String {
         let config = self.node.config();
+        let mut refused = self.metadata_without_space.load(Ordering::Relaxed);
         loop {
             if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
                 return reason;
+            }
+            let before = std::mem::replace(&mut refused, self.metadata_without_space.load(Ordering::Relaxed));
+            if refused > before && full_disks::ends_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await {
+                let dir = config.metadata_log_dir.display();
+                return format!(
+                    "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
+                );
             }
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
         }

@@ -5,6 +5,7 @@
 //! used. Source: Kafka's `KafkaMetadataLog` (`KafkaRaftLog` in 4.3).
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -46,6 +47,8 @@ pub(super) struct MetadataLog {
     log: Arc<Log>,
     /// Locked while a snapshot replaces the log, so that readers find it as it was before or after.
     replacement: Arc<RwLock<()>>,
+    /// How often records or a leader's snapshot have found no space.
+    pub(super) writes_without_space: Arc<AtomicU64>,
 }
 
 /// Reads the metadata log while its owner writes.
@@ -111,7 +114,11 @@ impl MetadataLog {
             log_start_offset: start_offset,
             ..LogOptions::new(metadata_log_dir.join(METADATA_DIR), topic_partition, Arc::new(config), clock)
         };
-        Ok(MetadataLog { log: Arc::new(Log::open(options).map_err(failed)?), replacement: Arc::default() })
+        Ok(MetadataLog {
+            log: Arc::new(Log::open(options).map_err(failed)?),
+            replacement: Arc::default(),
+            writes_without_space: Arc::default(),
+        })
     }
 
     pub(super) fn reader(&self) -> MetadataLogReader {
@@ -128,9 +135,14 @@ impl MetadataLog {
         self.log.remove_deleted_files().map_err(failed)
     }
 
+    pub(super) fn note_no_space(&self) {
+        self.writes_without_space.fetch_add(1, Ordering::Relaxed);
+    }
+
     fn refused(&self, error: AppendError) -> RaftLogError {
         match error {
             AppendError::Storage(storage) if storage.is_full() && self.log.is_online() => {
+                self.note_no_space();
                 RaftLogError::Full(format!("metadata log: {storage}"))
             }
             other => failed(other),

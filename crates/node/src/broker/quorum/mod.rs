@@ -46,6 +46,7 @@ mod stored;
 mod thread;
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -398,6 +399,11 @@ impl Quorum {
     /// broker registered and the first image published.
     pub fn is_alone(&self) -> bool {
         self.parts.engine.is_only_voter()
+    }
+
+    /// Returns the counter of the metadata log's writes that have found no space.
+    pub(crate) fn writes_without_space(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.parts.log.writes_without_space)
     }
 
     /// Replaces the controller's address from the format step with another one, which the other

@@ -1,11 +1,14 @@
 //! Quorums whose operator makes a mistake, or whose nodes hang or go silent.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use tokio::net::TcpSocket;
 
 use super::*;
 use crate::broker::controller_link::death_watch;
+use crate::broker::node::full_disks;
+use crate::broker::node::server::Server;
 use crate::broker::quorum::BrokerOptions;
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::Endpoint;
@@ -125,6 +128,34 @@ async fn a_broker_keeps_its_metadata_from_a_quorum_that_was_founded_again() {
         cluster.start_node(0);
         assert_eq!(users(&*cluster.settled().await).len(), 20);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_controller_whose_metadata_finds_no_space_ends_unless_it_is_the_only_one() {
+    let cluster = Cluster::format(3, 0, &[]).await;
+    let properties = [
+        ("process.roles", "controller".to_owned()),
+        ("node.id", "1".to_owned()),
+        ("controller.listener.names", "CONTROLLER".to_owned()),
+        ("listeners", "CONTROLLER://127.0.0.1:0".to_owned()),
+        ("controller.quorum.bootstrap.servers", format!("127.0.0.1:{}", cluster.ports[1].number)),
+        ("log.dirs", cluster.path(0).display().to_string()),
+    ];
+    let config = BrokerConfig::from_properties(&properties.map(|(name, value)| (name.to_owned(), value)).into()).expect("valid");
+    let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default()).await.expect("started");
+    let refusals = eventually("end", || {
+        server.metadata_without_space().fetch_add(1, Ordering::Relaxed);
+        None::<String>
+    });
+    let reason = tokio::select! {
+        reason = server.failed() => reason,
+        reason = refusals => reason,
+    };
+    assert!(reason.contains("No space left on device"), "{reason}");
+    server.shutdown().await;
+
+    let alone = Cluster::start(1, 0, &[]).await;
+    assert!(!full_disks::ends_for_metadata(alone.node(0), None).await);
 }
 
 /// A publisher whose disk hangs until the sender is dropped.

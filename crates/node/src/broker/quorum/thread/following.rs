@@ -201,6 +201,7 @@ impl QuorumThread {
             return Err(error.into());
         }
         tracing::error!(%error, "no space for a metadata snapshot, trying again");
+        self.log.note_no_space();
         self.fetching.snapshot = None;
         self.fetch_failed();
         Ok(())
