@@ -13,6 +13,29 @@ fn an_empty_directory_does_not_found_a_second_cluster() {
     assert!(!cluster.dir.path().join("data-1/meta.properties").exists());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_node_describes_topics_without_a_controller() {
+    let mut cluster = Cluster::start();
+    cluster.create("t", 1).await;
+    cluster.whole("t").await;
+    let servers = format!("127.0.0.1:{}", cluster.nodes[0].port);
+    let describe = || run("kafka-topics", &["--bootstrap-server", &servers, "--describe", "--topic", "t"]);
+    let end = Instant::now() + PATIENCE;
+    while !describe().status.success() {
+        assert!(Instant::now() < end, "node 1 does not learn of the topic");
+    }
+    [2, 3].map(|id| cluster.take(id)).into_iter().for_each(Broker::kill);
+    // If node 1 is the active controller, it may answer until it misses the others.
+    loop {
+        let output = describe();
+        assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("Leader: "), "{output:?}");
+        if String::from_utf8_lossy(&output.stderr).contains("the controller does not answer") {
+            return;
+        }
+        assert!(Instant::now() < end, "{output:?}");
+    }
+}
+
 #[test]
 fn a_node_that_waits_for_the_others_can_be_stopped() {
     let cluster = Cluster::planned();

@@ -14,6 +14,7 @@ mod options;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::time::Duration;
 
 use describe::{PartitionDescription, Reassignment, TopicDescription, TopicListing};
 use options::{Action, Request};
@@ -34,6 +35,8 @@ pub(crate) use options::{TOPIC_CONFIGS, kafkas_uuid_error};
 pub(crate) const TOOL: Tool = Tool { name: "kafka-topics", parser: Parser::Jopt, command: options::command, run };
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+/// How long `--describe` waits for the reassignments, which only a working controller can list.
+const CONTROLLER_PATIENCE: Duration = Duration::from_secs(3);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::check(session, options)?;
@@ -167,7 +170,11 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
         true => admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect(),
         false => BTreeSet::new(),
     };
-    let mut reassignments = reassignments(admin, &described).await?;
+    let patience = if session.compat() { Duration::MAX } else { CONTROLLER_PATIENCE };
+    let mut reassignments = tokio::time::timeout(patience, reassignments(admin, &described)).await.unwrap_or_else(|_| {
+        session.warn("the controller does not answer, so reassignments are not shown and the rest may be old; check kafka-metadata-quorum");
+        Ok(BTreeMap::new())
+    })?;
     let mut topics = Vec::new();
     for topic in described {
         let entries = configs.remove(&ConfigResource::topic(&topic.name)).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))?;
