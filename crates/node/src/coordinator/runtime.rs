@@ -208,6 +208,13 @@ pub trait PartitionLoader: Send + Sync + 'static {
     /// Calls `visit` with all entries of the partition's log in order, and returns the offset at
     /// which the log ended. The last entries need not be committed yet. Blocks.
     fn load(&self, partition: i32, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode>;
+
+    /// Returns whether this broker has the partition but no log for it.
+    #[doc(hidden)]
+    fn lacks_log(&self, partition: i32) -> bool {
+        let _ = partition;
+        false
+    }
 }
 
 /// Returns the error code for a client whose operation failed in the log.

@@ -135,6 +135,10 @@ impl PartitionLoader for CoordinatorLog {
         }
         Ok(end_offset)
     }
+
+    fn lacks_log(&self, partition: i32) -> bool {
+        self.partition(partition).is_ok_and(|partition| partition.log().is_err())
+    }
 }
 
 /// Passes the records of all whole batches to `visit`. `bytes` must begin with a whole batch.

@@ -23,6 +23,9 @@ use crate::protocol::error_code::ErrorCode;
 /// can exceed it. It keeps batches below the default of `max.message.bytes`.
 const MAX_BATCH_BYTES: usize = 512 * 1024;
 
+/// How often a shard looks whether its partition has got a log.
+const LOG_PAUSE: Duration = Duration::from_millis(500);
+
 /// A response or a step that waits for a commit.
 enum Pending<S: Shard> {
     Reply(Reply),
@@ -105,6 +108,13 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     }
 
     pub(super) async fn load_and_run(mut self, loads: Arc<Semaphore>, state: Arc<AtomicU8>, jobs: mpsc::UnboundedReceiver<Job<S>>) {
+        // A log that found no space is created later, and no metadata tells of that.
+        while self.log.lacks_log(self.partition) {
+            if jobs.is_closed() {
+                return;
+            }
+            tokio::time::sleep(LOG_PAUSE).await;
+        }
         let permit = loads.acquire_owned().await;
         let (log, partition) = (Arc::clone(&self.log), self.partition);
         let loading = tokio::task::spawn_blocking(move || {

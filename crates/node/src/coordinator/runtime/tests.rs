@@ -29,6 +29,8 @@ struct MemoryLog {
     appends_open: watch::Sender<bool>,
     /// Loading is blocked until a message arrives here.
     load_open: Mutex<std::sync::mpsc::Receiver<()>>,
+    /// The log is created when it has been asked for this many times.
+    missing_for: AtomicU8,
 }
 
 impl MemoryLog {
@@ -70,6 +72,9 @@ impl PartitionWriter for MemoryLog {
 
 impl PartitionLoader for MemoryLog {
     fn load(&self, _partition: i32, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+        if self.lacks_log(0) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let _ = self.load_open.lock().expect("no test panics while it holds this").recv();
         let mut end_offset = 0;
         for (key, value) in self.batches().into_iter().flatten() {
@@ -77,6 +82,10 @@ impl PartitionLoader for MemoryLog {
             end_offset += 1;
         }
         Ok(end_offset)
+    }
+
+    fn lacks_log(&self, _partition: i32) -> bool {
+        self.missing_for.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |times| times.checked_sub(1)).is_ok()
     }
 }
 
@@ -100,6 +109,7 @@ impl Fixture {
             deposed: watch::Sender::new(false),
             appends_open: watch::Sender::new(true),
             load_open: Mutex::new(load_open),
+            missing_for: AtomicU8::new(0),
         });
         let config = GroupCoordinatorConfig { initial_rebalance_delay_ms: 0, ..GroupCoordinatorConfig::default() };
         let new_shard = move |_| GroupShard::new(config.clone(), Arc::default(), Random::new(1));
@@ -176,6 +186,15 @@ async fn while_a_partition_loads_clients_are_told_so() {
     let fixture = Fixture::new();
     fixture.runtime.load(0, 5);
     assert_eq!(fixture.offset().await, Err(ErrorCode::CoordinatorLoadInProgress));
+    fixture.finish_load().await;
+    assert_eq!(fixture.offset().await, Ok(None));
+}
+
+#[tokio::test]
+async fn a_partition_is_loaded_when_its_log_is_created_late() {
+    let fixture = Fixture::new();
+    fixture.log.missing_for.store(1, Ordering::SeqCst);
+    fixture.runtime.load(0, 5);
     fixture.finish_load().await;
     assert_eq!(fixture.offset().await, Ok(None));
 }
