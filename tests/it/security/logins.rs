@@ -136,6 +136,29 @@ fn a_session_ends_only_if_it_has_a_limit() {
     node.logged("the session of \"alice\" has ended");
 }
 
+#[test]
+fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
+    let node = Secured::start("connections.max.reauth.ms=3000");
+    let mut plain = node.broker.connect();
+    plain.create_topic_with("t", 1, &[("flush.messages", "1")]);
+    assert_eq!(plain.produce("t", 0, batch(&["before"]), -1).error_code, 0);
+    assert_eq!(node.broker.terminate(), Some(0));
+    let node = Secured { broker: serve(&node.dir), ..node };
+    // The first sync after a start opens partition.metadata, and waits there if that is a pipe.
+    let pipe = node.dir.path().join("data/t-0/partition.metadata");
+    std::fs::remove_file(&pipe).expect("removed");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).expect("a pipe");
+    let mut connection = logged_in(&node, "alice");
+    let mut request = produce_request("t", 0, batch(&["held"]), -1);
+    request.timeout_ms = 6000;
+    connection.send(&request, 9);
+    std::thread::sleep(Duration::from_millis(3100));
+    connection.send(&request, 9);
+    node.logged("the session of \"alice\" has ended");
+    assert!(connection.read_frame().is_some(), "the first request gets its timeout");
+    assert!(connection.is_closed());
+}
+
 #[tokio::test]
 async fn clients_renew_their_sessions_until_their_user_is_deleted() {
     let node = Secured::start("connections.max.reauth.ms=1500");

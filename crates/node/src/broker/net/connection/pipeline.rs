@@ -52,10 +52,10 @@ pub(super) async fn serve<'a>(
     first: (Work<'a>, Instant),
 ) -> Option<u32> {
     let mut waiting = VecDeque::from([first]);
-    let (mut reads_ahead, mut throttle_ms) = (true, 0);
+    let (mut reads_ahead, mut is_admitted, mut throttle_ms) = (true, true, 0);
     loop {
         let has_room = waiting.len() < MAX_WAITING;
-        let Some((oldest, arrived)) = waiting.front_mut() else { return Some(throttle_ms) };
+        let Some((oldest, arrived)) = waiting.front_mut() else { return is_admitted.then_some(throttle_ms) };
         let frame = tokio::select! {
             biased;
             outcome = oldest => {
@@ -71,7 +71,12 @@ pub(super) async fn serve<'a>(
         };
         if let Some(session) = &mut session {
             let admitted = session.admit(role, socket, peer, frame).await;
-            frame = admitted.map_err(|failure| turn_away(role.node(), peer, failure)).ok()??;
+            let Ok(Some(admitted)) = admitted.map_err(|failure| turn_away(role.node(), peer, failure)) else {
+                // The earlier requests are appended. Without their responses the client would repeat them.
+                (reads_ahead, is_admitted) = (false, false);
+                continue;
+            };
+            frame = admitted;
         }
         let arrived = Instant::now();
         peer.connection.used(arrived);
