@@ -142,7 +142,7 @@ impl LogLoader<'_> {
         {
             tracing::warn!(path = %last.path().display(), "the log was closed cleanly but does not end with a whole batch");
             let before = segments.range(..last.base_offset()).map(|(base, segment)| (*base, segment.clone())).collect();
-            self.recover_segment(&last, &before, &[], &mut epochs)?;
+            self.recover_segment(&last, &before, &[], false, &mut epochs)?;
         }
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
@@ -183,7 +183,7 @@ impl LogLoader<'_> {
         let mut producers = self.new_producer_state()?;
         let was_cut = producers.latest_snapshot_offset().is_some_and(|offset| offset > log_end_offset);
         producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;
-        // Recovering a segment for its indexes' sake has removed the snapshots of later segments.
+        // Recovering a segment for its indexes' sake may have removed the snapshots of later segments.
         let clean = self.options.had_clean_shutdown && self.recovered.borrow().is_empty();
         rebuild_producer_state(&mut producers, &segments, log_start_offset, log_end_offset, self.now_ms, clean)?;
         if let Some(recovered) = self.recovered_producers.take() {
@@ -282,7 +282,7 @@ impl LogLoader<'_> {
                     if !is_empty {
                         tracing::warn!(path = %path.display(), "rebuilding missing or malformed indexes");
                     }
-                    self.recover_segment(&segment, &segments, &[], epochs)?;
+                    self.recover_segment(&segment, &segments, &[], true, epochs)?;
                     if !is_empty {
                         // The segment usually lies before the recovery point, so no later flush
                         // covers it.
@@ -298,7 +298,18 @@ impl LogLoader<'_> {
 
     /// Recovers a segment. If it must be cut, the segments at the offsets in `later` are deleted
     /// first, because afterwards nothing would show that they follow a hole.
-    fn recover_segment(&self, segment: &Segment, before: &Segments, later: &[i64], epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
+    ///
+    /// With `keeps_snapshots` the later producer snapshots stay, unless the segment is cut. A replay
+    /// cannot replace them: compaction may have removed the marker of a transaction that is open in
+    /// an earlier snapshot, and that transaction would never end.
+    fn recover_segment(
+        &self,
+        segment: &Segment,
+        before: &Segments,
+        later: &[i64],
+        mut keeps_snapshots: bool,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<(), StorageError> {
         let progress = &self.options.progress;
         progress.segments_recovered.fetch_add(1, Ordering::Relaxed);
         let read = |bytes| {
@@ -306,19 +317,23 @@ impl LogLoader<'_> {
         };
         let mut producers;
         let mut is_cut = false;
-        loop {
+        let kept = loop {
             producers = self.new_producer_state()?;
+            let kept = keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
             self.listing_is_stale.set(true);
             rebuild_producer_state(&mut producers, before, self.options.log_start_offset, segment.base_offset(), self.now_ms, false)?;
             let recovery = segment.recover(&mut producers, epochs, &read, &|| self.delete(later))?;
             is_cut |= recovery.is_cut;
-            if recovery.is_right {
-                break;
+            if recovery.is_right && !(is_cut && keeps_snapshots) {
+                break kept.unwrap_or_default();
             }
-        }
+            keeps_snapshots = false;
+        };
         *self.recovered.borrow_mut().entry(segment.base_offset()).or_default() |= is_cut;
         // With this snapshot, recovering the next segment need not read this one again.
-        producers.take_snapshot(false)?;
+        if !kept.contains(&producers.map_end_offset()) {
+            producers.take_snapshot(false)?;
+        }
         self.unsynced_snapshots.borrow_mut().append(&mut producers.unsynced_snapshots);
         *self.recovered_producers.borrow_mut() = Some(producers);
         Ok(())
@@ -364,7 +379,7 @@ impl LogLoader<'_> {
                     fs::sync_dir(self.dir())?;
                 }
             }
-            self.recover_segment(&segment, &before, &unflushed[n + 1..], epochs)?;
+            self.recover_segment(&segment, &before, &unflushed[n + 1..], false, epochs)?;
             if self.recovered.borrow().get(base_offset).is_some_and(|is_cut| *is_cut) {
                 segments.retain(|base, _| base <= base_offset);
                 break;

@@ -207,6 +207,11 @@ impl ProducerState {
         state
     }
 
+    /// Leaves the snapshots after `offset` alone from now on, and returns their offsets.
+    pub(super) fn ignore_snapshots_after(&mut self, offset: i64) -> BTreeSet<i64> {
+        self.snapshots.split_off(&offset.saturating_add(1))
+    }
+
     fn snapshot_path(&self, offset: i64) -> PathBuf {
         self.dir.join(format!("{offset:020}.snapshot"))
     }

@@ -58,7 +58,7 @@ fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
     }
 }
 
-/// Rebuilding an index removes the snapshots of all later segments.
+/// Rebuilding an index costs no producer, not even one whose records were deleted.
 #[test]
 fn producers_are_known_after_an_index_was_made_anew() {
     let fixture = Fixture::new(LogConfig::default());
@@ -72,7 +72,7 @@ fn producers_are_known_after_an_index_was_made_anew() {
     let options = LogOptions { recovery_point: 5, had_clean_shutdown: true, log_start_offset: 3, ..fixture.options() };
     let log = Log::open(options).expect("opened");
     let last: Vec<(i64, i32)> = log.active_producers().iter().map(|it| (it.producer_id, it.last_sequence)).collect();
-    assert_eq!(last, [(2, 2)]);
+    assert_eq!(last, [(1, 1), (2, 2)]);
 }
 
 /// Recovery must cut the later segments even if rebuilding an index has already cut this one,

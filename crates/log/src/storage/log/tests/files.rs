@@ -1,8 +1,9 @@
 //! Tests of a log whose files are renamed, lost, or more than it may keep open.
 
 use super::*;
-use crate::storage::cleaner::tests::{batch, committed, end_transaction};
+use crate::storage::cleaner::tests::{DAY_MS, batch, clean_within, committed, compacted, end_transaction};
 use crate::storage::segment::{TXN_INDEX_SUFFIX, segment_path};
+use crate::storage::txn_index_list::TXN_INDEX_LIST;
 
 /// Returns the number of this process's descriptors that belong to files below `dir`.
 fn descriptors_below(dir: &Path) -> usize {
@@ -60,4 +61,36 @@ fn a_lost_transaction_index_is_rebuilt() {
         log.update_high_watermark(3);
         assert_eq!(committed(&log, 1000).len(), 1, "clean: {is_clean}, rolled: {is_rolled}, emptied: {is_emptied}");
     }
+}
+
+#[test]
+fn a_stale_list_of_transaction_indexes_opens_no_transaction_again() {
+    let fixture = compacted(1000);
+    let log = fixture.open();
+    let large = "x".repeat(600);
+    produce(&log, &batch(1, 0, true, &[("key", Some("aborted"))]));
+    // Compaction keeps the last batch of a segment, and would keep the marker with it.
+    produce(&log, &batch(2, 0, false, &[("first", Some(&large))]));
+    log.roll().expect("rolled");
+    end_transaction(&log, 1, false);
+    produce(&log, &batch(2, 1, false, &[("second", Some(&large))]));
+    log.roll().expect("rolled");
+    log.flush().expect("flushed");
+    let list = log.dir().join(TXN_INDEX_LIST);
+    let stale = fs::read(&list).expect("read");
+    // The rounds remove the aborted record, and then its marker.
+    for round in 0..3 {
+        fixture.clock.advance(2 * DAY_MS);
+        log.remove_expired_producers();
+        produce(&log, &batch(3 + round, 0, false, &[("later", Some(&large))]));
+        log.roll().expect("rolled");
+        clean_within(&log, &fixture.clock, 1 << 20).expect("cleaned");
+    }
+    log.flush().and_then(|()| log.close()).expect("closed");
+    // Apache Kafka compacts without updating the list.
+    fs::write(&list, &stale).expect("written");
+    let end = log.log_end_offset();
+    let log = Log::open(LogOptions { recovery_point: end, had_clean_shutdown: true, ..fixture.options() }).expect("opened");
+    log.update_high_watermark(end);
+    assert_eq!(log.last_stable_offset(), end);
 }
