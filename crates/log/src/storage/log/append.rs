@@ -300,14 +300,6 @@ impl Log {
             self.chores.note_padding();
         }
         let next_offset = info.last_offset + 1;
-        {
-            let mut offsets = self.offsets();
-            offsets.log_end = OffsetMetadata {
-                offset: next_offset,
-                segment_base_offset: segment.base_offset(),
-                position: position + info.size_bytes as u64,
-            };
-        }
         for update in updates.into_values() {
             writer.producers.update(update);
         }
@@ -317,6 +309,15 @@ impl Log {
         for completed in completed_txns {
             segment.append_completed_txn(completed, writer.producers.last_stable_offset_after(completed))?;
             writer.producers.complete_txn(completed);
+        }
+        // Only now, or a flush could move the recovery point over an abort without its index entry.
+        {
+            let mut offsets = self.offsets();
+            offsets.log_end = OffsetMetadata {
+                offset: next_offset,
+                segment_base_offset: segment.base_offset(),
+                position: position + info.size_bytes as u64,
+            };
         }
         writer.producers.set_map_end_offset(next_offset);
         self.update_first_unstable(writer)?;

@@ -94,3 +94,20 @@ fn a_stale_list_of_transaction_indexes_opens_no_transaction_again() {
     log.update_high_watermark(end);
     assert_eq!(log.last_stable_offset(), end);
 }
+
+#[test]
+fn the_log_does_not_end_after_an_abort_whose_index_entry_is_unwritten() {
+    for operations in 0.. {
+        let fixture = Fixture::new(LogConfig::default());
+        let log = fixture.open();
+        produce(&log, &batch(1, 0, true, &[("key", Some("aborted"))]));
+        fs::faults::fail_with(operations, std::io::ErrorKind::Other);
+        let appended = log.append_as_leader(&marker(1, false), 0, AppendOrigin::Coordinator);
+        fs::faults::clear();
+        let index_bytes = fs::size(&segment_path(&log.dir(), 0, TXN_INDEX_SUFFIX, "")).expect("read").unwrap_or(0);
+        assert_eq!(log.log_end_offset() == 2, index_bytes > 0, "after {operations} operations");
+        if appended.is_ok() {
+            return;
+        }
+    }
+}
