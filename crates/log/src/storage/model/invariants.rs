@@ -200,7 +200,8 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &Found) {
             // one, a recovery finds only what compaction has left of the earlier ones.
             let is_in_log = found.batches.iter().any(|header| (header.base_offset..=header.last_offset()).contains(offset));
             let left = found.batches.iter().rfind(|header| header.producer_id == *producer_id && !header.is_control());
-            let is_replayed = !is_in_log && left.is_some_and(|header| header.last_sequence() == *sequence);
+            let has_lost_newest = model.is_compacted() && model.written.ever_wrote_after(*producer_id, *offset);
+            let is_replayed = has_lost_newest && !is_in_log && left.is_some_and(|header| header.last_sequence() == *sequence);
             assert!(sequence == expected || is_replayed, "producer {producer_id} is at {sequence}, not {expected}");
         }
     }

@@ -69,6 +69,11 @@ impl Written {
         self.records.range(from..end.max(from)).filter_map(|(offset, all)| Some((*offset, all.last()?)))
     }
 
+    /// Returns whether the producer ever wrote data after `offset`, even if that is gone.
+    pub(super) fn ever_wrote_after(&self, producer_id: i64, offset: i64) -> bool {
+        self.records.range(offset + 1..).flat_map(|(_, all)| all).any(|record| record.producer_id == producer_id && record.sequence >= 0)
+    }
+
     pub(super) fn was_ever(&self, found: &FoundRecord) -> bool {
         self.records.get(&found.offset).is_some_and(|all| all.iter().any(|written| found.is(written)))
     }
