@@ -623,3 +623,25 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
     assert_eq!(offsets(deliveries).await.len(), 10);
     assert_eq!(log.lock().expect("no panic").values(), numbers(10));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flush_waits_for_a_callback_that_is_still_running() {
+    let fixture = broker(&[1], Box::new(|_, _| refuse(ErrorCode::InvalidRecord))).await;
+    let producer = producer(&fixture.broker.servers(), &[]).await;
+    let (began, has_begun) = std::sync::mpsc::channel();
+    let (end, may_end) = std::sync::mpsc::channel();
+    let callback = move |_| {
+        began.send(()).expect("the test waits");
+        may_end.recv().expect("the test runs");
+    };
+    producer.send_with(ProducerRecord { topic: "t", value: Some(b"a"), ..Default::default() }, callback).await.expect("accepted");
+    has_begun.recv().expect("a result");
+    let is_flushed = tokio::select! {
+        biased;
+        () = producer.flush() => true,
+        () = std::future::ready(()) => false,
+    };
+    end.send(()).expect("the callback waits");
+    assert!(!is_flushed, "the caller would miss the failure");
+    producer.flush().await;
+}

@@ -6,7 +6,7 @@
 //!
 //! Invariants: a partition's batches are sent in the order of the queue. A batch that returns for a
 //! retry goes before everything that was appended after it. Every batch whose result is not
-//! reported yet is in `incomplete`.
+//! reported yet is in `incomplete` or in `reporting`.
 //!
 //! Source: `RecordAccumulator`, `BuiltInPartitioner`.
 
@@ -118,6 +118,8 @@ pub(super) struct Accumulator {
     /// A producer has few topics, for which comparing names is cheaper than hashing them.
     topics: BTreeMap<String, Topic>,
     incomplete: BTreeMap<u64, Arc<BatchResult>>,
+    /// The results that became due last, whose callbacks may still be running.
+    reporting: Vec<Arc<BatchResult>>,
     next_batch_id: u64,
     random: Random,
     drain_start: HashMap<i32, usize>,
@@ -154,6 +156,7 @@ impl Accumulator {
             gathering,
             topics: BTreeMap::new(),
             incomplete: BTreeMap::new(),
+            reporting: Vec::new(),
             next_batch_id: 0,
             random,
             drain_start: HashMap::new(),
@@ -554,12 +557,16 @@ impl Accumulator {
     /// reports them without the lock.
     pub(super) fn finish(&mut self, batch: Batch, outcome: Outcome, due: &mut Vec<Finished>) {
         let before = due.len();
+        if before == 0 {
+            // The caller has reported all earlier results.
+            self.reporting.clear();
+        }
         match self.queue(&batch.topic_partition) {
             Some(queue) => queue.results.finish((batch, outcome), due),
             None => due.push((batch, outcome)),
         }
         for (batch, _) in &due[before..] {
-            self.incomplete.remove(&batch.id);
+            self.reporting.extend(self.incomplete.remove(&batch.id));
         }
     }
 
@@ -569,9 +576,9 @@ impl Accumulator {
         queues.flat_map(|queue| queue.results.take_waiting()).collect()
     }
 
-    /// Returns the results that are still missing.
+    /// Returns the results that are still missing, or may not have reached their callbacks.
     pub(super) fn incomplete(&self) -> Vec<Arc<BatchResult>> {
-        self.incomplete.values().cloned().collect()
+        self.incomplete.values().chain(&self.reporting).cloned().collect()
     }
 
     pub(super) fn is_empty(&self) -> bool {
