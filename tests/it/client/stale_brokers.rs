@@ -188,3 +188,45 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
     later.open();
     assert_eq!(read(&consumer, 1).await[0].0, 3);
 }
+
+#[tokio::test]
+async fn the_late_answer_of_a_follower_that_was_given_up_resets_nothing() {
+    let (leader, follower) = (with_log().await, with_log().await);
+    let brokers = [(1, leader.port()), (2, follower.port())];
+    let alive = Arc::new(AtomicUsize::new(2));
+    let script = |bound: Bound| {
+        let alive = Arc::clone(&alive);
+        bound.on::<MetadataRequest>(move |request, _| {
+            metadata_for(&request, metadata(&brokers[..alive.load(Ordering::SeqCst)], &[("t", &[1])], 0))
+        })
+    };
+    let after = |gate: &Gate, action| match action {
+        Action::Answer(response) => Action::AnswerAfter(gate.clone(), response),
+        other => other,
+    };
+    let (late, later) = (Gate::new(), Gate::new());
+    let (gate, is_alive) = (later.clone(), Arc::clone(&alive));
+    let log = [(0, 4, batch(0, &["a", "b", "c", "d"]))];
+    let leader = script(leader).on::<FetchRequest>(move |request, _| match is_alive.load(Ordering::SeqCst) {
+        2 => fetched(&request, |_| PartitionData { high_watermark: 4, preferred_read_replica: 2, ..Default::default() }),
+        _ => after(&gate, fetched(&request, |offset| from_log(&log, offset))),
+    });
+    let gate = late.clone();
+    let follower = script(follower).on::<FetchRequest>(move |request, _| {
+        after(&gate, fetched(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }))
+    });
+    let (leader, follower) = (leader.start(), follower.start());
+    let consumer = consumer(&leader, &[("client.rack", "b"), ("auto.offset.reset", "earliest")]).await;
+    consumer.assign([partition()]);
+    consumer.seek(&partition(), 3).expect("assigned");
+    follower.wait_for::<FetchRequest>(1).await;
+    alive.store(1, Ordering::SeqCst);
+    refresh(consumer.cluster()).await;
+    assert!(consumer.poll(Duration::ZERO).await.expect("no error").is_empty());
+    leader.wait_for::<FetchRequest>(2).await;
+    late.open();
+    // The answer of the follower has the time to arrive first.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    later.open();
+    assert_eq!(read(&consumer, 1).await[0].0, 3);
+}

@@ -147,7 +147,7 @@ fn take_answer(shared: &Shared, asked: &Asked, data: PartitionData) -> Result<()
                 assigned.back_off(pause);
                 return Ok(());
             }
-            if assigned.read_replica.take().is_some() {
+            if assigned.read_replica.take().is_some() || asked.is_for_follower {
                 // A follower may be behind, or may have deleted less. Only the leader's response
                 // counts.
                 return Ok(());

@@ -45,6 +45,8 @@ struct Asked {
     offset_epoch: Option<i32>,
     leader_epoch: i32,
     topic_id: Uuid,
+    /// Whether this is a fetch from another replica than the leader.
+    is_for_follower: bool,
 }
 
 /// The result of a job.
@@ -65,6 +67,7 @@ impl Asked {
             offset_epoch: assigned.offset_epoch,
             leader_epoch,
             topic_id: assigned.topic_id,
+            is_for_follower: false,
         }
     }
 
@@ -441,7 +444,8 @@ impl Plan {
             if assigned.waiting >= MAX_WAITING {
                 self.full.insert(broker);
             } else {
-                self.fetches.entry(broker).or_default().push(Asked::new(partition, assigned, epoch));
+                let asked = Asked { is_for_follower: broker != leader, ..Asked::new(partition, assigned, epoch) };
+                self.fetches.entry(broker).or_default().push(asked);
             }
         }
     }
