@@ -98,3 +98,27 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
         }
     }
 }
+
+#[tokio::test]
+async fn a_member_that_reads_by_a_pattern_never_has_a_topic_created() {
+    let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await.on::<JoinGroupRequest>(|request, _| {
+        Action::Answer(JoinGroupResponse {
+            generation_id: 1,
+            protocol_name: Some(request.protocols[0].name.clone()),
+            leader: "m-1".to_owned(),
+            member_id: "m-1".to_owned(),
+            members: vec![reader_of("m-1", "t")],
+            ..Default::default()
+        })
+    });
+    let broker = bound.start();
+    let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "earliest")]).await;
+    consumer.subscribe_pattern("t.*").expect("a group");
+    read(&consumer, 5).await;
+    // A fetch from a deleted topic has the same effect.
+    let asked = broker.requests::<MetadataRequest>().len();
+    consumer.cluster().expire_topic("t");
+    consumer.poll(Duration::ZERO).await.expect("no error");
+    broker.wait_for::<MetadataRequest>(asked + 1).await;
+    assert!(broker.requests::<MetadataRequest>().iter().all(|(_, request)| !request.allow_auto_topic_creation));
+}

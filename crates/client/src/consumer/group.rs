@@ -411,7 +411,7 @@ impl Group {
         wanted.dedup();
         if !wanted.is_empty() {
             let cluster = self.shared.cluster.clone();
-            let refreshing = cluster.refresh(Topics::Named(&wanted), self.shared.settings.auto_create);
+            let refreshing = cluster.refresh(Topics::Named(&wanted), self.shared.auto_create());
             match self.beating_until(Use::Coordinator, refreshing).await {
                 Ok(refreshed) => drop(refreshed?),
                 Err(next) => return Ok(Err(next)),

@@ -187,6 +187,15 @@ impl Shared {
         }
     }
 
+    /// Returns whether a request for the subscribed topics may create them. A pattern only matches
+    /// topics that exist, so it must not bring a deleted one back.
+    fn auto_create(&self) -> AutoCreate {
+        match self.state().subscription {
+            Subscription::Pattern(_) | Subscription::ServerPattern(_) => AutoCreate::Never,
+            Subscription::None | Subscription::Topics(_) | Subscription::Manual => self.settings.auto_create,
+        }
+    }
+
     async fn closed(&self) {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }

@@ -270,7 +270,7 @@ impl Driver {
         self.jobs.spawn(async move {
             let names: Vec<String> = wanted.iter().cloned().collect();
             let topics = if all { Topics::All } else { Topics::Named(&names) };
-            let auto_create = if all { AutoCreate::Never } else { shared.settings.auto_create };
+            let auto_create = if all { AutoCreate::Never } else { shared.auto_create() };
             let result = shared.cluster.refresh(topics, auto_create).await;
             JobResult::Metadata { names: (!all).then_some(wanted), result }
         });
