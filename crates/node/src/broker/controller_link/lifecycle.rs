@@ -100,11 +100,7 @@ impl Lifecycle {
     pub(crate) async fn unfenced(&self) -> Result<(), ErrorCode> {
         let mut state = self.state.clone();
         // An error means that the task has ended, which it only does in the other state.
-        let reached = tokio::select! {
-            reached = state.wait_for(|state| *state != State::Starting) => reached.map_or(State::Starting, |state| *state),
-            // Without its metadata log the broker would never catch up.
-            _ = self.controller.failed() => State::Starting,
-        };
+        let reached = state.wait_for(|state| *state != State::Starting).await.map_or(State::Starting, |state| *state);
         match reached {
             State::Running => {
                 let id = self.controller.node_id();

@@ -34,6 +34,7 @@ use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::Publisher;
+use crate::raft::log::RaftLogError;
 use crate::replication::append_queue::AppendQueue;
 use crate::replication::replicas::Replicas;
 use crate::storage::log_dirs::LogDirs;
@@ -138,7 +139,12 @@ impl BrokerParts {
     ) -> Result<BrokerRole, QuorumError> {
         let config = self.config;
         let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
-        lifecycle.unfenced().await.map_err(|code| QuorumError::RegistrationRefused { code })?;
+        tokio::select! {
+            biased;
+            // Without its metadata log the broker would never catch up.
+            reason = node.controller.failed() => return Err(RaftLogError::Failed(format!("the controller failed: {reason}")).into()),
+            unfenced = lifecycle.unfenced() => unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
+        }
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let broker = Arc::new(Broker {
             streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),

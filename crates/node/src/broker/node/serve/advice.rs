@@ -54,7 +54,7 @@ pub(super) fn explained(error: StartError) -> anyhow::Error {
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::DuplicateBrokerRegistration }) => {
             return anyhow::anyhow!("another running broker of the cluster has the same node.id; give each node its own");
         }
-        StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::RequestTimedOut }) => {
+        StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::RequestTimedOut | ErrorCode::NotController }) => {
             return anyhow::anyhow!(
                 "no active controller could be reached within initial.broker.registration.timeout.ms; \
                  start most of the controllers, and check that their directories have the same cluster.id in {META_PROPERTIES}"
@@ -113,6 +113,12 @@ mod tests {
             assert_eq!(advice(&[(name, value)]).as_deref(), Some(expected));
         }
         assert_eq!(advice(&[("node.id", "seven")]), None);
+    }
+
+    #[test]
+    fn a_controller_that_is_not_active_yet_counts_as_not_reached() {
+        let error = StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::NotController });
+        assert!(explained(error).to_string().starts_with("no active controller could be reached"));
     }
 
     #[test]
