@@ -427,6 +427,9 @@ impl Consumer {
     }
 
     /// Returns the offsets that the group has committed; partitions without one are left out.
+    ///
+    /// As in Kafka, a former coordinator that is cut off from its cluster answers with old offsets.
+    /// So after an aborted transaction, seek to the first record of that transaction, not to these.
     pub async fn committed(&self, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ConsumerError> {
         offsets::committed(&self.shared, partitions).await
     }

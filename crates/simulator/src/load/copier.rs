@@ -41,7 +41,7 @@ pub(super) async fn copy(task: &Task, number: u8) -> Result<()> {
         };
         if !is_committed {
             producer.abort_transaction().await?;
-            rewind(&consumer).await?;
+            rewind(&consumer, &records)?;
         }
         Report::TransactionEnded { name, is_committed, records: records.len() }.print();
     }
@@ -62,13 +62,12 @@ async fn write(producer: &Producer, consumer: &Consumer, records: &[ConsumerReco
     Ok(producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata()?).await)
 }
 
-async fn rewind(consumer: &Consumer) -> Result<()> {
-    let assigned = consumer.assignment();
-    let mut committed = consumer.committed(&assigned).await?;
-    for partition in assigned {
-        match committed.remove(&partition) {
-            Some(offset) => consumer.seek(&partition, offset)?,
-            None => consumer.seek_to_beginning(&[partition])?,
+/// Goes back to the first of these records in each partition. The committed offsets would not do: a
+/// former coordinator that is cut off from the cluster answers with old ones, as in Kafka.
+fn rewind(consumer: &Consumer, records: &[ConsumerRecord]) -> Result<()> {
+    for partition in consumer.assignment() {
+        if let Some(first) = records.iter().find(|record| record.partition == partition.partition) {
+            consumer.seek(&partition, first.offset)?;
         }
     }
     Ok(())

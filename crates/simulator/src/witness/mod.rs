@@ -24,7 +24,7 @@ use ottla_wire::common::uuid::Uuid;
 use self::ledger::Ledger;
 use self::metadata::Metadata;
 use self::reports::Reports;
-use self::segments::{Record, Records};
+use self::segments::{Kind, Record, Records};
 use self::tap::{Claim, Tap};
 use crate::kernel::ProcessId;
 use crate::kernel::network::SocketId;
@@ -312,6 +312,11 @@ impl Witness {
         let sent: Records = segments::records_of(batch).into_iter().map(|(delta, record)| (base_offset + delta, record)).collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
+        // A coordinator that has lost records gives an epoch out again, and its batches pass for repeats.
+        let may_be_dropped = self.ledgers.values().any(|ledger| ledger.topic == "__transaction_state" && ledger.may_have_lost);
+        if may_be_dropped && sent.values().any(|record| matches!(record.kind, Kind::Transactional(_))) {
+            return;
+        }
         let Some(ledger) = self.ledgers.get_mut(&key) else { return };
         for (offset, record) in sent {
             // Retention or compaction can remove a record before the witness has read it.
