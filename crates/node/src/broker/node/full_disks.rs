@@ -79,11 +79,12 @@ async fn voters(node: &Node) -> Vec<i32> {
     quorum.map(|quorum| quorum.voters.iter().map(|voter| voter.key.id).collect()).unwrap_or_default()
 }
 
-/// The other active brokers.
+/// The other brokers.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Others {
     /// Includes those that have not said how much they have.
     with_space: Vec<i32>,
+    /// Includes those that are not active, because they may have ended on a full disk.
     full: Vec<i32>,
 }
 
@@ -94,7 +95,8 @@ impl Others {
             let (id, brokers) = (other.id, Arc::clone(brokers));
             answers.spawn(async move { (id, is_full(&brokers, id).await) });
         }
-        let mut others = Others::default();
+        let fenced = image.cluster.brokers.values().filter(|other| !other.is_active() && other.id != own_id);
+        let mut others = Others { with_space: Vec::new(), full: fenced.map(|other| other.id).collect() };
         while let Some(Ok((id, is_full))) = answers.join_next().await {
             if is_full { others.full.push(id) } else { others.with_space.push(id) }
         }
@@ -146,6 +148,14 @@ mod tests {
             let expected = if is_full { others(&[], &[PEER]) } else { others(&[PEER], &[]) };
             assert_eq!(Others::ask(1, &mock.metadata.image(), &mock.brokers).await, expected, "{free:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_vote_of_a_fenced_broker_is_not_counted_on() {
+        let mock = Mock::start(|_: DescribeLogDirsRequest| async { DescribeLogDirsResponse::default() }).await;
+        mock.register(true);
+        let others = Others::ask(1, &mock.metadata.image(), &mock.brokers).await;
+        assert!(others.need_vote_of(1, &[1, PEER, PEER + 1]), "{others:?}");
     }
 
     #[test]

@@ -214,16 +214,22 @@ impl Server {
     async fn log_dirs_failed(&self) -> String {
         let config = self.node.config();
         let mut refused = self.metadata_without_space.load(Ordering::Relaxed);
+        let mut was_due = false;
         loop {
             if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
                 return reason;
             }
             let before = std::mem::replace(&mut refused, self.metadata_without_space.load(Ordering::Relaxed));
-            if refused > before && full_disks::ends_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await {
-                let dir = config.metadata_log_dir.display();
-                return format!(
-                    "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
-                );
+            if refused > before {
+                let is_due = full_disks::ends_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
+                if is_due && was_due {
+                    let dir = config.metadata_log_dir.display();
+                    return format!(
+                        "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
+                    );
+                }
+                // Space may have come back on all nodes meanwhile, so only a later refusal counts.
+                (was_due, refused) = (is_due, self.metadata_without_space.load(Ordering::Relaxed));
             }
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
         }
