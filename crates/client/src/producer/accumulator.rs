@@ -581,6 +581,11 @@ impl Accumulator {
         self.incomplete.values().chain(&self.reporting).cloned().collect()
     }
 
+    /// Returns the results that are still missing.
+    pub(super) fn unfinished(&self) -> Vec<Arc<BatchResult>> {
+        self.incomplete.values().cloned().collect()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.incomplete.is_empty()
     }

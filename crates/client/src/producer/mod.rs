@@ -494,7 +494,7 @@ impl Producer {
             if let Some(transactions) = &mut accumulator.transactions {
                 transactions.close();
             }
-            (accumulator.take_waiting_results(), accumulator.take_all(), accumulator.incomplete())
+            (accumulator.take_waiting_results(), accumulator.take_all(), accumulator.unfinished())
         };
         for (batch, outcome) in finished {
             batch.complete(outcome);
