@@ -309,7 +309,8 @@ impl Witness {
     }
 
     fn acknowledged(&mut self, node: &Node, key: Key, base_offset: i64, batch: &bytes::Bytes) {
-        let sent: Records = segments::records_of(batch).into_iter().map(|(delta, record)| (base_offset + delta, record)).collect();
+        // Whatever offsets a client wrote into its batch, the records get consecutive ones.
+        let sent: Records = (base_offset..).zip(segments::records_of(batch)).map(|(offset, (_, record))| (offset, record)).collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
         // A coordinator that has lost records gives an epoch out again, and its batches pass for repeats.
