@@ -6,11 +6,12 @@
 use anyhow::Result;
 
 use crate::ambush::{Ambush, Work};
+use crate::chance::pick;
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
 use crate::operator::{Format, is_disposable};
-use crate::plan::{CONTROLLER_PORT, TOPICS, pick};
+use crate::plan::{CONTROLLER_PORT, TOPICS};
 use crate::witness::Amnesia;
 use crate::world::{World, registered};
 

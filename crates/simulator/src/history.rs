@@ -7,11 +7,12 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
+use crate::chance::pick;
 use crate::faults::{FAULTS, Round, STOP_PATIENCE_NS, in_service, linger};
 use crate::kernel::disk::Image;
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{OUTPUT, Role};
-use crate::plan::{TOPICS, pick};
+use crate::plan::TOPICS;
 use crate::violation::require;
 use crate::witness::segments::list;
 use crate::world::{Client, World, registered, topics};

@@ -14,6 +14,7 @@
 #![cfg(target_arch = "x86_64")]
 
 mod ambush;
+mod chance;
 mod command_line;
 mod endings;
 mod faults;

@@ -5,11 +5,12 @@ use anyhow::{Result, bail};
 use ottla_log::metadata::image::ConfigResource;
 use serde_json::{Value, json};
 
+use crate::chance::pick;
 use crate::kernel::ProcessId;
 use crate::kernel::network::Host;
 use crate::load::{INPUT, OUTPUT};
 use crate::machine::Machine;
-use crate::plan::{Topic, pick};
+use crate::plan::Topic;
 use crate::world::World;
 
 /// How a controller of a dynamic quorum is formatted.

@@ -5,15 +5,12 @@
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
+use crate::chance::pick;
 use crate::kernel::network::{Host, address_of};
 use crate::load::{INPUT, OUTPUT, Role};
 
 pub(crate) const BROKER_PORT: u16 = 9092;
 pub(crate) const CONTROLLER_PORT: u16 = 9093;
-
-pub(crate) fn pick<T: Clone>(random: &mut Random, choices: &[T]) -> T {
-    choices[random.below(choices.len() as u64) as usize].clone()
-}
 
 pub(crate) struct Topic {
     pub(crate) name: &'static str,

@@ -8,6 +8,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
@@ -297,6 +298,7 @@ impl<'a> World<'a> {
     }
 
     fn ended(&mut self, process: ProcessId, end: End) -> Result<()> {
+        require!(end != End::Signal(Signal::SIGXCPU), "nothing_spins", "a program loops without a system call");
         let again_ns = Some(self.kernel.now_ns + SECOND);
         if let Some((tool, _)) = self.tools.get_mut(&process) {
             *tool = Some(end);
@@ -309,12 +311,13 @@ impl<'a> World<'a> {
             let is_true = |cause: Cause| match cause {
                 Cause::DiskFault => life.had_disk_fault,
                 Cause::NoController => !life.is_ready,
-                Cause::SecondProcess => has_twin,
+                // A controller that has just become active gives a killed process one more session.
+                Cause::SecondProcess => has_twin || (!life.is_ready && !self.witness.stopped_cleanly.contains(&id)),
                 Cause::WrongFormat => machine.is_misformatted,
             };
             let is_named =
                 ENDINGS.iter().any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
-            let was_asked = life.is_stopping && matches!(end, End::Exit(0) | End::Signal(nix::sys::signal::Signal::SIGTERM));
+            let was_asked = life.is_stopping && matches!(end, End::Exit(0) | End::Signal(Signal::SIGTERM));
             require!(
                 was_asked || (end == End::Exit(1) && is_named),
                 "nodes_end_for_a_named_cause",

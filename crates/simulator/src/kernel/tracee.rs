@@ -69,6 +69,10 @@ const UNSEEN: &[i64] = &[
     libc::SYS_uname,
 ];
 
+/// A thread that loops without a system call would stop the time for ever. It gets SIGXCPU instead.
+/// The busiest program of a history needs a few seconds.
+const MOST_CPU_SECONDS: u64 = 60;
+
 /// A program to run.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
@@ -85,6 +89,7 @@ pub(crate) fn become_program(arguments: &[OsString]) -> Result<()> {
     let [limit, program, arguments @ ..] = arguments else { bail!("no program to launch") };
     let limit: u64 = limit.to_string_lossy().parse()?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)?;
+    setrlimit(Resource::RLIMIT_CPU, MOST_CPU_SECONDS, 2 * MOST_CPU_SECONDS)?;
     // Addresses decide the order of some hash maps, so they must be the same in every run.
     personality::set(Persona::ADDR_NO_RANDOMIZE)?;
     ptrace::traceme()?;

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::ProduceRequest;
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::Task;
-use crate::plan::pick;
+use crate::chance::pick;
 
 const BATCHES: u64 = 6;
 
