@@ -44,7 +44,9 @@ def produce(suite, broker, first, last):
     with open(path, "w") as out:
         out.writelines(f"row {n}\n" for n in range(first, last))
     with open(path, "rb") as lines:
-        sh(suite.tool("kafka-console-producer"), "--bootstrap-server", broker.bootstrap, "--topic", "t", stdin=lines)
+        # Every partition gets records, because the lag of one that was never read is unknown.
+        sh(suite.tool("kafka-console-producer"), "--bootstrap-server", broker.bootstrap, "--topic", "t",
+           "--command-property", "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner", stdin=lines)
 
 
 def seen(consumers):
@@ -69,9 +71,10 @@ def share_groups(suite):
         produce(suite, broker, ROWS, 2 * ROWS)
         expected = {b"row %d" % n for n in range(2 * ROWS)}
         wait_for(lambda: set(seen(consumers)) >= expected, "every record at some consumer", 300)
+        # A record that was printed but not acknowledged before a kill comes again, so somebody must still read.
+        wait_for(lambda: lag(broker) == 0, "a lag of 0", 120)
         for consumer in consumers[1:]:
             consumer.stop()
-        wait_for(lambda: lag(broker) == 0, "a lag of 0", 120)
         counts = seen(consumers)
         assert set(counts) == expected, "records that nobody produced"
         twice = sum(count > 1 for count in counts.values())
