@@ -37,6 +37,8 @@ pub(crate) enum Fault {
     /// A broker freezes, and a new machine takes its `node.id`.
     Successor,
     Disk(Health),
+    /// A disk of a stopped node turns bad, and the node is started.
+    BadDiskAtStart,
     /// A node starts without one of its disks mounted.
     MissingDisk,
     /// The operator takes a disk out of `log.dirs`, and later puts it back.
@@ -96,6 +98,7 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::Disk(Health::ReadOnly),
     Fault::Disk(Health::Broken),
     Fault::Disk(Health::Hung),
+    Fault::BadDiskAtStart,
     Fault::MissingDisk,
     Fault::UnlistedDisk,
     Fault::EmptyDisk,
@@ -121,6 +124,21 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::ClientPause,
     Fault::ClientIsolation,
     Fault::MalformedBatches,
+];
+
+/// The faults that take no node out of service, and so can happen again and again beside the others.
+pub(crate) const HABITS: &[Fault] = &[
+    Fault::LateAnswers,
+    Fault::LateRequests,
+    Fault::Reassignment,
+    Fault::Move,
+    Fault::Compaction,
+    Fault::Retention,
+    Fault::TopicMadeAgain,
+    Fault::Churn,
+    Fault::PreferredElection,
+    Fault::ClientKill,
+    Fault::ClientPause,
 ];
 
 /// What ends a fault. Disks are named by their machine and their place in it.
@@ -201,12 +219,12 @@ impl Round {
             }
             Fault::Ambush(work) => self.ambush(world, index, work)?,
             Fault::Twin | Fault::Successor => self.duplicate(world, index, fault == Fault::Successor)?,
-            Fault::Disk(health) => {
-                let place = self.disk(world, index);
-                world.kernel.set_health(world.machines[index].disks[place], health);
-                world.machines[index].life.iter_mut().for_each(|life| life.had_disk_fault = true);
-                world.witness.stopped_cleanly.remove(&i32::from(node_id));
-                self.cures.push(Cure::Repair(index, place));
+            Fault::Disk(health) => self.spoil_disk(world, index, health),
+            Fault::BadDiskAtStart => {
+                self.bring_down(world, Fault::Stop, index)?;
+                let health = pick(&mut world.random, &[Health::ReadOnly, Health::Broken, Health::Full(0)]);
+                self.spoil_disk(world, index, health);
+                world.start(index)?;
             }
             Fault::MissingDisk | Fault::UnlistedDisk | Fault::EmptyDisk | Fault::OldDisk | Fault::DeletedReplica => {
                 self.change_disk(world, index, fault)?;
@@ -308,6 +326,14 @@ impl Round {
         with_partition.filter(|_| !world.random.one_in(3)).unwrap_or_else(|| world.random.below(machine.disks.len() as u64) as usize)
     }
 
+    fn spoil_disk(&mut self, world: &mut World<'_>, index: usize, health: Health) {
+        let place = self.disk(world, index);
+        world.kernel.set_health(world.machines[index].disks[place], health);
+        world.machines[index].life.iter_mut().for_each(|life| life.had_disk_fault = true);
+        world.witness.stopped_cleanly.remove(&world.machines[index].id());
+        self.cures.push(Cure::Repair(index, place));
+    }
+
     /// Changes what a disk holds while its node is down.
     fn change_disk(&mut self, world: &mut World<'_>, index: usize, fault: Fault) -> Result<()> {
         let place = self.disk(world, index);
@@ -339,7 +365,7 @@ impl Round {
                 world.witness.stopped_cleanly.remove(&id);
             }
             Fault::UnlistedDisk => {
-                world.witness.forgets(id, Amnesia::Unnoticed);
+                world.witness.unlists_disk(id);
                 world.machines[index].data_disks.retain(|&other| other != place);
                 world.configure(index)?;
                 self.cures.push(Cure::List(index, place));
@@ -426,7 +452,7 @@ impl Round {
                 world.tell("cure", &format!("disk {place} of node {} is in log.dirs again", world.machines[index].host));
                 world.machines[index].data_disks.push(place);
                 world.machines[index].data_disks.sort_unstable();
-                world.witness.forgets(world.machines[index].id(), Amnesia::Unnoticed);
+                world.witness.stopped_cleanly.remove(&world.machines[index].id());
                 world.configure(index)?;
             }
             Cure::Connect(pairs) => {

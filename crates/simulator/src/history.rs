@@ -2,13 +2,16 @@
 //!
 //! Each round has one pair of faults, and some more by chance. Consecutive seeds go through all
 //! ordered pairs. Then the faults end in a random order, and the cluster must become calm.
+//!
+//! Some bugs need three events, or two in a short time. So a history also has a few habits: mild
+//! faults that it repeats between the others.
 
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 
 use crate::chance::pick;
-use crate::faults::{FAULTS, Round, STOP_PATIENCE_NS, in_service, linger};
+use crate::faults::{FAULTS, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
 use crate::kernel::disk::Image;
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{OUTPUT, Role};
@@ -30,6 +33,7 @@ pub(crate) fn histories_for_all_pairs() -> u64 {
 pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
     found(world)?;
     let mut old_disks = copy_disks(world)?;
+    let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, HABITS)).collect();
     for number in 0..ROUNDS {
         let mut round = Round::new(world, old_disks.clone());
         if world.random.one_in(12) {
@@ -45,6 +49,13 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
         for fault in faults {
             round.inflict(world, fault)?;
             linger(world)?;
+            for &habit in &habits {
+                if world.random.one_in(2) {
+                    round.inflict(world, habit)?;
+                    let pause_ns = world.random.below(SECOND);
+                    world.run_for(pause_ns)?;
+                }
+            }
             if world.random.one_in(4) {
                 round.cure_one(world)?;
             }

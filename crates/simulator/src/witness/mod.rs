@@ -48,8 +48,6 @@ pub(crate) enum Amnesia {
     PowerCut,
     /// It has lost a disk's content, and the controller learns that.
     Noticed,
-    /// It has lost records and may still register as cleanly stopped.
-    Unnoticed,
 }
 
 pub(crate) struct Witness {
@@ -70,6 +68,11 @@ pub(crate) struct Witness {
     /// The brokers sync every append.
     syncs_all: bool,
     pub(crate) amnesia: BTreeMap<i32, Amnesia>,
+    /// The brokers that had a disk taken out of `log.dirs` since the last calm, each with the metadata
+    /// of that time. They lack logs of those topics, and may still register as cleanly stopped.
+    unlisted: Vec<(i32, Arc<MetadataImage>)>,
+    /// The process that fetches as a broker in an epoch.
+    fetchers: BTreeMap<(i32, i64), ProcessId>,
     /// The replicas that the operator has deleted since the last calm: broker, topic and partition.
     pub(crate) deleted_replicas: Vec<(i32, &'static str, i32)>,
     /// The operator has asked for an unclean election since the last calm.
@@ -106,6 +109,8 @@ impl Witness {
             joined: Vec::new(),
             syncs_all,
             amnesia: BTreeMap::new(),
+            unlisted: Vec::new(),
+            fetchers: BTreeMap::new(),
             deleted_replicas: Vec::new(),
             elects_uncleanly: false,
             stopped_cleanly: BTreeSet::new(),
@@ -146,6 +151,11 @@ impl Witness {
         }
     }
 
+    pub(crate) fn unlists_disk(&mut self, broker: i32) {
+        self.unlisted.push((broker, self.image()));
+        self.forgets(broker, Amnesia::Noticed);
+    }
+
     /// Allows that the older half of a partition's records is deleted, and returns the offset after them.
     pub(crate) fn allow_deletion(&mut self, key: Key) -> Option<i64> {
         let ledger = self.ledgers.get_mut(&key)?;
@@ -162,6 +172,10 @@ impl Witness {
             let Some(node) = node else { continue };
             match claim {
                 Claim::WantsSnapshot => wants_snapshot = true,
+                Claim::IsReplica { id, epoch } => {
+                    let first = *self.fetchers.entry((id, epoch)).or_insert(node.process);
+                    require!(first == node.process, "one_process_an_epoch", "two processes fetch as broker {id} in epoch {epoch}");
+                }
                 Claim::MetadataHighWatermark(offset) => {
                     let before = self.told.insert((connection, None), offset).unwrap_or(0);
                     require!(offset >= before, "high_watermark_never_falls", "the metadata log of node {}: {before} to {offset}", node.id);
@@ -246,13 +260,15 @@ impl Witness {
         let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
         let is_synced = self.syncs_all || image.configs.value(&ConfigResource::topic(topic), "flush.messages") == Some("1");
+        let id = image.topics.topic(topic).map(|topic| topic.id);
+        let had_topic = |then: &MetadataImage| then.topics.topic(topic).map(|topic| topic.id) == id;
         (is_unclean && self.elects_uncleanly)
+            || self.unlisted.iter().any(|(broker, then)| *broker == new.leader && had_topic(then))
             || self.deleted_replicas.contains(&(new.leader, topic, index))
             || match self.amnesia.get(&new.leader) {
                 None => false,
                 Some(Amnesia::PowerCut) => is_last_resort && !is_synced,
                 Some(Amnesia::Noticed) => is_last_resort,
-                Some(Amnesia::Unnoticed) => true,
             }
     }
 
@@ -399,6 +415,7 @@ impl Witness {
         self.ledgers.values_mut().for_each(|ledger| (ledger.doubt, ledger.may_lose) = (None, false));
         self.follow_configs(&image, true);
         self.amnesia.clear();
+        self.unlisted.clear();
         self.deleted_replicas.clear();
         self.elects_uncleanly = false;
         Ok(())

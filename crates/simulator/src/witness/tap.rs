@@ -9,7 +9,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
-use ottla_wire::protocol::messages::{FetchResponse, ProduceRequest, ProduceResponse};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
 
 use crate::kernel::network::SocketId;
 
@@ -30,6 +30,11 @@ pub(super) enum Claim {
         partition: i32,
         base_offset: i64,
         batch: Bytes,
+    },
+    /// The sender fetches as this broker, in this epoch of its registration.
+    IsReplica {
+        id: i32,
+        epoch: i64,
     },
     /// Not a claim, but the sign that the sender installs a snapshot.
     WantsSnapshot,
@@ -64,7 +69,15 @@ impl Tap {
                 let header = decode_request_header(&mut reader)?;
                 let is = |key: &ApiKey| *key as i16 == header.request_api_key;
                 if let Some(key) = [ApiKey::Produce, ApiKey::Fetch].into_iter().find(is) {
-                    connection.requests.insert(header.correlation_id, (key, header.request_api_version, reader.into_rest()));
+                    let (version, body) = (header.request_api_version, reader.into_rest());
+                    if key == ApiKey::Fetch {
+                        let replica = FetchRequest::from_bytes(body.clone(), version)?.replica_state;
+                        claims.extend(
+                            (replica.replica_epoch >= 0)
+                                .then_some(Claim::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }),
+                        );
+                    }
+                    connection.requests.insert(header.correlation_id, (key, version, body));
                 }
                 claims.extend(is(&ApiKey::FetchSnapshot).then_some(Claim::WantsSnapshot));
             } else if let Some((key, version, request)) = connection.requests.remove(&frame.clone().try_get_i32()?) {
