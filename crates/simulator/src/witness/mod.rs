@@ -392,6 +392,7 @@ impl Witness {
                     if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
                         ledger.lost.extend(ledger.records.split_off(&end));
                         self.claims.retain(|(of, _), _| *of != key);
+                        self.told.retain(|(_, of), _| *of != Some(key));
                     }
                 }
                 nodes.iter().filter(|node| partition.isr.contains(&node.id)).for_each(|node| self.check_replica(node, key));
