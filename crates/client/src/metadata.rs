@@ -140,15 +140,27 @@ impl Metadata {
     /// Returns this snapshot with one partition's leader replaced, if the new leader epoch is
     /// higher.
     pub(super) fn with_leader(&self, topic_partition: &TopicPartition, leader: i32, leader_epoch: i32) -> Option<Metadata> {
-        let topic = self.topic(&topic_partition.topic)?;
-        let old = topic.partition(topic_partition.partition)?;
-        if old.leader_epoch.is_some_and(|epoch| epoch >= leader_epoch) {
-            return None;
+        self.partition(topic_partition).filter(|old| old.leader_epoch < Some(leader_epoch))?;
+        self.with_partition(topic_partition, leader, Some(leader_epoch))
+    }
+
+    /// Returns this snapshot with the leader that a response about the topic `topic_id` has named, if
+    /// that is news. The epochs of a deleted topic say nothing about its successor, and a wrong one
+    /// would hold off all later metadata. So another id changes nothing, and an answer without an id
+    /// changes the leader but not the epoch.
+    pub(super) fn with_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> Option<Metadata> {
+        if !topic_id.is_zero() {
+            return self.with_leader(partition, leader, leader_epoch).filter(|_| self.names.get(&topic_id) == Some(&partition.topic));
         }
-        let mut topic = TopicMetadata::clone(topic);
+        let old = self.partition(partition).filter(|old| old.leader_epoch < Some(leader_epoch) && old.leader != Some(leader))?;
+        self.with_partition(partition, leader, old.leader_epoch)
+    }
+
+    fn with_partition(&self, topic_partition: &TopicPartition, leader: i32, leader_epoch: Option<i32>) -> Option<Metadata> {
+        let mut topic = TopicMetadata::clone(self.topic(&topic_partition.topic)?);
         for partition in topic.partitions.iter_mut().filter(|it| it.partition == topic_partition.partition) {
             partition.leader = Some(leader);
-            partition.leader_epoch = Some(leader_epoch);
+            partition.leader_epoch = leader_epoch;
             partition.error = ErrorCode::None;
         }
         let mut next = self.clone();

@@ -393,12 +393,19 @@ impl Cluster {
     /// Stores a new leader that came with a response (KIP-951). Returns false if the client already
     /// knew it or knows a newer one.
     pub fn update_leader(&self, topic_partition: &TopicPartition, leader: i32, leader_epoch: i32) -> bool {
+        self.has_replaced(|metadata| metadata.with_leader(topic_partition, leader, leader_epoch))
+    }
+
+    /// As [`Cluster::update_leader`], for a response that may be about a deleted topic of the same
+    /// name. `topic_id` is zero if the request gave only the name, and `leader` negative if the
+    /// response names none.
+    pub(crate) fn take_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> bool {
+        leader >= 0 && self.has_replaced(|metadata| metadata.with_hint(partition, topic_id, leader, leader_epoch))
+    }
+
+    fn has_replaced(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
         let mut changed = false;
-        self.replace(|metadata| {
-            let next = metadata.with_leader(topic_partition, leader, leader_epoch);
-            changed = next.is_some();
-            next
-        });
+        self.replace(|metadata| change(metadata).inspect(|_| changed = true));
         changed
     }
 

@@ -368,7 +368,7 @@ impl Driver {
             return;
         }
         let cluster = &self.shared.cluster;
-        if leader.0 < 0 || !cluster.update_leader(&partition.topic_partition, leader.0, leader.1) {
+        if !cluster.take_hint(&partition.topic_partition, partition.topic_id, leader.0, leader.1) {
             cluster.expire_topic(&partition.topic_partition.topic);
         }
     }

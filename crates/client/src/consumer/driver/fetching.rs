@@ -168,8 +168,8 @@ fn take_answer(shared: &Shared, asked: &Asked, data: PartitionData) -> Result<()
             assigned.read_replica = None;
             assigned.back_off(pause);
             tracing::debug!(partition = %asked.partition, error = code.name(), "a fetch was refused");
-            let told = data.current_leader.leader_id >= 0
-                && shared.cluster.update_leader(&asked.partition, data.current_leader.leader_id, data.current_leader.leader_epoch);
+            let leader = &data.current_leader;
+            let told = shared.cluster.take_hint(&asked.partition, asked.topic_id, leader.leader_id, leader.leader_epoch);
             match recovery(code) {
                 Recovery::RefreshMetadata if !told => shared.cluster.expire_topic(&asked.partition.topic),
                 Recovery::RefreshMetadata => assigned.retry_at = None,

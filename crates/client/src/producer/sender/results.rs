@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::in_flight::{Response, Sent};
 use super::{Sender, earlier};
 use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
 use crate::conn::RequestError;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
@@ -30,13 +31,13 @@ impl Sender {
                 accumulator.landed(partition);
             }
         }
-        let mut answers: HashMap<TopicPartition, PartitionProduceResponse> = HashMap::new();
+        let mut answers: HashMap<TopicPartition, (Uuid, PartitionProduceResponse)> = HashMap::new();
         let otherwise = match response.map_err(ClientError::from) {
             Ok(_) if self.sending.acks == 0 => {
                 let delivered =
                     PartitionProduceResponse { base_offset: -1, log_append_time_ms: -1, log_start_offset: -1, ..Default::default() };
                 for batch in &batches {
-                    answers.insert(batch.topic_partition.clone(), delivered.clone());
+                    answers.insert(batch.topic_partition.clone(), (Uuid::ZERO, delivered.clone()));
                 }
                 ErrorCode::UnknownServerError
             }
@@ -47,7 +48,7 @@ impl Sender {
                 for topic in response.responses {
                     let name = names.get(&topic.topic_id).cloned().unwrap_or(topic.name);
                     for partition in topic.partition_responses {
-                        answers.insert(TopicPartition::new(name.clone(), partition.index), partition);
+                        answers.insert(TopicPartition::new(name.clone(), partition.index), (topic.topic_id, partition));
                     }
                 }
                 // The response does not contain a partition that was in the request.
@@ -67,20 +68,22 @@ impl Sender {
             }
         };
         for batch in batches {
-            let answer = answers.remove(&batch.topic_partition).unwrap_or_else(|| PartitionProduceResponse {
+            let missing = || PartitionProduceResponse {
                 index: batch.topic_partition.partition,
                 error_code: otherwise.code(),
                 base_offset: -1,
                 log_append_time_ms: -1,
                 log_start_offset: -1,
                 ..Default::default()
-            });
-            self.settle(batch, answer);
+            };
+            let (topic_id, answer) = answers.remove(&batch.topic_partition).unwrap_or_else(|| (Uuid::ZERO, missing()));
+            self.settle(batch, topic_id, answer);
         }
     }
 
-    /// Decides what to do with a batch after a broker's response.
-    fn settle(&mut self, mut batch: Batch, answer: PartitionProduceResponse) {
+    /// Decides what to do with a batch after a broker's response. `topic_id` is zero if the response
+    /// has none.
+    fn settle(&mut self, mut batch: Batch, topic_id: Uuid, answer: PartitionProduceResponse) {
         let code = ErrorCode::from_code(answer.error_code);
         if code == ErrorCode::None || code == ErrorCode::DuplicateSequenceNumber {
             // The partition already contains a duplicate batch, but its leader does not remember
@@ -114,7 +117,7 @@ impl Sender {
         let what = recovery(code);
         if what == Recovery::RefreshMetadata {
             let leader = &answer.current_leader;
-            let told = leader.leader_id >= 0 && self.cluster.update_leader(&batch.topic_partition, leader.leader_id, leader.leader_epoch);
+            let told = self.cluster.take_hint(&batch.topic_partition, topic_id, leader.leader_id, leader.leader_epoch);
             self.refresh_wanted |= !told;
         }
         let in_time = batch.created.elapsed() < self.sending.delivery_timeout;
