@@ -230,3 +230,27 @@ async fn the_late_answer_of_a_follower_that_was_given_up_resets_nothing() {
     later.open();
     assert_eq!(read(&consumer, 1).await[0].0, 3);
 }
+
+#[tokio::test]
+async fn the_offset_of_a_deleted_topic_is_not_taken_for_that_of_its_successor() {
+    let successor = Uuid::from_u128(8);
+    let bound = coordinator(Vec::new(), |_| ErrorCode::None).await;
+    let port = bound.port();
+    let bound = bound.on::<MetadataRequest>(move |request, _| {
+        let mut all = metadata(&[(1, port)], &[("t", &[1])], 0);
+        all.topics[0].topic_id = successor;
+        metadata_for(&request, all)
+    });
+    let bound = bound.on::<OffsetFetchRequest>(move |request, _| {
+        let asked = request.groups[0].topics.clone().expect("topics").remove(0);
+        let committed_offset = if asked.topic_id == successor { 2 } else { 500 };
+        let partitions = vec![OffsetFetchResponsePartitions { committed_offset, ..Default::default() }];
+        let topics = vec![OffsetFetchResponseTopics { name: asked.name, topic_id: asked.topic_id, partitions, ..Default::default() }];
+        let groups = vec![OffsetFetchResponseGroup { group_id: "g".to_owned(), topics, ..Default::default() }];
+        Action::Answer(OffsetFetchResponse { groups, ..Default::default() })
+    });
+    let broker = bound.start();
+    let consumer = consumer(&broker, &[("group.id", "g"), ("group.protocol", "consumer")]).await;
+    consumer.partitions_for("t").await.expect("known");
+    assert_eq!(consumer.committed(&[partition()]).await.expect("answered")[&partition()].offset, 2);
+}

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tokio::time::timeout;
 
 use super::{ConsumerError, OffsetAndMetadata, Shared};
-use crate::cluster::CoordinatorKind;
+use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
 use crate::common::topic_partition::TopicPartition;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
@@ -50,12 +50,17 @@ pub(super) async fn committed_once(
     for partition in partitions {
         topics.entry(&partition.topic).or_default().push(partition.partition);
     }
-    let version = connection.version_up_to::<OffsetFetchRequest>(LAST_BY_NAME)?;
+    let metadata = shared.cluster.metadata();
+    let id_of = |name: &str| metadata.topic(name).map(|topic| topic.id).unwrap_or_default();
+    // With the id, the coordinator leaves out an offset of a deleted topic that it still holds.
+    let by_id = shared.settings.by_consumer_protocol && topics.keys().all(|name| !id_of(name).is_zero());
+    let version = connection.version_up_to::<OffsetFetchRequest>(if by_id { i16::MAX } else { LAST_BY_NAME })?;
     // Before version 7 a broker cannot wait for the offsets of open transactions.
     let mut request = OffsetFetchRequest { require_stable: version >= 7, ..Default::default() };
     if version >= 8 {
         let topics = topics.into_iter().map(|(name, partition_indexes)| OffsetFetchRequestTopics {
             name: name.to_owned(),
+            topic_id: id_of(name),
             partition_indexes,
             ..Default::default()
         });
@@ -98,8 +103,12 @@ pub(super) async fn committed_once(
             }
             ApiError::check(answer.error_code, None)?;
             for topic in answer.topics {
+                let name = metadata.topic_by_id(topic.topic_id).map_or(&topic.name, |known| &known.name);
+                if topic.partitions.iter().any(|it| it.error_code == ErrorCode::UnknownTopicId.code()) {
+                    shared.cluster.refresh(Topics::Named(std::slice::from_ref(name)), AutoCreate::Never).await?;
+                }
                 for it in topic.partitions {
-                    take(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)?;
+                    take(name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)?;
                 }
             }
         }
@@ -111,11 +120,9 @@ pub(super) async fn committed_once(
             }
         }
     }
-    let metadata = shared.cluster.metadata();
     let mut state = shared.state();
     for (partition, offset) in &found {
-        let topic_id = metadata.topic(&partition.topic).map(|topic| topic.id).unwrap_or_default();
-        state.seen_epochs.note(partition, topic_id, offset.leader_epoch);
+        state.seen_epochs.note(partition, id_of(&partition.topic), offset.leader_epoch);
     }
     Ok(found)
 }
