@@ -15,6 +15,9 @@ use super::error::ClientError;
 use crate::common::random::Random;
 use crate::protocol::error_code::ErrorCode;
 
+/// What a longer time limit, such as `Duration::MAX`, is cut to, so that it can be added to an instant.
+pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+
 /// What has to happen before another attempt can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
@@ -137,7 +140,7 @@ pub struct Attempts<'a> {
 
 impl<'a> Attempts<'a> {
     pub fn new(call: &'static str, timeout: Duration, backoff: &'a Backoff) -> Attempts<'a> {
-        Attempts { call, timeout, deadline: Instant::now() + timeout, retries: u32::MAX, backoff, failures: 0 }
+        Attempts { call, timeout, deadline: Instant::now() + timeout.min(LONGEST_WAIT), retries: u32::MAX, backoff, failures: 0 }
     }
 
     /// Returns the same attempts with at most `retries` retries, and with `deadline` if it is

@@ -1,15 +1,17 @@
 //! The producer against brokers that refuse, move, forget and hang up.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::cluster::{AutoCreate, Cluster};
+use ottla::client::cluster::{AutoCreate, Cluster, Topics};
 use ottla::client::config::{ClientConfig, ClientKind};
 use ottla::client::pool::Use;
 use ottla::client::producer::{Delivery, Producer, ProducerRecord};
 use ottla::common::clock::SystemClock;
 use ottla::common::topic_partition::TopicPartition;
+use ottla::common::uuid::Uuid;
 use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::batch::{BatchHeader, Batches};
 use ottla::protocol::error_code::ErrorCode;
@@ -285,6 +287,60 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
     let (old, _new) = (old.start(), new.start());
     let producer = producer(&old.servers(), &[]).await;
     assert_eq!(send(&producer, "x").await.wait().await.expect("delivered").offset, Some(0));
+}
+
+#[tokio::test]
+async fn the_leader_of_a_deleted_topic_does_not_hold_off_that_of_its_successor() {
+    for newest_version in [12, 13] {
+        let (old, new) = (Bound::new().await, Bound::new().await);
+        let ports = [(1, old.port()), (2, new.port())];
+        let (deleted, successor) = (Uuid::from_u128(7), Uuid::from_u128(8));
+        let (is_replaced, answer_is_due) = (Arc::new(AtomicBool::new(false)), Gate::new());
+        let script = |bound: Bound| {
+            let is_replaced = Arc::clone(&is_replaced);
+            bound.versions(ApiKey::Produce, 3, newest_version).on::<MetadataRequest>(move |request, _| {
+                let (id, leader, epoch) = if is_replaced.load(Ordering::SeqCst) { (successor, 2, 0) } else { (deleted, 1, 3) };
+                let mut all = metadata(&ports, &[("t", &[leader])], epoch);
+                all.topics[0].topic_id = id;
+                metadata_for(&request, all)
+            })
+        };
+        let answer = |request: &ProduceRequest, refusal: Option<PartitionProduceResponse>| {
+            let mut response = produce(&Mutex::default(), request, &mut (Box::new(move |_, _: &_| refusal.clone()) as Refusal));
+            response.responses[0].topic_id = request.topic_data[0].topic_id;
+            response
+        };
+        let gate = answer_is_due.clone();
+        let old = script(old).on::<ProduceRequest>(move |request, _| {
+            let (leader_id, leader_epoch) = if request.topic_data[0].topic_id == successor { (2, 0) } else { (1, 4) };
+            let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            let refusal = refuse(ErrorCode::NotLeaderOrFollower).map(|answer| PartitionProduceResponse { current_leader, ..answer });
+            Action::AnswerAfter(gate.clone(), answer(&request, refusal))
+        });
+        let new = script(new).on::<ProduceRequest>(move |request, _| Action::Answer(answer(&request, None)));
+        let (old, _new) = (old.start(), new.start());
+        let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", old.servers());
+        let config = config.property("enable.idempotence", "false").property("retries", "20").build().expect("valid");
+        let cluster = Cluster::connect(&config, "test").await.expect("connects");
+        let producer = Producer::start(&config, cluster.clone(), AutoCreate::Never, SystemClock::shared()).expect("starts");
+        let delivery = send(&producer, "x").await;
+        old.wait_for::<ProduceRequest>(1).await;
+        is_replaced.store(true, Ordering::SeqCst);
+        cluster.refresh(Topics::All, AutoCreate::Never).await.expect("answered");
+        answer_is_due.open();
+        assert_eq!(delivery.wait().await.expect("delivered").offset, Some(0));
+    }
+}
+
+#[tokio::test]
+async fn a_callback_that_panics_costs_no_other_record_its_result() {
+    let fixture = broker(&[1], Box::new(|_, _| None)).await;
+    let producer = producer(&fixture.broker.servers(), &[]).await;
+    let record = ProducerRecord { topic: "t", value: Some(b"0"), ..Default::default() };
+    producer.send_with(record, |_| panic!("a bug of the caller")).await.expect("accepted");
+    for number in 1..3 {
+        assert_eq!(send(&producer, "x").await.wait().await.expect("delivered").offset, Some(number));
+    }
 }
 
 #[tokio::test]

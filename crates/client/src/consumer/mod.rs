@@ -56,6 +56,7 @@ use crate::common::clock::{Clock, SystemClock};
 use crate::common::pattern::Pattern;
 use crate::common::topic_partition::TopicPartition;
 pub use crate::protocol::batch::{RecordHeader, RecordRef, TimestampType};
+use crate::retry::LONGEST_WAIT;
 
 /// A record that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -452,6 +453,7 @@ impl Consumer {
     /// Kafka's default. Returns an error if a commit failed; a failure to leave the group is only
     /// logged. Further calls do nothing.
     pub async fn close(&self, timeout: Duration) -> Result<(), ConsumerError> {
+        let timeout = timeout.min(LONGEST_WAIT);
         let deadline = Instant::now() + timeout;
         let mut tasks = self.tasks.lock().await;
         if *self.shared.closing.borrow() {

@@ -15,6 +15,7 @@ use super::{Consumer, ConsumerError, OffsetAndMetadata};
 use crate::admin::{ListedOffset, OffsetSpec, Results};
 use crate::common::topic_partition::TopicPartition;
 use crate::error::ClientError;
+use crate::retry::LONGEST_WAIT;
 
 impl Consumer {
     fn with_partition(&self, partition: &TopicPartition, change: impl FnOnce(&mut State) -> bool) -> Result<(), ConsumerError> {
@@ -145,7 +146,7 @@ impl Consumer {
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
         limit: Duration,
     ) -> Results<TopicPartition, ListedOffset> {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + limit.min(LONGEST_WAIT);
         let timed_out = || ClientError::TimedOut { call: "listOffsets", timeout: limit, last: None };
         let partitions: Vec<TopicPartition> = specs.keys().cloned().collect();
         let Ok(leaders) = timeout_at(deadline, self.shared.cluster.leaders(&partitions)).await else {

@@ -322,23 +322,32 @@ fn closed() -> Outcome {
     Outcome::Failed { error: ClientError::Closed("producer"), record_errors: Vec::new() }
 }
 
+/// Runs the caller's code. As in Kafka, a failure there is logged and the other records get their
+/// results.
+fn outlive(callback: impl FnOnce()) {
+    if std::panic::catch_unwind(std::panic::AssertUnwindSafe(callback)).is_err() {
+        tracing::error!("a producer's callback has panicked");
+    }
+}
+
 /// Passes a result to callbacks, listeners and deliveries.
 fn tell(result: &BatchResult, listeners: &Listeners, callbacks: Vec<(u32, i64, Callback)>, outcome: Outcome) {
     if let (Outcome::Delivered { .. }, Some(listener)) = (&outcome, &listeners.delivery) {
-        listener(&mut callbacks.iter().filter_map(|(_, _, callback)| match callback {
+        let mut tags = callbacks.iter().filter_map(|(_, _, callback)| match callback {
             Callback::Tagged(tag) => Some(*tag),
             Callback::Once(_) => None,
-        }));
+        });
+        outlive(|| listener(&mut tags));
     }
     for (index, timestamp, callback) in callbacks {
         match callback {
-            Callback::Once(callback) => callback(result.of_record(&outcome, index, timestamp)),
+            Callback::Once(callback) => outlive(|| callback(result.of_record(&outcome, index, timestamp))),
             Callback::Tagged(_) if matches!(outcome, Outcome::Delivered { .. }) => {}
             Callback::Tagged(tag) => {
                 if let Some(listener) = &listeners.failure
                     && let Err(error) = result.of_record(&outcome, index, timestamp)
                 {
-                    listener(tag, error);
+                    outlive(|| listener(tag, error));
                 }
             }
         }
