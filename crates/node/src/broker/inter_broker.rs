@@ -88,6 +88,13 @@ impl InterBroker {
         })
     }
 
+    /// Sends a request to a broker whether or not it is fenced, for a node whose metadata may be old.
+    pub(crate) async fn call_registered<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
+        let image = self.metadata.image();
+        let endpoint = image.cluster.broker(broker)?.listener(&self.listener_name)?;
+        self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, self.request_timeout).await.ok()
+    }
+
     /// Returns where a broker can be reached, unless it is fenced.
     fn address<'a>(&self, image: &'a MetadataImage, broker: i32) -> Option<(&'a str, u16)> {
         let endpoint = image.cluster.broker(broker).filter(|broker| !broker.fenced)?.listener(&self.listener_name)?;

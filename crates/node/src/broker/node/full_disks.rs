@@ -74,31 +74,46 @@ pub(super) async fn ends_for_metadata(node: &Node, broker: Option<&Broker>) -> b
     (broker.is_none() || others.take_over_from(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
 }
 
-async fn voters(node: &Node) -> Vec<i32> {
-    let quorum = timeout(PATIENCE, node.controller.describe_quorum()).await.ok().flatten();
-    quorum.map(|quorum| quorum.voters.iter().map(|voter| voter.key.id).collect()).unwrap_or_default()
+/// A voter of the metadata quorum.
+#[derive(Clone, Copy)]
+struct Voter {
+    id: i32,
+    /// It has just fetched the metadata log from this node, which leads.
+    is_fetching: bool,
+}
+
+async fn voters(node: &Node) -> Vec<Voter> {
+    let Ok(Some(quorum)) = timeout(PATIENCE, node.controller.describe_quorum()).await else { return Vec::new() };
+    let since_ms = quorum.now_ms - PATIENCE.as_millis() as i64;
+    let is_fetching = |id| quorum.voter_states.iter().any(|state| state.key.id == id && state.last_fetch_ms >= since_ms);
+    quorum.voters.iter().map(|voter| Voter { id: voter.key.id, is_fetching: is_fetching(voter.key.id) }).collect()
 }
 
 /// The other brokers.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Others {
-    /// Includes those that have not said how much they have.
+    /// Includes the active ones that have not said how much they have.
     with_space: Vec<i32>,
-    /// Includes those that are not active, because they may have ended on a full disk.
     full: Vec<i32>,
+    /// Those that are not active and do not answer. They may have ended on a full disk.
+    absent: Vec<i32>,
 }
 
 impl Others {
+    /// Asks fenced brokers too, because a node with a full metadata disk never learns of their return.
     async fn ask(own_id: i32, image: &MetadataImage, brokers: &Arc<InterBroker>) -> Others {
         let mut answers = JoinSet::new();
-        for other in image.cluster.brokers.values().filter(|other| other.is_active() && other.id != own_id) {
-            let (id, brokers) = (other.id, Arc::clone(brokers));
-            answers.spawn(async move { (id, is_full(&brokers, id).await) });
+        for other in image.cluster.brokers.values().filter(|other| other.id != own_id) {
+            let (id, is_active, brokers) = (other.id, other.is_active(), Arc::clone(brokers));
+            answers.spawn(async move { (id, is_active, is_full(&brokers, id).await) });
         }
-        let fenced = image.cluster.brokers.values().filter(|other| !other.is_active() && other.id != own_id);
-        let mut others = Others { with_space: Vec::new(), full: fenced.map(|other| other.id).collect() };
-        while let Some(Ok((id, is_full))) = answers.join_next().await {
-            if is_full { others.full.push(id) } else { others.with_space.push(id) }
+        let mut others = Others::default();
+        while let Some(Ok((id, is_active, is_full))) = answers.join_next().await {
+            match is_full {
+                Some(true) => others.full.push(id),
+                None if !is_active => others.absent.push(id),
+                _ => others.with_space.push(id),
+            }
         }
         others
     }
@@ -109,19 +124,21 @@ impl Others {
         self.with_space.iter().any(|&other| other < id || is_overdue)
     }
 
-    /// Returns whether the quorum would lose its majority if `id` and the full brokers ended.
-    fn need_vote_of(&self, id: i32, voters: &[i32]) -> bool {
-        let staying = voters.iter().filter(|&&voter| voter != id && !self.full.contains(&voter)).count();
-        voters.contains(&id) && 2 * staying <= voters.len()
+    /// Returns whether the quorum would lose its majority if `id` and the full brokers ended. An absent
+    /// broker that fetches counts, since it cannot register while this node leads without space.
+    fn need_vote_of(&self, id: i32, voters: &[Voter]) -> bool {
+        let stays =
+            |voter: &&Voter| voter.id != id && !self.full.contains(&voter.id) && (voter.is_fetching || !self.absent.contains(&voter.id));
+        voters.iter().any(|voter| voter.id == id) && 2 * voters.iter().filter(stays).count() <= voters.len()
     }
 }
 
-/// Returns whether another broker says that none of its log directories has space.
-async fn is_full(brokers: &InterBroker, id: i32) -> bool {
+/// Returns whether another broker says that none of its log directories has space, if it answers.
+async fn is_full(brokers: &InterBroker, id: i32) -> Option<bool> {
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-    let Ok(Ok(response)) = timeout(PATIENCE, brokers.call(id, &request)).await else { return false };
+    let response = timeout(PATIENCE, brokers.call_registered(id, &request)).await.ok()??;
     let mut online = response.results.iter().filter(|dir| dir.error_code == 0).peekable();
-    online.peek().is_some() && online.all(|dir| u64::try_from(dir.usable_bytes).is_ok_and(|free| free < LEAST_FREE_BYTES))
+    Some(online.peek().is_some() && online.all(|dir| u64::try_from(dir.usable_bytes).is_ok_and(|free| free < LEAST_FREE_BYTES)))
 }
 
 #[cfg(test)]
@@ -132,7 +149,11 @@ mod tests {
     use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
     fn others(with_space: &[i32], full: &[i32]) -> Others {
-        Others { with_space: with_space.to_vec(), full: full.to_vec() }
+        Others { with_space: with_space.to_vec(), full: full.to_vec(), absent: Vec::new() }
+    }
+
+    fn voters(ids: &[i32]) -> Vec<Voter> {
+        ids.iter().map(|&id| Voter { id, is_fetching: false }).collect()
     }
 
     #[tokio::test]
@@ -151,11 +172,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_vote_of_a_fenced_broker_is_not_counted_on() {
+    async fn a_broker_that_answers_counts_although_the_metadata_calls_it_fenced() {
         let mock = Mock::start(|_: DescribeLogDirsRequest| async { DescribeLogDirsResponse::default() }).await;
         mock.register(true);
         let others = Others::ask(1, &mock.metadata.image(), &mock.brokers).await;
-        assert!(others.need_vote_of(1, &[1, PEER, PEER + 1]), "{others:?}");
+        assert!(!others.need_vote_of(1, &voters(&[1, PEER, PEER + 1])), "{others:?}");
+    }
+
+    #[tokio::test]
+    async fn a_fenced_and_silent_broker_counts_only_while_it_fetches_the_metadata() {
+        let mock = Mock::start(|_: DescribeLogDirsRequest| std::future::pending::<DescribeLogDirsResponse>()).await;
+        mock.register(true);
+        let others = Others::ask(1, &mock.metadata.image(), &mock.brokers).await;
+        let is_needed = |is_fetching| others.need_vote_of(1, &[1, PEER, PEER + 1].map(|id| Voter { id, is_fetching }));
+        assert_eq!([false, true].map(is_needed), [true, false]);
     }
 
     #[test]
@@ -167,9 +197,9 @@ mod tests {
 
     #[test]
     fn full_voters_stay_if_the_quorum_needs_them() {
-        assert!(!others(&[1, 2], &[]).need_vote_of(3, &[1, 2, 3]));
-        assert!(others(&[1], &[2]).need_vote_of(3, &[1, 2, 3]));
-        assert!(others(&[2], &[]).need_vote_of(1, &[1]));
-        assert!(!others(&[1], &[2]).need_vote_of(3, &[7]));
+        assert!(!others(&[1, 2], &[]).need_vote_of(3, &voters(&[1, 2, 3])));
+        assert!(others(&[1], &[2]).need_vote_of(3, &voters(&[1, 2, 3])));
+        assert!(others(&[2], &[]).need_vote_of(1, &voters(&[1])));
+        assert!(!others(&[1], &[2]).need_vote_of(3, &voters(&[7])));
     }
 }

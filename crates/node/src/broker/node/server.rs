@@ -40,6 +40,8 @@ use crate::storage::meta_properties::META_PROPERTIES;
 
 /// How often the node checks that it still has a working log directory.
 const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Two refusals of a full metadata disk that lie further apart have nothing to do with each other.
+const FULL_EPISODE_MS: u64 = 600_000;
 
 /// A node that serves clients, other nodes, or both.
 pub struct Server {
@@ -214,7 +216,7 @@ impl Server {
     async fn log_dirs_failed(&self) -> String {
         let config = self.node.config();
         let mut refused = self.metadata_without_space.load(Ordering::Relaxed);
-        let mut was_due = false;
+        let mut due_at_ms = None;
         loop {
             if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
                 return reason;
@@ -222,14 +224,15 @@ impl Server {
             let before = std::mem::replace(&mut refused, self.metadata_without_space.load(Ordering::Relaxed));
             if refused > before {
                 let is_due = full_disks::ends_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
-                if is_due && was_due {
+                let now_ms = self.node.clock.monotonic_ms();
+                if is_due && due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms < FULL_EPISODE_MS) {
                     let dir = config.metadata_log_dir.display();
                     return format!(
                         "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
                     );
                 }
                 // Space may have come back on all nodes meanwhile, so only a later refusal counts.
-                (was_due, refused) = (is_due, self.metadata_without_space.load(Ordering::Relaxed));
+                (due_at_ms, refused) = (is_due.then_some(now_ms), self.metadata_without_space.load(Ordering::Relaxed));
             }
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
         }
