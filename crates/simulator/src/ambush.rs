@@ -1,9 +1,11 @@
-//! Waits until a node is in the middle of some work on its files, and then ends it.
+//! Waits until a node is in the middle of some work on its files, and then ends it or spoils a disk.
 
 use std::path::Path;
 
 use ottla_wire::common::random::Random;
 
+use crate::chance::pick;
+use crate::kernel::disk::Health;
 use crate::kernel::{FileOperation, MILLISECOND};
 
 /// Work that takes several file operations.
@@ -37,16 +39,24 @@ impl Work {
     }
 }
 
+/// What an ambush does to its node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Blow {
+    Kill,
+    PowerCut,
+    Disk(Health),
+}
+
 #[derive(Debug)]
 pub(crate) struct Ambush {
     pub(crate) machine: usize,
     work: Work,
-    pub(crate) cuts_power: bool,
+    pub(crate) blow: Blow,
     /// The number of times that the work may still pass, and of operations in the fatal one.
     spared: u64,
     operations: u64,
     has_begun: bool,
-    /// The time between that operation and the end.
+    /// The time between that operation and the blow.
     delay_ns: u64,
     pub(crate) strikes_at_ns: Option<u64>,
 }
@@ -56,11 +66,13 @@ impl Ambush {
         let (spared, most_operations) = match work {
             Work::Roll | Work::Deletion => (random.below(6), 12),
             Work::Start | Work::Stop | Work::Move => (0, 80),
-            Work::Truncation | Work::Compaction | Work::Snapshot | Work::Installation => (0, 20),
+            Work::Truncation | Work::Compaction | Work::Snapshot | Work::Installation => (0, pick(random, &[10, 20])),
         };
         let delay_ns = if random.one_in(4) { random.below(5000 * MILLISECOND) } else { 0 };
         let operations = random.below(most_operations);
-        Ambush { machine, work, cuts_power: random.one_in(2), spared, operations, has_begun: false, delay_ns, strikes_at_ns: None }
+        let disk = Blow::Disk(pick(random, &[Health::Broken, Health::Broken, Health::ReadOnly, Health::Full(0)]));
+        let blow = pick(random, &[Blow::Kill, Blow::PowerCut, disk]);
+        Ambush { machine, work, blow, spared, operations, has_begun: false, delay_ns, strikes_at_ns: None }
     }
 
     pub(crate) fn begins(&mut self, work: Work) {

@@ -10,6 +10,7 @@ use crate::chance::pick;
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
+use crate::load::Role;
 use crate::operator::{Format, is_disposable};
 use crate::plan::{CONTROLLER_PORT, TOPICS};
 use crate::witness::Amnesia;
@@ -127,7 +128,10 @@ pub(crate) const FAULTS: &[Fault] = &[
 ];
 
 /// The faults that take no node out of service, and so can happen again and again beside the others.
+/// Late answers count three times, because they put a client's retries beside whatever comes next.
 pub(crate) const HABITS: &[Fault] = &[
+    Fault::LateAnswers,
+    Fault::LateAnswers,
     Fault::LateAnswers,
     Fault::LateRequests,
     Fault::Reassignment,
@@ -177,7 +181,7 @@ impl Round {
         let leader = image.topics.topic(self.topic).and_then(|topic| topic.partition(self.partition)).map(|it| it.leader);
         let chosen = match world.random.below(4) {
             0 | 1 => leader.and_then(|id| registered(&world.machines, &image, id)),
-            2 => world.machines.iter().position(|machine| Some(machine.id()) == world.witness.active_controller()),
+            2 => active_controller(world),
             _ => None,
         };
         let all = in_service(world);
@@ -185,7 +189,11 @@ impl Round {
     }
 
     pub(crate) fn inflict(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
-        let index = if world.random.one_in(4) { self.anybody(world) } else { self.victim };
+        let mut index = if world.random.one_in(4) { self.anybody(world) } else { self.victim };
+        // Only the active controller can have a tail that a snapshot must replace.
+        if fault == Fault::Ambush(Work::Installation) && world.random.one_in(2) {
+            index = active_controller(world).unwrap_or(index);
+        }
         let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
         world.tell("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
         let mut everybody = in_service(world);
@@ -231,6 +239,7 @@ impl Round {
             }
             Fault::Isolation => self.cut(world, host, (1..=Host::MAX).collect(), true),
             Fault::CutFromControllers => self.cut(world, host, world.plan.controllers.clone(), true),
+            Fault::OneWayCut if world.random.one_in(3) => self.cut(world, host, world.clients.iter().map(|it| it.host).collect(), false),
             Fault::OneWayCut => self.cut(world, host, vec![world.machines[everybody[0]].host], false),
             Fault::Firewall => {
                 let pairs: Vec<_> = world.plan.controllers.iter().map(|&controller| (controller, host)).collect();
@@ -242,7 +251,7 @@ impl Round {
                 let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, "__consumer_offsets", "__transaction_state"]);
                 world.reassign(topic, if topic == self.topic { self.partition } else { 0 }, node_id)?;
             }
-            Fault::Move => drop(world.move_replica(index, self.topic, self.partition)?),
+            Fault::Move => self.move_replicas(world, index)?,
             Fault::Compaction => drop(world.toggle(topic, "cleanup.policy", "compact")?),
             Fault::Retention => drop(world.toggle(topic, "retention.ms", "2000")?),
             Fault::DeleteRecords => world.delete_records(topic, 0)?,
@@ -259,7 +268,7 @@ impl Round {
             }
             Fault::ClientPause => self.pause(world, world.clients[client].process),
             Fault::ClientIsolation => self.cut(world, world.clients[client].host, (1..=Host::MAX).collect(), true),
-            Fault::MalformedBatches => world.forge_batches(topic)?,
+            Fault::MalformedBatches => world.run_once(Role::Forger, vec![(topic.to_owned(), 1)])?,
         }
         Ok(())
     }
@@ -292,14 +301,25 @@ impl Round {
             Work::Truncation | Work::Installation => {
                 // The clients still reach it, so a leader appends what the others never get.
                 self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
-                world.churn()?;
+                if world.random.one_in(2) {
+                    world.churn()?;
+                } else {
+                    world.run_once(Role::Provisioner(world.machines[index].id()), Vec::new())?;
+                }
                 world.run_for(6 * SECOND)?;
             }
-            Work::Move => drop(world.move_replica(index, self.topic, self.partition)?),
+            Work::Move => self.move_replicas(world, index)?,
             Work::Snapshot => drop(world.churn()?),
             Work::Roll | Work::Compaction | Work::Deletion => {}
         }
         Ok(())
+    }
+
+    /// Moves the round's partition to another disk, or all partitions of the load.
+    fn move_replicas(&self, world: &mut World<'_>, index: usize) -> Result<()> {
+        let all = TOPICS.iter().flat_map(|topic| (0..topic.partitions).map(|partition| (topic.name, partition)));
+        let chosen: Vec<_> = if world.random.one_in(2) { all.collect() } else { vec![(self.topic, self.partition)] };
+        world.move_replicas(index, &chosen)
     }
 
     /// Starts a second machine with the ID of a broker. Two voters with one ID would break any Raft.
@@ -328,9 +348,7 @@ impl Round {
 
     fn spoil_disk(&mut self, world: &mut World<'_>, index: usize, health: Health) {
         let place = self.disk(world, index);
-        world.kernel.set_health(world.machines[index].disks[place], health);
-        world.machines[index].life.iter_mut().for_each(|life| life.had_disk_fault = true);
-        world.witness.stopped_cleanly.remove(&world.machines[index].id());
+        world.spoil_disk(index, place, health);
         self.cures.push(Cure::Repair(index, place));
     }
 
@@ -488,6 +506,10 @@ impl Round {
         }
         Ok(())
     }
+}
+
+fn active_controller(world: &World<'_>) -> Option<usize> {
+    world.machines.iter().position(|machine| Some(machine.id()) == world.witness.active_controller())
 }
 
 /// Returns the places of the machines that belong to the cluster.

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 
 use crate::chance::pick;
 use crate::faults::{FAULTS, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
-use crate::kernel::disk::Image;
+use crate::kernel::disk::{Health, Image};
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{OUTPUT, Role};
 use crate::plan::TOPICS;
@@ -120,6 +120,9 @@ fn settle(world: &mut World<'_>) -> Result<()> {
     if !world.ambushes.is_empty() {
         world.run_until(4 * SECOND, |world| world.ambushes.is_empty())?;
         world.ambushes.clear();
+    }
+    for disk in 0..world.kernel.disks.len() {
+        world.kernel.set_health(disk, Health::Good);
     }
     retire_twins(world);
     for index in in_service(world) {
@@ -229,8 +232,14 @@ fn examine(world: &mut World<'_>) -> Result<()> {
         directories.extend((0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)));
     }
     let tool = world.tool(world.root.clone(), &format!("check {}", directories.join(" ")))?;
-    let findings = world.failure_of(tool)?;
-    require!(findings.is_none() || world.witness.permitted_losses() > 0, "replicas_are_equal", "{}", findings.unwrap_or_default());
+    let output = world.failure_of(tool)?.unwrap_or_default();
+    // No file says that a topic was compacted before this replica copied it.
+    let is_old_gap =
+        |line: &str| line.contains("not compacted") && world.witness.ever_compacted().any(|it| line.contains(&format!("/{it}-")));
+    let lines: Vec<&str> = output.lines().collect();
+    // The last line counts the findings.
+    let has_only_old_gaps = lines.len() > 1 && lines[..lines.len() - 1].iter().all(|line| is_old_gap(line) || line.starts_with("note: "));
+    require!(output.is_empty() || has_only_old_gaps || world.witness.permitted_losses() > 0, "replicas_are_equal", "{output}");
     ensure!(world.witness.committed_records() > 0, "the witness has seen no record");
     Ok(())
 }

@@ -55,6 +55,10 @@ impl Machine {
         self.life.as_ref().is_some_and(|life| life.is_ready && !life.is_stopping)
     }
 
+    pub(crate) fn is_starting(&self) -> bool {
+        self.life.as_ref().is_some_and(|life| !life.is_ready)
+    }
+
     pub(crate) fn log_dirs(&self) -> Vec<PathBuf> {
         self.data_disks.iter().map(|&place| self.directory.join(Machine::log_dir(place))).collect()
     }

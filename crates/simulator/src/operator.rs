@@ -88,9 +88,9 @@ impl World<'_> {
     }
 
     /// Writes a file for a tool, and returns its name.
-    fn file(&self, partition: Value) -> Result<String> {
+    fn file(&self, partitions: &[Value]) -> Result<String> {
         let name = format!("{}.json", self.tools.len());
-        std::fs::write(self.root.join(&name), json!({ "version": 1, "partitions": [partition] }).to_string())?;
+        std::fs::write(self.root.join(&name), json!({ "version": 1, "partitions": partitions }).to_string())?;
         Ok(name)
     }
 
@@ -123,7 +123,7 @@ impl World<'_> {
 
     pub(crate) fn delete_records(&mut self, topic: &str, partition: i32) -> Result<()> {
         if let Some(offset) = self.witness.image().topics.topic(topic).and_then(|it| self.witness.allow_deletion((it.id, partition))) {
-            let file = self.file(json!({ "topic": topic, "partition": partition, "offset": offset }))?;
+            let file = self.file(&[json!({ "topic": topic, "partition": partition, "offset": offset })])?;
             self.ask("delete-records", &format!("--offset-json-file {file}"))?;
         }
         Ok(())
@@ -137,21 +137,26 @@ impl World<'_> {
         self.random.shuffle(&mut replicas);
         replicas.sort_by_key(|&id| id != to);
         replicas.truncate(if now.replicas.len() == 1 { 1 } else { pick(&mut self.random, &[2, 3, 3]) });
-        let file = self.file(json!({ "topic": topic, "partition": partition, "replicas": replicas }))?;
+        let file = self.file(&[json!({ "topic": topic, "partition": partition, "replicas": replicas })])?;
         let action = if now.is_reassigning() { "--cancel" } else { "--execute --additional" };
         self.ask("reassign-partitions", &format!("--reassignment-json-file {file} {action}")).map(drop)
     }
 
-    /// Moves a machine's replica to another of its disks, and returns whether it has such a replica.
-    pub(crate) fn move_replica(&mut self, index: usize, topic: &str, partition: i32) -> Result<bool> {
+    /// Moves each replica that a machine has of these partitions to another of its disks.
+    pub(crate) fn move_replicas(&mut self, index: usize, partitions: &[(&str, i32)]) -> Result<()> {
         let (image, machine) = (self.witness.image(), &self.machines[index]);
-        let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(false) };
-        let other = machine.log_dirs().into_iter().find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists());
-        let Some(other) = other.filter(|_| now.replicas.contains(&machine.id())) else { return Ok(false) };
-        let log_dirs: Vec<Value> = now.replicas.iter().map(|&id| if id == machine.id() { json!(other) } else { json!("any") }).collect();
-        let file = self.file(json!({ "topic": topic, "partition": partition, "replicas": now.replicas, "log_dirs": log_dirs }))?;
-        self.ask("reassign-partitions", &format!("--reassignment-json-file {file} --execute --additional"))?;
-        Ok(true)
+        let plan = |&(topic, partition): &(&str, i32)| {
+            let now = image.topics.topic(topic)?.partition(partition).filter(|now| now.replicas.contains(&machine.id()))?;
+            let other = machine.log_dirs().into_iter().find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists())?;
+            let log_dirs: Vec<_> = now.replicas.iter().map(|&id| if id == machine.id() { json!(other) } else { json!("any") }).collect();
+            Some(json!({ "topic": topic, "partition": partition, "replicas": now.replicas, "log_dirs": log_dirs }))
+        };
+        let plans: Vec<Value> = partitions.iter().filter_map(plan).collect();
+        if !plans.is_empty() {
+            let file = self.file(&plans)?;
+            self.ask("reassign-partitions", &format!("--reassignment-json-file {file} --execute --additional"))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn elect(&mut self, is_unclean: bool) -> Result<ProcessId> {

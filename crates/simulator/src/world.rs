@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
-use crate::ambush::{Ambush, Work};
+use crate::ambush::{Ambush, Blow, Work};
 use crate::endings::{Cause, ENDINGS};
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
@@ -22,7 +22,7 @@ use crate::load::{Role, Task};
 use crate::machine::{Life, Machine};
 use crate::plan::{BROKER_PORT, Plan, TOPICS, servers};
 use crate::violation::require;
-use crate::witness::{Amnesia, Witness};
+use crate::witness::{Amnesia, Witness, files};
 
 /// The host on which the operator runs tools.
 pub(crate) const OPERATOR: Host = 100;
@@ -123,6 +123,13 @@ impl<'a> World<'a> {
         machine.lacks_disk || machine.disks.iter().any(|&disk| self.kernel.disks[disk].health != Health::Good)
     }
 
+    pub(crate) fn spoil_disk(&mut self, index: usize, place: usize, health: Health) {
+        self.tell("fault", &format!("disk {place} of node {} is {health:?}", self.machines[index].host));
+        self.kernel.set_health(self.machines[index].disks[place], health);
+        self.machines[index].life.iter_mut().for_each(|life| life.had_disk_fault = true);
+        self.witness.stopped_cleanly.remove(&self.machines[index].id());
+    }
+
     /// Starts a node unless it runs.
     pub(crate) fn start(&mut self, index: usize) -> Result<()> {
         let machine = &mut self.machines[index];
@@ -136,6 +143,7 @@ impl<'a> World<'a> {
         let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;
         let had_disk_fault = self.has_disk_fault(index);
         self.machines[index].life = Some(Life { process, is_ready: false, is_stopping: false, had_disk_fault, last_error: String::new() });
+        self.machines[index].node().iter().for_each(|node| self.witness.starts(node));
         self.begins(index, Work::Start);
         Ok(())
     }
@@ -187,9 +195,9 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Starts a broken client. Like a tool, it runs once and may fail.
-    pub(crate) fn forge_batches(&mut self, topic: &str) -> Result<()> {
-        let process = self.spawn_client(Role::Forger, OPERATOR, vec![(topic.to_owned(), 1)])?;
+    /// Starts a client that runs once and may fail, like a tool.
+    pub(crate) fn run_once(&mut self, role: Role, topics: Vec<(String, i32)>) -> Result<()> {
+        let process = self.spawn_client(role, OPERATOR, topics)?;
         self.tools.insert(process, (None, String::new()));
         Ok(())
     }
@@ -235,10 +243,15 @@ impl<'a> World<'a> {
         if let Some(index) = self.ambushes.iter().position(|ambush| is_due(ambush.strikes_at_ns)) {
             let ambush = self.ambushes.remove(index);
             self.tell("fault", &format!("{ambush:?}"));
-            if ambush.cuts_power {
-                self.cut_power(ambush.machine)?;
+            match ambush.blow {
+                Blow::Kill => self.kill(ambush.machine),
+                Blow::PowerCut => self.cut_power(ambush.machine)?,
+                Blow::Disk(health) => {
+                    let place = self.random.below(self.machines[ambush.machine].disks.len() as u64) as usize;
+                    self.spoil_disk(ambush.machine, place, health);
+                    return Ok(());
+                }
             }
-            self.kill(ambush.machine);
             self.machines[ambush.machine].starts_at_ns = Some(now_ns + self.random.below(3 * SECOND));
         } else if let Some(index) = self.machines.iter().position(|machine| is_due(machine.starts_at_ns)) {
             self.start(index)?;
@@ -267,14 +280,33 @@ impl<'a> World<'a> {
             }
             Event::Changed { process, operation, path } => {
                 let Some(index) = self.machine_of(process) else { return Ok(()) };
-                if let Some(node) = self.machines[index].node().filter(|_| operation == FileOperation::Rename) {
-                    self.witness.renamed(&node, &path)?;
-                }
+                self.show_change(index, operation, &path)?;
                 Work::of(operation, &path).into_iter().for_each(|work| self.begins(index, work));
                 self.ambushes.iter_mut().filter(|it| it.machine == index).for_each(|it| it.counts_operation(self.kernel.now_ns));
             }
             Event::Printed { process, is_error, line } => self.printed(process, is_error, line)?,
             Event::Ended { process, end } => self.ended(process, end)?,
+        }
+        Ok(())
+    }
+
+    /// Shows the witness a file that a node has changed.
+    fn show_change(&mut self, index: usize, operation: FileOperation, path: &Path) -> Result<()> {
+        let machine = &self.machines[index];
+        let Some(node) = machine.node() else { return Ok(()) };
+        let has_suffix = |suffix| path.to_string_lossy().ends_with(suffix);
+        match operation {
+            FileOperation::Rename if has_suffix("-delete") => {
+                let disks = machine.disks.iter().map(|&disk| &self.kernel.disks[disk]);
+                let failed: Vec<_> = disks.filter(|disk| disk.health == Health::Broken).map(|disk| disk.root.clone()).collect();
+                self.witness.discarded(&node, path, &failed)?;
+            }
+            FileOperation::Rename => self.witness.renamed(&node, path)?,
+            FileOperation::Write if has_suffix(".log") => files::appended(&node, path)?,
+            FileOperation::Truncate | FileOperation::Remove if has_suffix(".log") && machine.is_starting() => {
+                self.witness.recovered(&node, path);
+            }
+            _ => {}
         }
         Ok(())
     }

@@ -11,12 +11,18 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{INPUT, OUTPUT, Report, Task, pause};
+use crate::chance::pick;
 
 pub(super) async fn copy(task: &Task, number: u8) -> Result<()> {
     let mut random = Random::from_entropy();
     let id = format!("copier-{number}");
-    let properties =
-        [("transactional.id", &*id), ("transaction.timeout.ms", "15000"), ("delivery.timeout.ms", "5000"), ("max.block.ms", "10000")];
+    let properties = [
+        ("transactional.id", &*id),
+        ("transaction.timeout.ms", "15000"),
+        ("max.block.ms", "10000"),
+        // A batch has time for one attempt, or for two.
+        ("delivery.timeout.ms", pick(&mut random, &["3005", "5000"])),
+    ];
     let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
     producer.init_transactions().await?;
     let consumer = Consumer::new(&task.consumer_config(Some("copiers"))?).await?;

@@ -3,6 +3,7 @@
 
 mod copier;
 mod forger;
+mod provisioner;
 mod reader;
 mod writer;
 
@@ -41,6 +42,8 @@ pub(crate) enum Role {
     Copier(u8),
     /// Sends a few batches that may be malformed, and exits.
     Forger,
+    /// Sets many quotas through the broker with this ID, and exits.
+    Provisioner(i32),
     /// Reads all topics from their beginning to their end, and exits.
     Auditor,
 }
@@ -119,6 +122,7 @@ impl Task {
                 Role::Reader => reader::read(&self).await,
                 Role::Copier(number) => copier::copy(&self, number).await,
                 Role::Forger => forger::forge(&self).await,
+                Role::Provisioner(broker) => provisioner::provision(&self, broker).await,
                 Role::Auditor => reader::audit(&self).await,
             }
         })

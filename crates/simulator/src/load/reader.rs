@@ -21,20 +21,33 @@ async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     Ok(records)
 }
 
+/// Reads with one member of the group, or with a new one every few seconds, as a job does.
 pub(super) async fn read(task: &Task) -> Result<()> {
     let mut random = Random::from_entropy();
-    let consumer = Consumer::new(&task.consumer_config(Some("readers"))?).await?;
-    consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
+    let is_job = random.one_in(2);
     loop {
-        let records = poll(&consumer).await?;
+        let mut servers: Vec<&str> = task.servers.split(',').collect();
+        random.shuffle(&mut servers);
+        let consumer = Consumer::new(&Task { servers: servers.join(","), ..task.clone() }.consumer_config(Some("readers"))?).await?;
+        consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
+        let polls = if is_job { 2 + random.below(5) } else { u64::MAX };
+        read_and_commit(&consumer, polls, &mut random).await?;
+        consumer.close(Duration::from_secs(2)).await?;
+    }
+}
+
+async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -> Result<()> {
+    for _ in 0..polls {
+        let records = poll(consumer).await?;
         let assigned = consumer.assignment();
         if !records.is_empty() && random.one_in(2) && consumer.commit_sync().await.is_ok() && consumer.assignment() == assigned {
             for last in records.chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition)).filter_map(<[_]>::last) {
                 Report::Committed(Place { offset: last.offset + 1, ..place(last) }).print();
             }
         }
-        pause(&mut random, 1000).await;
+        pause(random, 1000).await;
     }
+    Ok(())
 }
 
 pub(super) async fn audit(task: &Task) -> Result<()> {

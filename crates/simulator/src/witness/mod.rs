@@ -4,6 +4,7 @@
 //! a node tells anybody that something is committed, the witness reads it from that node's disk.
 //! From then on every leader must have it, and every replica that is in sync.
 
+pub(crate) mod files;
 mod ledger;
 mod metadata;
 mod reports;
@@ -63,6 +64,8 @@ pub(crate) struct Witness {
     told: BTreeMap<(SocketId, Option<Key>), i64>,
     /// Lost records that a running process had called committed. It must keep them.
     to_keep: Vec<(ProcessId, Key, i64, Record)>,
+    /// The offset of the last committed record that each broker had at its start.
+    at_start: BTreeMap<(i32, Key), i64>,
     /// Replicas that have joined the ISR and were not looked at yet.
     joined: Vec<(Key, i32)>,
     /// The brokers sync every append.
@@ -106,6 +109,7 @@ impl Witness {
             claims: BTreeMap::new(),
             told: BTreeMap::new(),
             to_keep: Vec::new(),
+            at_start: BTreeMap::new(),
             joined: Vec::new(),
             syncs_all,
             amnesia: BTreeMap::new(),
@@ -141,6 +145,11 @@ impl Witness {
     /// Returns the number of partitions in which an election was allowed to lose records.
     pub(crate) fn permitted_losses(&self) -> usize {
         self.ledgers.values().filter(|ledger| ledger.may_have_lost).count()
+    }
+
+    /// Returns the topics that were compacted at some time.
+    pub(crate) fn ever_compacted(&self) -> impl Iterator<Item = &str> {
+        self.ledgers.values().filter(|ledger| ledger.compactable_below > 0).map(|ledger| &*ledger.topic)
     }
 
     pub(crate) fn forgets(&mut self, broker: i32, amnesia: Amnesia) {
@@ -239,6 +248,7 @@ impl Witness {
                 require!(dropped.is_none(), "a_clean_stop_counts", "{}-{index}: {dropped:?} has left the ELR", topic.name);
                 if old.replicas.iter().any(|id| !new.replicas.contains(id)) {
                     self.to_keep.retain(|(_, key, ..)| *key != (topic.id, index));
+                    self.at_start.retain(|(_, key), _| *key != (topic.id, index));
                     self.told.retain(|(_, key), _| *key != Some((topic.id, index)));
                 }
                 self.joined.extend(new.isr.iter().filter(|id| !old.isr.contains(id)).map(|&id| ((topic.id, index), id)));

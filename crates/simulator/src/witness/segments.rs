@@ -72,11 +72,8 @@ pub(super) fn records_of(batch: &Bytes) -> Vec<(i64, Record)> {
 /// Returns the directories that hold a partition. While it moves, these can be two, or only the
 /// copy.
 pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, partition: i32) -> Vec<PathBuf> {
-    let (name, id) = (format!("{topic}-{partition}"), topic_id.to_string());
-    let is_of_topic = |path: &PathBuf| match std::fs::read_to_string(path.join("partition.metadata")) {
-        Ok(text) => text.contains(&id) || !text.contains("topic_id"),
-        Err(_) => path.is_dir(),
-    };
+    let name = format!("{topic}-{partition}");
+    let is_of_topic = |path: &PathBuf| is_of_topic(path, topic_id);
     let current: Vec<PathBuf> = log_dirs.iter().map(|log_dir| log_dir.join(&name)).filter(is_of_topic).collect();
     if !current.is_empty() {
         return current;
@@ -85,6 +82,22 @@ pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, par
         path.file_name().and_then(|it| it.to_str()).is_some_and(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-future"))
     };
     log_dirs.iter().flat_map(|log_dir| list(log_dir)).filter(is_copy).filter(is_of_topic).collect()
+}
+
+/// Returns whether a directory has this topic ID, or none yet.
+pub(super) fn is_of_topic(directory: &Path, topic_id: Uuid) -> bool {
+    match std::fs::read_to_string(directory.join("partition.metadata")) {
+        Ok(text) => text.contains(&topic_id.to_string()) || !text.contains("topic_id"),
+        Err(_) => directory.is_dir(),
+    }
+}
+
+/// Returns the last offset in a segment, if that ends with a whole batch.
+pub(super) fn last_offset(segment: &Path) -> Option<i64> {
+    let content = std::fs::read(segment).ok()?;
+    let batches: Vec<_> = Batches::new(&content).map_while(Result::ok).collect();
+    let is_whole = batches.iter().map(|batch| batch.bytes().len()).sum::<usize>() == content.len();
+    batches.last().filter(|_| is_whole).map(|batch| batch.header().last_offset())
 }
 
 /// Returns the directories in which a node keeps committed records that it had to cut.
