@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_wire::common::inert::shell_word;
 use ottla_wire::common::text;
 use ring::digest::{SHA256, digest};
 
@@ -195,9 +196,4 @@ fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CertificatesErro
 
 fn hash(bytes: &[u8]) -> String {
     STANDARD.encode(digest(&SHA256, bytes))
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|character| character.is_alphanumeric() || "/._-:,".contains(character));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

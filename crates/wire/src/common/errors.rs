@@ -1,7 +1,7 @@
 //! Formats errors for people.
 
 /// Returns an error and its causes on one line, without causes that the text before them already
-/// contains.
+/// contains. A terminal obeys nothing in it.
 pub fn one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain() {
@@ -12,7 +12,7 @@ pub fn one_line(error: &anyhow::Error) -> String {
             line = format!("{line}: {text}");
         }
     }
-    line
+    super::inert::line(&line).into_owned()
 }
 
 #[cfg(test)]

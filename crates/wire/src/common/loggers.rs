@@ -13,6 +13,8 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use super::inert;
+
 /// The crates of the workspace, and the names that programs use for them.
 const CRATES: [(&str, &str); 6] = [
     ("ottla_client", "ottla::client"),
@@ -125,8 +127,18 @@ where
         write!(writer, "{dim}")?;
         SystemTime.format_time(&mut writer)?;
         write!(writer, "{plain} {colour}{:>5}{plain} {dim}{}:{plain} ", metadata.level(), logger_name(metadata.target()))?;
-        context.format_fields(writer.by_ref(), event)?;
+        context.format_fields(Writer::new(&mut OneLine(writer.by_ref())), event)?;
         writeln!(writer)
+    }
+}
+
+/// Escapes a message and its fields. They contain names that clients choose, and a line break in one
+/// would let a client write lines of its own, also into the audit log.
+struct OneLine<'a>(Writer<'a>);
+
+impl fmt::Write for OneLine<'_> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.write_str(&inert::line(text))
     }
 }
 

@@ -15,6 +15,8 @@ pub mod file_slice;
 pub mod histogram;
 #[doc(hidden)]
 pub mod histories;
+#[doc(hidden)]
+pub mod inert;
 pub mod java_hash;
 pub mod loggers;
 pub mod pattern;

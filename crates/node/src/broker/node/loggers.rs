@@ -10,7 +10,6 @@
 //! `LoggingController`, `RuntimeLoggerManager`.
 
 mod json;
-mod one_line;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -24,7 +23,6 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
-use self::one_line::OneLine;
 use super::load_bar::LogLines;
 use crate::common::loggers::{Line, logger_name, module_path};
 
@@ -227,7 +225,7 @@ pub(crate) fn start(format: LogFormat) {
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // If the log cannot be written, because a disk is full or nobody reads a pipe, its lines are
     // lost. Reporting this would write to standard error too, and panic.
-    let lines = fmt::layer().event_format(Line).with_writer(|| OneLine(LogLines)).with_ansi(colour).log_internal_errors(false);
+    let lines = fmt::layer().event_format(Line).with_writer(|| LogLines).with_ansi(colour).log_internal_errors(false);
     let (plain, objects) = match format {
         LogFormat::Text => (Some(lines), None),
         LogFormat::Json => (None, Some(json::Lines)),

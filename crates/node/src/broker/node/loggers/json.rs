@@ -11,6 +11,7 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
+use crate::common::inert;
 use crate::common::loggers::logger_name;
 
 /// Writes events to standard error.
@@ -59,9 +60,7 @@ fn line(event: &Event<'_>) -> String {
     fields.0.insert("level".to_owned(), metadata.level().as_str().into());
     fields.0.insert("target".to_owned(), logger_name(metadata.target()).into());
     event.record(&mut fields);
-    let mut line = Value::Object(fields.0).to_string();
-    line.push('\n');
-    line
+    format!("{}\n", inert::line(&Value::Object(fields.0).to_string()))
 }
 
 impl<S: Subscriber> Layer<S> for Lines {

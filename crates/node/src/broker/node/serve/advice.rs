@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::broker::node::server::StartError;
 use crate::broker::quorum::QuorumError;
+use crate::common::inert::shell_quoted;
 use crate::common::properties::is_quoted;
 use crate::metadata::config::ConfigError;
 use crate::metadata::format::FormatError;
@@ -44,8 +45,9 @@ pub(super) fn for_data_below_reference(properties: &BTreeMap<String, String>, lo
     let is_formatted = |dir: &Path| dir.join(META_PROPERTIES).exists();
     let mut moved = written.split(',').map(|dir| PathBuf::from(dir.trim())).zip(log_dirs);
     let (old, new) = moved.find(|(old, new)| old != *new && is_formatted(old) && !is_formatted(new))?;
-    let (old, new) = (old.display(), new.display());
-    Some(format!("log.dirs now means {new}, and the data is still in {old}; rename the directory: mv '{old}' '{new}'"))
+    let (old, new) = (old.to_string_lossy(), new.to_string_lossy());
+    let command = format!("mv {} {}", shell_quoted(&old), shell_quoted(&new));
+    Some(format!("log.dirs now means {new}, and the data is still in {old}; rename the directory: {command}"))
 }
 
 /// Returns the error of a node that did not start, with what the user can do.

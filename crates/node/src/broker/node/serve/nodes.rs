@@ -21,6 +21,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::Options;
 use super::secure::Secured;
+use crate::common::inert::shell_word;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::format::{Formatting, NewDirectory, bootstrap_records};
@@ -122,7 +123,8 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                         Some(Event::Ended { id, status }) => {
                             running.remove(&id);
                             let node = &nodes[usize::from(id) - 1];
-                            let again = format!("start it again with: ottla serve --config {}", node.properties_file().display());
+                            let file = shell_word(&node.properties_file().to_string_lossy());
+                            let again = format!("start it again with: ottla serve --config {file}");
                             let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
                             if running.is_empty() {
                                 bail!("all nodes have ended");
