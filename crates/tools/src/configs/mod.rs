@@ -40,6 +40,11 @@ pub(crate) fn names_of(type_: &str) -> Vec<&'static str> {
     entity::EntityType::parse(type_, false).map(known::names).unwrap_or_default()
 }
 
+/// Returns the definition of a config of an entity of this type.
+pub(crate) fn definition_of(type_: &str, name: &str) -> Option<&'static crate::metadata::config::Definition> {
+    known::definition(entity::EntityType::parse(type_, false)?, name)
+}
+
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let result = work(session, options, &request);

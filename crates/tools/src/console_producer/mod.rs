@@ -24,6 +24,8 @@ mod prompt;
 mod reader;
 mod template_reader;
 
+pub(crate) use options::READER_PROPERTIES;
+
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

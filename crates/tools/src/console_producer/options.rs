@@ -25,7 +25,7 @@ use crate::{suggest, time};
 /// The only line reader that exists.
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
 
-const READER_PROPERTIES: &[&str] = &[
+pub(crate) const READER_PROPERTIES: &[&str] = &[
     "topic",
     "parse.key",
     "key.separator",

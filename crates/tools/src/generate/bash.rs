@@ -3,36 +3,81 @@
 
 use std::fmt::Write;
 
-use super::{HEAD, Program, Values, topic_configs};
+use super::{HEAD, Program, Values};
 
 const START: &str = r#"
-# The names that the cluster of this command line knows: topics or groups.
-_ottla_names() {
-    ottla complete "$1" "${COMP_LINE:0:COMP_POINT}" 2>/dev/null
-}
+# The names of a kind, such as topics or groups, for this command line. The program resolves the variables in the line, so it gets them.
+_ottla_names() (
+    _ottla_rest=${COMP_LINE:0:COMP_POINT} _ottla_variable='[$][{]?([A-Za-z_][A-Za-z0-9_]*)(.*)'
+    while [[ $_ottla_rest =~ $_ottla_variable ]]; do
+        export "${BASH_REMATCH[1]}"
+        _ottla_rest=${BASH_REMATCH[2]}
+    done
+    ottla complete "$1" "${COMP_LINE:0:COMP_POINT}"
+) 2>/dev/null
 
-# Finds the word to complete ($cur) and the flag it is the value of ($flag). To bash '=' is a word of its own.
+# Finds the word to complete without its quotes ($cur), the flag it is the value of ($flag), and the quote that is still open ($quote).
+# Bash replaces only what follows that quote, or a character such as ':' or '='. The first $kept characters of $cur stay.
 _ottla_words() {
-    cur=${COMP_WORDS[COMP_CWORD]}
-    flag=${COMP_WORDS[COMP_CWORD-1]}
-    after_equals=
-    if [[ $cur == "=" ]]; then
-        cur= after_equals=1
-    elif [[ $flag == "=" && $COMP_CWORD -ge 2 ]]; then
-        flag=${COMP_WORDS[COMP_CWORD-2]} after_equals=1
-    fi
+    local line=${COMP_LINE:0:COMP_POINT} at c opened=0
+    cur= flag= quote= after_equals= kept=0
+    for ((at = 0; at < ${#line}; at++)); do
+        c=${line:at:1}
+        if [[ $c == "$quote" ]]; then
+            quote=
+        elif [[ $c == \\ && ( -z $quote || $quote${line:at+1:1} == \"[\\\$\`\"] ) ]]; then
+            at=$((at + 1))
+            [[ ${line:at:1} == $'\n' ]] || cur+=${line:at:1}
+        elif [[ -n $quote ]]; then
+            cur+=$c
+        elif [[ $c == [\'\"] ]]; then
+            quote=$c opened=${#cur}
+        elif [[ $c == [[:space:]] ]]; then
+            [[ -n $cur ]] && flag=$cur
+            cur= after_equals= kept=0
+        elif [[ $c == = && $cur == -* && -z $after_equals ]]; then
+            flag=$cur cur= after_equals=1 kept=0
+        else
+            cur+=$c
+            if [[ $COMP_WORDBREAKS == *"$c"* ]]; then
+                kept=${#cur}
+                [[ $c == [@\$] ]] && kept=$((kept - 1))
+            fi
+        fi
+    done
+    [[ -n $quote ]] && kept=$opened
     [[ $flag == -[!-]* ]] && flag=-$flag
 }
 
-# Offers those of the lines in $1 that begin with $cur.
+# Offers those of the lines in $1 that begin with $cur. Any client may choose a name, so no line is ever expanded, and each is quoted.
 _ottla_offer() {
-    local IFS=$'\n'
-    COMPREPLY=($(compgen -W "$1" -- "$cur"))
+    local name text at c
+    COMPREPLY=()
+    while IFS= read -r name; do
+        [[ -n $name && $name == "$cur"* ]] || continue
+        name=${name:kept} text=
+        [[ $name == *[![:alnum:]_.,:=/@+-]* ]] || text=$name name=
+        for ((at = 0; at < ${#name}; at++)); do
+            c=${name:at:1}
+            case ${quote:-_}$c in
+                \'\' | \"\!) text+=$quote\\$c$quote ;;
+                _[![:alnum:]_.,:=/@+-] | \"[\\\$\`\"]) text+=\\$c ;;
+                *) text+=$c ;;
+            esac
+        done
+        # Bash takes a quote at either end of the text for the one that opens or closes the word.
+        [[ -n $quote && $text == "$quote"* ]] && text=$quote$text
+        [[ -n $quote && $text == *"$quote" ]] && text+=$quote
+        COMPREPLY+=("$text")
+    done <<<"$1"
 }
 
 _ottla_offer_files() {
-    local IFS=$'\n'
-    COMPREPLY=($(compgen "$1" -- "$cur"))
+    local name word=${COMP_WORDS[COMP_CWORD]}
+    COMPREPLY=()
+    while IFS= read -r name; do
+        [[ -n $name ]] && COMPREPLY+=("$name")
+    done <<<"$(compgen "$1" -- "${word#=}")"
     compopt -o filenames 2>/dev/null
 }
 "#;
@@ -44,15 +89,18 @@ fn offer(values: &Values) -> String {
         Values::Files => "_ottla_offer_files -f".to_owned(),
         Values::Directories => "_ottla_offer_files -d".to_owned(),
         Values::Names(kind) => format!("_ottla_offer \"$(_ottla_names {kind})\""),
-        Values::Configs => "_ottla_offer \"$(_ottla_names new-configs)\"; compopt -o nospace 2>/dev/null".to_owned(),
-        Values::TopicConfigs => format!("_ottla_offer $'{}'; compopt -o nospace 2>/dev/null", topic_configs().join("\\n")),
+        Values::Properties(kind) => format!("_ottla_offer \"$(_ottla_names {kind})\"; compopt -o nospace 2>/dev/null"),
     }
 }
 
 pub(super) fn script(programs: &[Program]) -> String {
     let mut script = format!("# {HEAD}\n{START}");
     for program in programs {
-        let _ = write!(script, "\n{}() {{\n    local cur flag after_equals\n    _ottla_words\n    case $flag in\n", program.function());
+        let _ = write!(
+            script,
+            "\n{}() {{\n    local cur flag after_equals quote kept\n    _ottla_words\n    case $flag in\n",
+            program.function()
+        );
         for flag in program.flags.iter().filter(|flag| flag.values != Values::None) {
             // A flag with an optional value can be followed by another flag.
             let unless_flag = if flag.optional { "[[ $cur != -* ]] && { " } else { "" };
@@ -66,7 +114,7 @@ pub(super) fn script(programs: &[Program]) -> String {
         }
         let _ = writeln!(script, "    _ottla_offer $'{}'\n}}", flags.join("\\n"));
     }
-    script.push_str("\n_ottla() {\n    if [[ $COMP_CWORD -eq 1 ]]; then\n        local cur=${COMP_WORDS[1]}\n");
+    script.push_str("\n_ottla() {\n    if [[ $COMP_CWORD -eq 1 ]]; then\n        local cur=${COMP_WORDS[1]} quote= kept=0\n");
     let nouns: Vec<&str> = programs.iter().map(|program| program.noun.as_str()).collect();
     let _ = writeln!(script, "        _ottla_offer $'{}'\n        return\n    fi\n    case ${{COMP_WORDS[1]}} in", nouns.join("\\n"));
     for program in programs {

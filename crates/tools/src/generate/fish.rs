@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use super::{Flag, HEAD, Program, Values, topic_configs};
+use super::{Flag, HEAD, Program, Values};
 
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
@@ -19,9 +19,7 @@ fn values(values: &Values, optional: bool) -> String {
         Values::Choice(choices) => format!("{without_files} -a {}", quoted(&choices.join(" "))),
         Values::Files => with_files.to_owned(),
         Values::Directories => format!("{without_files} -a '(__fish_complete_directories)'"),
-        Values::Names(kind) => format!("{without_files} -a '(__ottla_names {kind})'"),
-        Values::Configs => format!("{without_files} -a '(__ottla_names new-configs)'"),
-        Values::TopicConfigs => format!("{without_files} -a {}", quoted(&topic_configs().join(" "))),
+        Values::Names(kind) | Values::Properties(kind) => format!("{without_files} -a '(__ottla_names {kind})'"),
     }
 }
 
@@ -33,9 +31,14 @@ pub(super) fn script(programs: &[Program]) -> String {
     let mut script = format!("# {HEAD}\n");
     script.push_str(
         r#"
-# The names that the cluster of this command line knows: topics or groups.
+# The names of a kind, such as topics or groups, for this command line. The program resolves the variables in the line, so it gets them.
 function __ottla_names
-    ottla complete $argv[1] (commandline -cp) 2>/dev/null
+    set -l __ottla_line (commandline -cp | string collect)
+    set -l __ottla_variables
+    for __ottla_name in (string match -ar -- '(?<=[$])[A-Za-z_]\w*' $__ottla_line)
+        set -a __ottla_variables "$__ottla_name=$$__ottla_name"
+    end
+    env $__ottla_variables ottla complete $argv[1] $__ottla_line 2>/dev/null
 end
 
 function __ottla_command
@@ -68,6 +71,9 @@ complete -c ottla -f
             continue;
         }
         let _ = writeln!(script, "complete -c {} -f", program.name);
+        if program.operand != Values::None {
+            let _ = writeln!(script, "complete -c {}{}", program.name, values(&program.operand, false).replace(" -x", " -f"));
+        }
         for flag in &program.flags {
             script.push_str(&line(&program.name, "", flag));
         }

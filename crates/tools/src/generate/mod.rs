@@ -4,7 +4,8 @@
 //! Each shell has one script for all programs. The scripts contain every flag, so that completing a
 //! flag runs no program. To complete the names of topics and groups, they call `ottla complete`
 //! ([`super::names`]). Invariant: the committed files under `completions/` and `man/` are what
-//! [`files`] returns; a test compares them.
+//! [`files`] returns; a test compares them. Invariant: a script never expands a name, and inserts it
+//! quoted.
 
 mod bash;
 mod fish;
@@ -22,7 +23,6 @@ use clap::{Arg, Command, ValueHint};
 
 use super::exit::{Exit, Usage};
 use super::session::Session;
-use super::topics::TOPIC_CONFIGS;
 use super::{OwnCommand, TOOLS};
 
 /// The values that can follow a flag.
@@ -35,12 +35,11 @@ enum Values {
     Choice(Vec<String>),
     Files,
     Directories,
-    /// Names that the cluster knows. The text is the argument for `ottla complete`.
+    /// Names, most of which only the cluster knows. The text is the argument for `ottla complete`.
     Names(&'static str),
-    /// Names of topic configs, each followed by `=` and a value.
-    TopicConfigs,
-    /// Names of the configs of the entity on the command line, from `ottla complete new-configs`.
-    Configs,
+    /// `NAME=VALUE`, after which no blank is inserted. The text is the argument for
+    /// `ottla complete`.
+    Properties(&'static str),
 }
 
 struct Flag {
@@ -77,15 +76,21 @@ fn values_of(arg: &Arg) -> Values {
     }
     let choices: Vec<String> = arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
     match (arg.get_id().as_str(), arg.get_value_hint()) {
+        ("action", _) if arg.is_positional() => Values::Names("profile-operands"),
         _ if !choices.is_empty() => Values::Choice(choices),
-        ("topic" | "input-topic" | "input-topics" | "internal-topics" | "delete-internal-topic", _) => Values::Names("topics"),
+        ("profile", _) => Values::Names("profiles"),
+        ("formatter-property", _) => Values::Properties("formatter-properties"),
+        ("reader-property", _) => Values::Properties("reader-properties"),
+        ("topic" | "topic-list" | "input-topic" | "input-topics" | "internal-topics" | "delete-internal-topic", _) => {
+            Values::Names("topics")
+        }
         ("group" | "application-id", _) => Values::Names("groups"),
         ("user", _) => Values::Names("users"),
         ("broker" | "broker-logger", _) => Values::Names("brokers"),
         ("client-metrics", _) => Values::Names("client-metrics"),
         ("entity-name", _) => Values::Names("entities"),
         ("delete-config", _) => Values::Names("configs"),
-        ("add-config" | "append-config" | "subtract-config", _) => Values::Configs,
+        ("add-config" | "append-config" | "subtract-config", _) => Values::Properties("new-configs"),
         ("group-type", _) => Values::Choice(["classic", "consumer", "share", "streams"].map(str::to_owned).into()),
         ("compression-codec", _) => Values::Choice(["none", "gzip", "snappy", "lz4", "zstd"].map(str::to_owned).into()),
         ("state", _) => Values::Choice(["Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Dead"].map(str::to_owned).into()),
@@ -94,7 +99,7 @@ fn values_of(arg: &Arg) -> Values {
         ("election-type", _) => Values::Choice(["preferred", "unclean"].map(str::to_owned).into()),
         ("operation", _) => Values::Choice(super::acls::operation_names()),
         ("resource-pattern-type", _) => Values::Choice(["literal", "prefixed", "any", "match"].map(str::to_owned).into()),
-        ("config", ValueHint::Unknown) => Values::TopicConfigs,
+        ("config", ValueHint::Unknown) => Values::Properties("topic-configs"),
         (_, ValueHint::FilePath) => Values::Files,
         (_, ValueHint::DirPath) => Values::Directories,
         _ => Values::Free,
@@ -192,7 +197,14 @@ pub(super) fn completion_command() -> Command {
     Command::new("completion")
         .about("Print the script that completes commands in a shell")
         .arg(Arg::new("shell").required(true).value_name("SHELL").value_parser(["bash", "zsh", "fish", "powershell"]))
-        .after_help("Example:\n  source <(ottla completion bash)")
+        .after_help(
+            "Examples:\n  \
+             echo 'source <(ottla completion bash)' >> ~/.bashrc\n  \
+             echo 'source <(ottla completion zsh)' >> ~/.zshrc\n  \
+             mkdir -p ~/.config/fish/conf.d\n  \
+             ottla completion fish > ~/.config/fish/conf.d/ottla.fish\n\n\
+             In zsh the line must come after compinit.",
+        )
 }
 
 /// Runs `ottla completion SHELL`, which prints the script.
@@ -202,9 +214,4 @@ pub(super) fn completion(session: &mut Session, words: &[OsString], own: &[OwnCo
     let unknown = || Usage(format!("unknown shell '{shell}'; there are scripts for bash, zsh, fish and powershell"));
     session.out.write_all(script(&shell, &programs(own)).ok_or_else(unknown)?.as_bytes())?;
     Ok(Exit::SUCCESS)
-}
-
-/// Returns the names of all topic configs, each followed by `=`.
-fn topic_configs() -> Vec<String> {
-    TOPIC_CONFIGS.iter().map(|name| format!("{name}=")).collect()
 }

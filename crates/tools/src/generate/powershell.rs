@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{HEAD, Program, Values, topic_configs};
+use super::{HEAD, Program, Values};
 
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
@@ -16,9 +16,7 @@ fn values(values: &Values) -> String {
         Values::Free => "@()".to_owned(),
         Values::Choice(choices) => list(choices),
         Values::Files | Values::Directories => "'files'".to_owned(),
-        Values::Names(kind) => quoted(kind),
-        Values::Configs => quoted("new-configs"),
-        Values::TopicConfigs => list(&topic_configs()),
+        Values::Names(kind) | Values::Properties(kind) => quoted(kind),
     }
 }
 
@@ -51,9 +49,15 @@ pub(super) fn script(programs: &[Program]) -> String {
     param($wordToComplete, $commandAst, $cursorPosition)
     $offer = {
         param($candidates, $prefix, $word)
+        $word = $word.Trim([char[]]"'`"")
         foreach ($candidate in $candidates) {
-            if ($candidate -like "$word*") {
-                [System.Management.Automation.CompletionResult]::new("$prefix$candidate", $candidate, 'ParameterValue', $candidate)
+            if ($candidate.StartsWith($word, [System.StringComparison]::OrdinalIgnoreCase)) {
+                # Any client may choose a name, so one that PowerShell could read as code is quoted.
+                $text = "$prefix$candidate"
+                if ($candidate -cnotmatch '^[A-Za-z_][A-Za-z0-9_.:=/-]*$') {
+                    $text = "'" + [System.Management.Automation.Language.CodeGeneration]::EscapeSingleQuotedStringContent($text) + "'"
+                }
+                [System.Management.Automation.CompletionResult]::new($text, $candidate, 'ParameterValue', $candidate)
             }
         }
     }
@@ -86,7 +90,7 @@ pub(super) fn script(programs: &[Program]) -> String {
     if ($null -ne $values) {
         if ($values -is [string] -and $values -eq 'files') { return }
         if ($values -is [string]) {
-            $line = $commandAst.ToString()
+            $line = "$words $wordToComplete"
             $values = @(ottla complete $values $line 2>$null)
         }
         & $offer $values $prefix $wordToComplete

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{Flag, HEAD, Program, Values, topic_configs};
+use super::{Flag, HEAD, Program, Values};
 
 /// Escapes text for single quotes in a specification for `_arguments`, where brackets and colons
 /// have a meaning.
@@ -18,8 +18,7 @@ fn action(values: &Values) -> String {
         Values::Directories => "_files -/".to_owned(),
         // Without the blank, zsh would insert its own options before the argument.
         Values::Names(kind) => format!(" _ottla_names {kind}"),
-        Values::Configs => " _ottla_names new-configs -S \"\"".to_owned(),
-        Values::TopicConfigs => format!(" compadd -S \"\" {}", topic_configs().join(" ")),
+        Values::Properties(kind) => format!(" _ottla_names {kind} -S \"\""),
     }
 }
 
@@ -39,10 +38,19 @@ pub(super) fn script(programs: &[Program]) -> String {
     let mut script = format!("#compdef ottla {}\n# {HEAD}\n", names.join(" "));
     script.push_str(
         r#"
-# The names that the cluster of this command line knows: topics or groups.
+# Prints the names of a kind, such as topics or groups. The program resolves the variables in the line, so it gets them.
+_ottla_ask() {
+    local _ottla_part
+    for _ottla_part in ${${(s:$:)2}#\{}; do
+        _ottla_part=${_ottla_part%%[^A-Za-z0-9_]*}
+        [[ $_ottla_part == [A-Za-z_]* && ${(Pt)_ottla_part} == scalar* ]] && export $_ottla_part
+    done
+    ottla complete $1 "$2"
+}
+
 _ottla_names() {
     local -a names
-    names=(${(f)"$(ottla complete $1 "${(j: :)words[1,CURRENT]}" 2>/dev/null)"})
+    names=(${(f)"$(_ottla_ask $1 "${(j: :)words[1,CURRENT]}" 2>/dev/null)"})
     compadd "${@:2}" -a names
 }
 "#,
@@ -53,7 +61,9 @@ _ottla_names() {
             let _ = write!(script, " \\\n        {}", spec(flag));
         }
         if program.operand != Values::None {
-            let _ = write!(script, " \\\n        '1: :{}'", action(&program.operand));
+            // `ottla complete` knows which operand is next.
+            let place = if matches!(program.operand, Values::Names(_)) { "*" } else { "1" };
+            let _ = write!(script, " \\\n        '{place}: :{}'", action(&program.operand));
         }
         script.push_str("\n}\n");
     }

@@ -61,6 +61,11 @@ pub(crate) fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<O
     Ok(Some(Profile { name, properties, guard, is_fallback }))
 }
 
+/// Returns the names of all profiles, or none if the file cannot be read.
+pub(crate) fn names(session: &Session) -> Vec<String> {
+    Profiles::load(session).unwrap_or_default().profiles.into_keys().collect()
+}
+
 pub(super) fn command() -> Command {
     let command = args::command("profile", "Keep clusters under names, and choose one")
         .args([

@@ -30,7 +30,7 @@ use crate::client::{ClientConfig, ClientError};
 use crate::common::topic_partition::TopicPartition;
 use crate::protocol::error_code::ErrorCode;
 
-pub(crate) use options::{TOPIC_CONFIGS, kafkas_uuid_error};
+pub(crate) use options::kafkas_uuid_error;
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-topics", parser: Parser::Jopt, command: options::command, run };
 

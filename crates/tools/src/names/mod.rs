@@ -1,10 +1,14 @@
 //! `ottla complete KIND LINE` prints the names that the shells' completions offer, one on each
-//! line. The kinds are topics, groups, users, brokers and so on. For `entities` and the kinds of
-//! configs, the names depend on the entity in LINE.
+//! line. The kinds are topics, groups, users, brokers, profiles and so on. For `entities` and the
+//! kinds of configs, the names depend on the entity in LINE.
 //!
 //! Invariant: this is fast and prints no errors. If the cluster does not answer within [`LIMIT`],
 //! the names from the last answer are printed, however old they are. LINE is what the user has
-//! typed so far. It or the environment says which cluster to ask.
+//! typed so far. It or the environment says which cluster to ask. Invariant: a name with a line
+//! break or another control character is never offered. The scripts quote all others.
+
+mod line;
+mod properties;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -13,6 +17,8 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use line::Line;
+
 use super::exit::Exit;
 use super::group_tools::Kind;
 use super::session::{Session, runtime};
@@ -20,94 +26,98 @@ use super::{configs, connect, profile};
 use crate::client::admin::{Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResourceType};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::clock::{Clock, SystemClock};
+use crate::common::inert;
 
 /// Users do not wait longer than this for a completion.
 const LIMIT: Duration = Duration::from_millis(500);
 /// Names that are younger than this are not requested again, so pressing the key twice causes only
 /// one request.
 const FRESH_MS: i64 = 10_000;
+/// A name of more bytes is not offered, because a shell would need seconds to quote it.
+const LONGEST: usize = 1000;
 
 pub(super) fn run(session: &mut Session, args: &[OsString]) -> anyhow::Result<Exit> {
     let words: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
     let [kind, line] = words[..] else { return Ok(Exit::FAILURE) };
-    let entity_type = entity_type(line);
-    let kind = match (kind, entity_type) {
-        ("entities", Some(type_)) => type_,
-        ("configs" | "new-configs", _) => {
-            let end = if kind == "configs" { "" } else { "=" };
-            for name in configs::names_of(entity_type.unwrap_or("topics")) {
-                writeln!(session.out, "{name}{end}")?;
-            }
-            return Ok(Exit::SUCCESS);
+    let line = Line::parse(line, session.variables());
+    let entity_type = entity_type(&line);
+    // In a list, only the item after the last comma is completed.
+    let is_list = matches!(kind, "topics" | "configs" | "new-configs");
+    let (before, typed) = line.typed().split_at(line.typed().rfind(',').filter(|_| is_list).map_or(0, |comma| comma + 1));
+    let names = match (kind, entity_type) {
+        ("configs", _) => configs::names_of(entity_type.unwrap_or("topics")).into_iter().map(str::to_owned).collect(),
+        ("new-configs", _) => properties::of_entity(entity_type.unwrap_or("topics"), typed),
+        ("topic-configs", _) => properties::of_entity("topics", typed),
+        ("formatter-properties", _) => properties::of_formatter(typed),
+        ("reader-properties", _) => properties::of_reader(typed),
+        ("profiles", _) => profile::names(session),
+        ("profile-operands", _) => profile_operands(session, &line),
+        _ => {
+            let kind = entity_type.filter(|_| kind == "entities").unwrap_or(kind);
+            let Some(names) = of_cluster(session, kind, &line) else { return Ok(Exit::FAILURE) };
+            names
         }
-        _ => kind,
     };
-    let Some(config) = config(session, line) else { return Ok(Exit::FAILURE) };
+    for name in names.iter().filter(|name| can_be_offered(name)) {
+        writeln!(session.out, "{before}{name}")?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn can_be_offered(name: &str) -> bool {
+    !name.is_empty() && name.len() <= LONGEST && !name.contains(inert::is_obeyed)
+}
+
+/// Returns the actions of `ottla profile`, or the profiles after an action that takes one.
+fn profile_operands(session: &Session, line: &Line) -> Vec<String> {
+    let command = profile::command();
+    let actions: Vec<String> =
+        command.get_positionals().flat_map(|arg| arg.get_possible_values()).map(|value| value.get_name().to_owned()).collect();
+    match line.words.iter().position(|word| actions.contains(word)) {
+        None => actions,
+        Some(at) if at + 1 == line.words.len() && !matches!(line.words[at].as_str(), "list" | "create") => profile::names(session),
+        Some(_) => Vec::new(),
+    }
+}
+
+/// Returns the names of a kind in the cluster that the line addresses, or `None` if it addresses
+/// none.
+fn of_cluster(session: &Session, kind: &str, line: &Line) -> Option<Vec<String>> {
+    let config = config(session, line)?;
     // The tools for share and streams groups complete only groups of their own kind.
-    let kind = match line.split_whitespace().take(2).collect::<String>() {
+    let kind = match line.words.iter().take(2).map(String::as_str).collect::<String>() {
         program if kind == "groups" && program.contains("share") => "share-groups",
         program if kind == "groups" && program.contains("streams-groups") => "streams-groups",
         _ => kind,
     };
     let cache = Cache::of(session, kind, &connect::describe_servers(&config));
-    let names = match cache.as_ref().and_then(Cache::fresh) {
-        Some(names) => names,
-        None => match ask(kind, &config) {
-            Some(names) => {
-                if let Some(cache) = &cache {
-                    cache.store(&names);
-                }
-                names
-            }
-            None => cache.as_ref().and_then(Cache::any).unwrap_or_default(),
-        },
-    };
-    for name in names {
-        writeln!(session.out, "{name}")?;
+    if let Some(names) = cache.as_ref().and_then(Cache::fresh) {
+        return Some(names);
     }
-    Ok(Exit::SUCCESS)
-}
-
-/// Returns the value of a flag in a line that the user is still typing.
-fn flag_value(line: &str, flag: &str) -> Option<String> {
-    let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-    let mut found = None;
-    while let Some(word) = words.next() {
-        let Some(rest) = word.trim_start_matches('-').strip_prefix(flag).filter(|_| word.starts_with('-')) else { continue };
-        match rest.strip_prefix('=') {
-            Some(value) => found = Some(value.trim_matches(['"', '\'']).to_owned()),
-            None if rest.is_empty() => found = words.next().map(str::to_owned),
-            None => {}
-        }
+    let Some(names) = ask(kind, &config) else { return Some(cache.as_ref().and_then(Cache::any).unwrap_or_default()) };
+    if let Some(cache) = &cache {
+        cache.store(&names);
     }
-    found.filter(|value| !value.is_empty())
+    Some(names)
 }
 
 /// Returns the type of the entities in a line for `kafka-configs`, as `--entity-type` takes it.
-fn entity_type(line: &str) -> Option<&'static str> {
-    let typed = flag_value(line, "entity-type");
-    configs::TYPE_FLAGS
-        .into_iter()
-        .find(|(flag, type_)| {
-            typed.as_deref() == Some(*type_)
-                || line
-                    .split_whitespace()
-                    .any(|word| word.trim_start_matches('-').split('=').next() == Some(*flag) && word.starts_with('-'))
-        })
-        .map(|(_, type_)| type_)
+fn entity_type(line: &Line) -> Option<&'static str> {
+    let typed = line.value("entity-type");
+    configs::TYPE_FLAGS.into_iter().find(|(flag, type_)| typed == Some(*type_) || line.has(flag)).map(|(_, type_)| type_)
 }
 
-fn config(session: &Session, line: &str) -> Option<ClientConfig> {
-    let profile = profile::active(session, flag_value(line, "profile").as_deref()).ok()?;
+fn config(session: &Session, line: &Line) -> Option<ClientConfig> {
+    let profile = profile::active(session, line.value("profile")).ok()?;
     let servers = session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned);
     let mut builder = ClientConfig::builder(ClientKind::Admin).profile(profile).environment(servers);
     for flag in ["command-config", "consumer.config", "producer.config"] {
-        if let Some(path) = flag_value(line, flag) {
-            builder = builder.file(connect::read_properties(&path).ok()?);
+        if let Some(path) = line.value(flag) {
+            builder = builder.file(connect::read_properties(path).ok()?);
         }
     }
-    if let Some(servers) = flag_value(line, "bootstrap-server") {
-        builder = builder.flag("bootstrap.servers", servers);
+    if let Some(servers) = line.value("bootstrap-server") {
+        builder = builder.flag("bootstrap.servers", servers.to_owned());
     }
     builder.build().ok()
 }
@@ -181,7 +191,7 @@ impl Cache {
         let write = || -> std::io::Result<()> {
             fs::create_dir_all(dir)?;
             let mut file = tempfile::NamedTempFile::new_in(dir)?;
-            for name in names {
+            for name in names.iter().filter(|name| can_be_offered(name)) {
                 writeln!(file, "{name}")?;
             }
             file.persist(&self.path)?;
@@ -196,8 +206,16 @@ impl Cache {
 mod tests {
     use super::*;
 
+    fn parse(text: &str) -> Line {
+        Line::parse(
+            text,
+            &[("HOME", "/home/a"), ("B", "b:1"), ("TO", "--profile p")].map(|(name, value)| (name.into(), value.into())).into(),
+        )
+    }
+
     #[test]
     fn the_kind_of_entity_is_found_in_the_line() {
+        let entity_type = |text| entity_type(&parse(text));
         assert_eq!(entity_type("kafka-configs --alter --topic orders --add-config "), Some("topics"));
         assert_eq!(entity_type("kafka-configs --entity-type brokers --entity-name "), Some("brokers"));
         assert_eq!(entity_type("kafka-configs --broker-defaults --add-config "), Some("brokers"));
@@ -206,10 +224,16 @@ mod tests {
 
     #[test]
     fn flags_are_found_in_half_a_line() {
-        let line = "kafka-topics --describe -bootstrap-server 'a:1' --command-config=\"x.properties\" --topic or";
-        assert_eq!(flag_value(line, "bootstrap-server").as_deref(), Some("a:1"));
-        assert_eq!(flag_value(line, "command-config").as_deref(), Some("x.properties"));
-        assert_eq!(flag_value(line, "consumer.config"), None);
-        assert_eq!(flag_value("kafka-topics --bootstrap-server ", "bootstrap-server"), None);
+        let line = parse("kafka-topics --describe -bootstrap-server 'a:1' --command-config=\"x y.properties\" --topic=or");
+        assert_eq!(line.value("bootstrap-server"), Some("a:1"));
+        assert_eq!(line.value("command-config"), Some("x y.properties"));
+        assert_eq!((line.value("consumer.config"), line.typed()), (None, "or"));
+        assert_eq!(parse("kafka-topics --bootstrap-server ").value("bootstrap-server"), None);
+    }
+
+    #[test]
+    fn variables_are_resolved_and_nothing_is_run() {
+        let line = parse(r#"$B "${B}x" '$B' $env:B ~/c\ d $TO $(id) "#);
+        assert_eq!(line.words, ["b:1", "b:1x", "$B", "b:1", "/home/a/c d", "--profile", "p", "(id)"]);
     }
 }
