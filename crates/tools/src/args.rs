@@ -18,6 +18,7 @@
 
 mod commands;
 mod former;
+mod misplaced;
 mod pasted;
 mod rewrite;
 
@@ -33,6 +34,7 @@ use super::secret_text::is_secret;
 use rewrite::rewrite;
 
 pub(crate) use commands::{Commands, ToolCommand};
+pub(crate) use misplaced::as_option;
 
 /// Defines a flag without a value.
 pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -62,9 +64,12 @@ pub(crate) fn file(name: &'static str, help: &'static str) -> Arg {
     value(name, "FILE", help).value_hint(ValueHint::FilePath)
 }
 
+/// The largest width of a help, because longer lines are hard to read.
+pub(crate) const HELP_COLUMNS: usize = 110;
+
 /// Defines a command without arguments. [`with_general_args`] completes the definition.
 pub(crate) fn command(name: &'static str, about: &'static str) -> Command {
-    Command::new(name).about(about).disable_help_flag(true).disable_version_flag(true).max_term_width(110)
+    Command::new(name).about(about).disable_help_flag(true).disable_version_flag(true).max_term_width(HELP_COLUMNS)
 }
 
 /// Adds the flags that every tool has. They come last in the help.

@@ -289,7 +289,8 @@ async fn change(
         print_json(session, &document)?;
     } else {
         let [done, possible] = texts;
-        writeln!(session.out, "{}", if dry_run { possible } else { done })?;
+        let line = session.shown(if dry_run { &possible } else { &done });
+        writeln!(session.out, "{line}")?;
     }
     Ok(Exit::SUCCESS)
 }

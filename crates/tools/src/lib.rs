@@ -38,6 +38,7 @@ mod denied;
 mod dump_log;
 mod e2e_latency;
 mod environment;
+mod examples;
 mod exit;
 mod feature_levels;
 mod features;
@@ -60,6 +61,7 @@ mod metrics;
 mod names;
 mod outcome;
 mod output;
+mod overview;
 mod payload;
 mod producer_perf_test;
 mod profile;
@@ -79,6 +81,7 @@ mod storage;
 mod streams_application_reset;
 mod streams_groups;
 mod template;
+mod terminal;
 mod time;
 mod topic_partitions;
 mod topics;
@@ -260,7 +263,7 @@ fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> an
         return Err(Usage(format!("unrecognized arguments: '{}'", options.stray().join(" "))).into());
     }
     for word in options.stray().iter().filter(|_| !takes_words) {
-        session.warn(format_args!("unexpected argument '{word}' ignored"));
+        session.warn(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
     }
     for notice in options.notices() {
         session.warn(notice);
@@ -272,20 +275,24 @@ fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> an
 /// Prints the help on standard output. In the compatible mode, tools with jopt-simple print it on
 /// standard error and fail. Tools with argparse4j print it on standard output, and `is_success`
 /// says whether they succeed.
-fn help(session: &mut Session, mut command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
+fn help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
     let program = session.program().to_owned();
+    // Clap would wrap the examples as prose, so they are printed separately.
+    let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
+    let examples = command.get_after_help().map(|text| format!("\n{}\n", examples::fitted(&text.to_string(), width))).unwrap_or_default();
+    let mut command = command.after_help(None::<&'static str>);
     let text = command.clone().bin_name(program).render_help();
     if session.compat() && !by_argparse {
         if let Some(about) = command.get_about() {
             writeln!(session.err, "{about}")?;
         }
-        write!(session.err, "{}", command.render_help())?;
+        write!(session.err, "{}{examples}", command.render_help())?;
         return Ok(Exit::FAILURE);
     }
     if session.color() {
-        write!(session.out, "{}", text.ansi())?;
+        write!(session.out, "{}{examples}", terminal::own(&text.ansi().to_string()))?;
     } else {
-        write!(session.out, "{text}")?;
+        write!(session.out, "{text}{examples}")?;
     }
     Ok(if session.compat() && !is_success { Exit::FAILURE } else { Exit::SUCCESS })
 }
@@ -368,7 +375,7 @@ pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) ->
         (None, "-V" | "--version" | "-version") => version(&mut session),
         (None, "help" | "-h" | "--help" | "-help") => overview(&mut session, &described),
         (None, "") => overview(&mut session, &described).map(|_| Exit(2)),
-        (None, other) => Err(unknown_command(other, &described).into()),
+        (None, other) => Err(overview::unknown_command(other, &commands(&described)).into()),
     };
     let result = result.and_then(|exit| {
         session.out.flush()?;
@@ -412,31 +419,7 @@ fn commands(others: &[OwnCommand]) -> Vec<(String, String)> {
     commands
 }
 
-fn unknown_command(name: &str, others: &[OwnCommand]) -> Usage {
-    let commands = commands(others);
-    match suggest::closest(name, commands.iter().map(|(name, _)| name.as_str())) {
-        Some(near) => Usage(format!("unknown command '{name}'; did you mean '{near}'?")),
-        None => Usage(format!("unknown command '{name}'")),
-    }
-}
-
 fn overview(session: &mut Session, others: &[OwnCommand]) -> anyhow::Result<Exit> {
-    let out = &mut session.out;
-    writeln!(out, "Kafka as one native program: the broker and its command-line tools.\n")?;
-    writeln!(out, "Usage: ottla COMMAND [OPTIONS]\n\nCommands:")?;
-    for (name, about) in commands(others) {
-        let mut line = format!("  {name:<18}");
-        for word in about.split(' ') {
-            if line.len() + 1 + word.len() > 79 {
-                writeln!(out, "{line}")?;
-                line = " ".repeat(20);
-            }
-            line.push(' ');
-            line.push_str(word);
-        }
-        writeln!(out, "{line}")?;
-    }
-    writeln!(out, "\n'ottla COMMAND --help' explains a command. 'ottla links' makes the tools available")?;
-    writeln!(out, "under Kafka's own names, such as kafka-topics. New to Kafka? Try 'ottla quickstart'.")?;
+    overview::print(session, &commands(others))?;
     Ok(Exit::SUCCESS)
 }

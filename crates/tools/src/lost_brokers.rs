@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
+use super::output::printable;
 use super::session::Session;
 use crate::client::Cluster;
 use crate::client::lost_brokers::LostBrokers;
@@ -72,7 +73,7 @@ impl Session {
         let start = if self.terminals.stderr { "\r\x1b[K" } else { "" };
         let printing = tokio::spawn(async move {
             loop {
-                let notice = notices.next().await;
+                let notice = printable(&notices.next().await);
                 // Standard error may be closed, which must not stop the work.
                 let _ = writeln!(io::stderr(), "{start}{program}: {notice}");
             }

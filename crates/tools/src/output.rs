@@ -4,7 +4,7 @@
 //! because scripts cut columns. Tables and colours are for people: they appear on a terminal or on
 //! request, and their form may change. The form of JSON does not change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets};
@@ -12,6 +12,8 @@ use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::session::Session;
+use super::terminal::own;
+use crate::common::inert;
 
 /// The form of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +79,7 @@ pub(crate) fn paint(text: &str, tone: Tone, color: bool) -> String {
         Tone::Quiet => "2",
         Tone::Strong => "1",
     };
-    format!("\u{1b}[{code}m{text}\u{1b}[0m")
+    own(&format!("\u{1b}[{code}m{}\u{1b}[0m", printable(text)))
 }
 
 /// Returns a cell in the same colour that [`paint`] uses for the tone.
@@ -115,7 +117,8 @@ impl TableCell {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
     End,
-    /// For names, because both their beginnings and their ends are needed to distinguish them.
+    /// For names, because both their beginnings and their ends are needed to distinguish them. They
+    /// say what a row is about, so other columns shrink first.
     Middle,
     /// For generated ids, because those of a group's members begin alike and end with random
     /// characters.
@@ -131,16 +134,17 @@ pub(crate) struct Column {
     numeric: bool,
     cut: Cut,
     optional: bool,
+    whole: bool,
 }
 
 /// Returns a column of text.
 pub(crate) const fn text(heading: &'static str) -> Column {
-    Column { heading, short_heading: heading, numeric: false, cut: Cut::End, optional: false }
+    Column { heading, short_heading: heading, numeric: false, cut: Cut::End, optional: false, whole: false }
 }
 
 /// Returns a column of numbers.
 pub(crate) const fn number(heading: &'static str) -> Column {
-    Column { heading, short_heading: heading, numeric: true, cut: Cut::End, optional: false }
+    Column { heading, short_heading: heading, numeric: true, cut: Cut::End, optional: false, whole: false }
 }
 
 impl Column {
@@ -158,6 +162,11 @@ impl Column {
         Column { optional: true, ..self }
     }
 
+    /// Continues a text that is too long on further lines, instead of cutting it.
+    pub(crate) const fn whole(self) -> Column {
+        Column { whole: true, ..self }
+    }
+
     pub(crate) fn heading(&self, short: bool) -> &'static str {
         if short { self.short_heading } else { self.heading }
     }
@@ -168,6 +177,8 @@ impl Column {
 pub(crate) struct Table {
     columns: Vec<Column>,
     rows: Vec<Vec<TableCell>>,
+    /// The texts below rows, by the row's index.
+    notes: BTreeMap<usize, String>,
 }
 
 /// The number of blanks between two columns.
@@ -178,6 +189,8 @@ const READABLE: usize = 20;
 /// A text column does not become narrower than this while another one is wider.
 const NARROWEST: usize = 8;
 
+const NOTE_INDENT: &str = "    ";
+
 /// The columns to draw, their widths and their headings.
 struct Layout {
     columns: Vec<(usize, usize)>,
@@ -186,29 +199,35 @@ struct Layout {
 
 impl Table {
     pub(crate) fn new(columns: impl Into<Vec<Column>>) -> Table {
-        Table { columns: columns.into(), rows: Vec::new() }
+        Table { columns: columns.into(), rows: Vec::new(), notes: BTreeMap::new() }
     }
 
     pub(crate) fn row(&mut self, cells: impl Into<Vec<TableCell>>) {
         let mut cells = cells.into();
         debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
         for cell in &mut cells {
-            if cell.text.contains(char::is_control) {
+            if cell.text.contains(inert::is_obeyed) {
                 cell.text = printable(&cell.text);
             }
         }
         self.rows.push(cells);
     }
 
+    /// Adds a text below the last row.
+    pub(crate) fn note(&mut self, text: &str) {
+        self.notes.insert(self.rows.len().saturating_sub(1), text.to_owned());
+    }
+
     /// Fits the table into `limit`. It first leaves out the optional columns, from the right, then
-    /// uses the short headings, and at last cuts the widest texts. Numbers are never cut.
+    /// uses the short headings, and at last narrows the widest texts, the names last. Numbers are
+    /// never cut.
     fn layout(&self, limit: Option<usize>) -> Layout {
         let content: Vec<usize> =
             (0..self.columns.len()).map(|at| self.rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0)).collect();
         let natural = |at: usize, short: bool| content[at].max(self.columns[at].heading(short).width());
         let readable = |at: usize, short: bool| {
             let width = natural(at, short);
-            if self.columns[at].numeric { width } else { width.min(READABLE) }
+            if self.columns[at].numeric || self.columns[at].cut == Cut::Middle { width } else { width.min(READABLE) }
         };
         let fits = |widths: &mut dyn Iterator<Item = usize>| {
             limit.is_none_or(|limit| widths.map(|width| width + GAP).sum::<usize>() <= limit + GAP)
@@ -225,9 +244,12 @@ impl Table {
             }
         }
         let mut columns: Vec<(usize, usize)> = shown.into_iter().map(|at| (at, natural(at, short))).collect();
-        for narrowest in [NARROWEST, 1] {
+        const ALL: &[Cut] = &[Cut::End, Cut::Middle, Cut::Front];
+        let steps: [(&[Cut], usize); 4] = [(&[Cut::End, Cut::Front], READABLE), (&[Cut::Front], NARROWEST), (ALL, NARROWEST), (ALL, 1)];
+        for (cuts, narrowest) in steps {
+            let may_shrink = |column: &Column| !column.numeric && cuts.contains(&column.cut);
             while !fits(&mut columns.iter().map(|&(_, width)| width)) {
-                let texts = columns.iter_mut().filter(|(at, width)| !self.columns[*at].numeric && *width > narrowest);
+                let texts = columns.iter_mut().filter(|(at, width)| may_shrink(&self.columns[*at]) && *width > narrowest);
                 match texts.max_by_key(|(_, width)| *width) {
                     Some((_, width)) => *width -= 1,
                     None => break,
@@ -235,6 +257,14 @@ impl Table {
             }
         }
         Layout { columns, short_headings: short }
+    }
+
+    /// Returns whether a column continues its texts on further lines. It does so if two of them would
+    /// read the same when they are cut.
+    fn wraps(&self, at: usize, width: usize) -> bool {
+        let texts: BTreeSet<&str> = self.rows.iter().map(|row| row[at].text.as_str()).filter(|text| text.width() > width).collect();
+        self.columns[at].whole
+            || texts.iter().map(|text| cut(text, width, self.columns[at].cut)).collect::<BTreeSet<_>>().len() < texts.len()
     }
 
     /// Returns the table as text, with a line end after each line. Without `width` nothing is cut.
@@ -251,11 +281,34 @@ impl Table {
             let heading = cut(self.columns[at].heading(layout.short_headings), width, self.columns[at].cut);
             styled(Cell::new(heading), Tone::Strong, color)
         }));
-        for row in &self.rows {
-            drawing.add_row(layout.columns.iter().map(|&(at, width)| {
-                let text = cut(&row[at].text, width, self.columns[at].cut);
-                styled(Cell::new(text), row[at].tone, color)
-            }));
+        let wraps: Vec<bool> = layout.columns.iter().map(|&(at, width)| self.wraps(at, width)).collect();
+        // The lines across all columns, by the number of the drawn line above them. The headings are
+        // line 0.
+        let (mut across, mut last_line) = (BTreeMap::<usize, Vec<String>>::new(), 0);
+        let limit = width.unwrap_or(usize::MAX);
+        for (index, row) in self.rows.iter().enumerate() {
+            let mut cells: Vec<(Vec<String>, Tone)> = Vec::new();
+            for (&(at, width), &wraps) in layout.columns.iter().zip(&wraps) {
+                let TableCell { text, tone } = &row[at];
+                let lines = if !wraps || text.width() <= width {
+                    vec![cut(text, width, self.columns[at].cut)]
+                } else if cells.is_empty() {
+                    // A long name in the first column reads better above the rest of its row.
+                    across.entry(last_line).or_default().extend(pieces(text, limit).iter().map(|piece| paint(piece, *tone, color)));
+                    Vec::new()
+                } else {
+                    pieces(text, width)
+                };
+                cells.push((lines, *tone));
+            }
+            for line in 0..cells.iter().map(|(lines, _)| lines.len()).max().unwrap_or(0) {
+                let cell =
+                    |(lines, tone): &(Vec<String>, Tone)| styled(Cell::new(lines.get(line).map_or("", String::as_str)), *tone, color);
+                drawing.add_row(cells.iter().map(cell));
+                last_line += 1;
+            }
+            let note = self.notes.get(&index).into_iter().flat_map(|note| wrapped(note, limit.saturating_sub(NOTE_INDENT.len())));
+            across.entry(last_line).or_default().extend(note.map(|line| [NOTE_INDENT, &paint(&line, Tone::Quiet, color)].concat()));
         }
         for (place, &(at, _)) in layout.columns.iter().enumerate() {
             if let Some(drawn) = drawing.column_mut(place) {
@@ -266,9 +319,11 @@ impl Table {
             }
         }
         let mut text = String::new();
-        for line in drawing.lines() {
-            text.push_str(line.trim_end());
+        for (number, line) in drawing.lines().enumerate() {
+            // The cells are printable, so the only codes in the line are its colours.
+            text.push_str(&if color { own(line.trim_end()) } else { line.trim_end().to_owned() });
             text.push('\n');
+            text.extend(across.get(&number).into_iter().flatten().flat_map(|line| [line.as_str(), "\n"]));
         }
         text
     }
@@ -279,10 +334,40 @@ impl Table {
     }
 }
 
-/// Replaces the control characters in `text`. A group's id, for example, may contain any, including
-/// those that control a terminal.
+/// Escapes the control characters in `text`, line breaks and tabs too. A group's id, for example,
+/// may contain any.
 pub(crate) fn printable(text: &str) -> String {
-    text.replace(char::is_control, "\u{fffd}")
+    inert::escaped(text, &[]).into_owned()
+}
+
+/// Wraps the text into lines of at most `width` columns; only a longer word exceeds it. Returns at
+/// least one line.
+pub(crate) fn wrapped(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut().filter(|line| line.width() + 1 + word.width() <= width) {
+            Some(line) => line.extend([" ", word]),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    if lines.is_empty() { vec![String::new()] } else { lines }
+}
+
+/// Splits `text` into pieces of at most `width` columns, without losing a character. Returns at
+/// least one piece.
+pub(crate) fn pieces(text: &str, width: usize) -> Vec<String> {
+    let (mut pieces, mut piece, mut used) = (Vec::new(), String::new(), 0);
+    for character in text.chars() {
+        let needed = character.width().unwrap_or(0);
+        if used > 0 && used + needed > width {
+            pieces.push(std::mem::take(&mut piece));
+            used = 0;
+        }
+        piece.push(character);
+        used += needed;
+    }
+    pieces.push(piece);
+    pieces
 }
 
 /// Returns `text` in at most `width` columns of the terminal, with an ellipsis in place of the part
@@ -434,7 +519,7 @@ mod tests {
         let mut table = Table::new([text("GROUP"), number("LAG")]);
         table.row(["注文-読者", "1"].map(TableCell::from));
         table.row(["a\u{1b}[2Jb", "2"].map(TableCell::from));
-        assert_eq!(table.render(None, false), "GROUP      LAG\n注文-読者    1\na\u{fffd}[2Jb       2\n");
+        assert_eq!(table.render(None, false), "GROUP        LAG\n注文-読者      1\na\\u001b[2Jb    2\n");
         assert_eq!(cut("注文-読者", 6, Cut::End), "注文-…");
         assert_eq!(cut("注文-読者", 6, Cut::Front), "…-読者");
         assert_eq!(cut("abcdefgh", 6, Cut::Middle), "abc…gh");

@@ -3,7 +3,8 @@
 //!
 //! Invariant: results go to [`Session::out`], and everything else (errors, warnings, questions,
 //! progress) goes to standard error. `KAFKA_CLI_COMPAT=4.3` replaces this by exactly the streams
-//! and exit codes of Apache Kafka.
+//! and exit codes of Apache Kafka. Invariant: a terminal obeys nothing that is written to these
+//! streams ([`super::terminal`]), and a warning, an error or a question is one line.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,10 +18,11 @@ use anyhow::Context;
 use super::args::Options;
 use super::connect::{self, ConnectError};
 use super::exit::{Exit, Failure, Usage};
-use super::output::{Format, wants_color};
+use super::output::{Format, printable, wants_color};
 use super::profile::{Consent, is_yes};
+use super::terminal::Guarded;
 use super::{denied, secret_text};
-use crate::common::loggers;
+use crate::common::{inert, loggers};
 
 /// A spinner appears only after this time, because it would only flicker during shorter work.
 const PROGRESS_AFTER: Duration = Duration::from_millis(400);
@@ -70,7 +72,14 @@ impl Session {
             Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
         let environment =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect();
-        Session::new(Box::new(BufWriter::new(io::stdout())), Box::new(io::stderr()), terminals, environment, program.into(), usage_exit)
+        let out = BufWriter::new(io::stdout());
+        let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(Guarded::output(out)) } else { Box::new(out) };
+        let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program.into(), usage_exit);
+        // Standard error is for people even in a pipe, where it usually ends in a log.
+        if terminals.stderr || !session.compat {
+            session.err = Box::new(Guarded::errors(io::stderr()));
+        }
+        session
     }
 
     pub(crate) fn new(
@@ -185,7 +194,7 @@ impl Session {
         if !self.terminals.stdout {
             return None;
         }
-        crossterm::terminal::size().ok().map(|(columns, _)| usize::from(columns)).filter(|&columns| columns > 0)
+        rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|&columns| columns > 0)
     }
 
     /// Keeps the secrets in these arguments out of all warnings and errors.
@@ -202,12 +211,26 @@ impl Session {
         }
     }
 
-    /// Returns a message without secrets. The first one about a missing right gets advice.
+    /// Returns a name for a line of Kafka's text. A terminal gets a line break in it as an escape,
+    /// so that the name cannot pose as several lines.
+    pub(crate) fn shown(&self, name: &str) -> String {
+        if self.terminals.stdout { printable(name) } else { name.to_owned() }
+    }
+
+    /// Prints on standard error what a question is about: a heading, and a line for each name.
+    pub(crate) fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
+        let names: Vec<String> = names.into_iter().map(|name| printable(name.as_ref())).collect();
+        writeln!(self.err, "{heading} ({}):", names.len())?;
+        names.iter().try_for_each(|name| writeln!(self.err, "  {name}"))
+    }
+
+    /// Returns a message on one line and without secrets. The first one about a missing right gets
+    /// advice.
     fn for_user(&mut self, message: String) -> Failure {
         let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, &secret_text::hide(secret)));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
-        Failure { message, advice }
+        Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice }
     }
 
     /// Prints a line on standard error that is not an error.
@@ -252,7 +275,8 @@ impl Session {
             return Ok(true);
         }
         let cluster = self.cluster.as_ref().map(|name| format!("[{name}] ")).unwrap_or_default();
-        write!(self.err, "{cluster}{question} [y/N] ").and_then(|()| self.err.flush()).context("cannot ask")?;
+        let question = printable(&format!("{cluster}{question}"));
+        write!(self.err, "{question} [y/N] ").and_then(|()| self.err.flush()).context("cannot ask")?;
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).context("cannot read the answer")?;
         let yes = is_yes(&answer);
@@ -296,7 +320,7 @@ impl Session {
         if let Ok(result) = tokio::time::timeout(PROGRESS_AFTER, &mut work).await {
             return result;
         }
-        let spinner = indicatif::ProgressBar::new_spinner().with_message(message.to_owned());
+        let spinner = indicatif::ProgressBar::new_spinner().with_message(printable(message));
         spinner.enable_steady_tick(Duration::from_millis(100));
         let result = work.await;
         spinner.finish_and_clear();

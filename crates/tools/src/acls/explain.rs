@@ -15,6 +15,7 @@ use super::entries;
 use super::options::in_pascal_case;
 use crate::args::Options;
 use crate::client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
+use crate::common::inert::shell_word;
 use crate::common::uuid::Uuid;
 use crate::exit::{Exit, Usage};
 use crate::output::{Format, Tone, paint, print_json, printable};
@@ -140,7 +141,8 @@ impl<'a> Answer<'a> {
     fn print(&self, out: &mut dyn Write, color: bool) -> io::Result<()> {
         let Question { principal, host, operation, pattern: ResourcePattern { resource_type, name, .. } } = self.question;
         let verdict = if self.decision.is_allowed() { paint("may", Tone::Good, color) } else { paint("may not", Tone::Bad, color) };
-        writeln!(out, "{principal} {verdict} {operation} {resource_type} {name}{}", from(host))?;
+        let what = printable(&format!("{operation} {resource_type} {name}{}", from(host)));
+        writeln!(out, "{} {verdict} {what}", printable(&principal.to_string()))?;
         match self.decision {
             Decision::MatchingAcl(acl) => writeln!(out, "  because:  {}", acl_text(acl))?,
             _ if self.resource_has_acls => writeln!(out, "  because:  no ACL allows it")?,
@@ -149,7 +151,7 @@ impl<'a> Answer<'a> {
         for (acl, reason) in &self.near_misses {
             writeln!(out, "  nearly:   {}\n            {}", acl_text(acl), printable(reason))?;
         }
-        self.commands.iter().try_for_each(|command| writeln!(out, "  to allow: {}", printable(command)))
+        self.commands.iter().try_for_each(|command| writeln!(out, "  to allow: {command}"))
     }
 
     fn json(&self) -> Value {
@@ -175,7 +177,8 @@ pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Ad
         authorizer.insert(Uuid::from_u128(id), acl.clone());
     }
     let connection = options.occurrences(&["bootstrap-server", "bootstrap-controller", "command-config", "profile"]);
-    let program = connection.iter().fold(session.program().to_owned(), |line, (flag, value)| format!("{line} --{flag} {}", quoted(value)));
+    let program =
+        connection.iter().fold(session.program().to_owned(), |line, (flag, value)| format!("{line} --{flag} {}", shell_word(value)));
     let answers: Vec<Answer<'_>> = questions.iter().map(|question| Answer::new(question, &authorizer, &acls, &program)).collect();
     if session.format() == Format::Json {
         print_json(session, &answers.iter().map(Answer::json).collect::<Vec<_>>())?;
@@ -213,19 +216,13 @@ fn from(host: &str) -> String {
 /// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
 fn arguments(acl: &Acl) -> String {
     let side = acl.permission_type.name().to_lowercase();
-    let mut words = vec![format!("--{side}-principal {}", quoted(&acl.principal))];
-    words.extend((acl.host != WILDCARD).then(|| format!("--{side}-host {}", quoted(&acl.host))));
+    let mut words = vec![format!("--{side}-principal {}", shell_word(&acl.principal))];
+    words.extend((acl.host != WILDCARD).then(|| format!("--{side}-host {}", shell_word(&acl.host))));
     words.push(format!("--operation {}", in_pascal_case(acl.operation.name())));
     words.push(match entries::RESOURCES.iter().find(|(_, resource_type)| *resource_type == acl.resource_type) {
-        Some((flag, _)) => format!("--{flag} {}", quoted(&acl.resource_name)),
+        Some((flag, _)) => format!("--{flag} {}", shell_word(&acl.resource_name)),
         None => "--cluster".to_owned(),
     });
     words.extend((acl.pattern_type == PatternType::Prefixed).then(|| "--resource-pattern-type prefixed".to_owned()));
     words.join(" ")
-}
-
-/// Returns the text as one word for a shell.
-fn quoted(text: &str) -> String {
-    let is_plain = !text.is_empty() && text.chars().all(|letter| letter.is_alphanumeric() || "-_.,:=/@".contains(letter));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::args::Options;
 use super::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use super::output::{Cut, Format, Table, TableCell, Tone, print_json, text};
+use super::output::{Cut, Format, Table, TableCell, Tone, print_json, printable, text};
 use super::session::Session;
 use super::{Parser, Tool, connect};
 use crate::client::ClientError;
@@ -128,6 +128,16 @@ fn entry_text(entry: &AccessControlEntry) -> String {
 /// Formats the entries, each on its own line after a tab.
 fn lines<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> String {
     entries.into_iter().map(|entry| format!("\t{}", entry_text(entry))).collect::<Vec<_>>().join("\n")
+}
+
+/// Formats a resource and its entries for a change. `shown` returns a line as the stream gets it.
+fn change_text<'a>(
+    resource: &ResourcePattern,
+    entries: impl IntoIterator<Item = &'a AccessControlEntry>,
+    shown: impl Fn(&str) -> String,
+) -> (String, String) {
+    let lines: Vec<String> = entries.into_iter().map(|entry| format!("\t{}", shown(&entry_text(entry)))).collect();
+    (shown(&resource_text(resource)), lines.join("\n"))
 }
 
 fn by_resource(bindings: impl IntoIterator<Item = AclBinding>) -> Entries {
@@ -250,7 +260,8 @@ async fn add(session: &mut Session, admin: &Admin, entries: &Entries, dry_run: b
         }
         if is_text {
             let begin = if dry_run { "Would add" } else { "Adding" };
-            writeln!(session.out, "{begin} ACLs for resource `{}`: \n {}\n", resource_text(resource), lines(&missing))?;
+            let (resource, lines) = change_text(resource, &missing, |line| session.shown(line));
+            writeln!(session.out, "{begin} ACLs for resource `{resource}`: \n {lines}\n")?;
         }
         if !dry_run {
             let new = missing.iter().map(|entry| AclBinding { pattern: resource.clone(), entry: entry.clone() });
@@ -290,7 +301,8 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: 
                 _ if count == 0 => writeln!(session.out, "No ACL would be removed.")?,
                 _ => {
                     for (resource, entries) in &found {
-                        writeln!(session.out, "Would remove ACLs for resource `{}`: \n {}\n", resource_text(resource), lines(entries))?;
+                        let (resource, lines) = change_text(resource, entries, |line| session.shown(line));
+                        writeln!(session.out, "Would remove ACLs for resource `{resource}`: \n {lines}\n")?;
                     }
                 }
             }
@@ -299,7 +311,8 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: 
         if count > 0 {
             writeln!(session.err, "These ACLs will be removed ({count}):")?;
             for (resource, entries) in &found {
-                writeln!(session.err, "{}\n{}", resource_text(resource), lines(entries))?;
+                let (resource, lines) = change_text(resource, entries, printable);
+                writeln!(session.err, "{resource}\n{lines}")?;
             }
             let question = if count == 1 { "Remove it?".to_owned() } else { format!("Remove these {count} ACLs?") };
             if !session.confirm(&question, true)? {

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use clap::{Arg, Command};
 
 use super::former::{self, Read};
-use super::{Takes, pasted, takes};
+use super::{Takes, misplaced, pasted, takes};
 use crate::exit::Usage;
 use crate::suggest;
 
@@ -46,7 +46,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str) -> Result<&'a Arg, Usage> {
         [.., help] if name == "h" && help.get_id() == "help" => Ok(help),
         [] => Err(match suggest::closest(name, command.get_arguments().filter_map(Arg::get_long)) {
             Some(near) => Usage(format!("unknown option --{name}; did you mean --{near}?")),
-            None => Usage(format!("unknown option --{name}")),
+            None => Usage(format!("unknown option --{name}{}", misplaced::of_other_tools(command, name))),
         }),
         _ => {
             let names = candidates.iter().filter_map(|arg| arg.get_long()).map(|long| format!("--{long}"));

@@ -68,9 +68,10 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
             outcome.failed(session, name, explained(session, type_, &changes, error))?;
             continue;
         }
+        let shown = session.shown(name);
         let text = match before.remove(resource) {
-            Some(before) => format!("{}{}", can_be_updated(type_, name), differences(type_, &changes, &before.unwrap_or_default())),
-            None => completed(type_, name),
+            Some(before) => format!("{}{}", can_be_updated(type_, &shown), differences(type_, &changes, &before.unwrap_or_default())),
+            None => completed(type_, &shown),
         };
         let entity = json!({type_.key(): Some(name).filter(|name| !name.is_empty())});
         let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": document(type_, &changes)});

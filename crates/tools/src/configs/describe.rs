@@ -15,7 +15,7 @@ use crate::client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceTyp
 use crate::common::topic_name;
 use crate::exit::{Exit, Failure};
 use crate::metadata::config::{DefaultValue, documentation, synonyms};
-use crate::output::{Format, TableCell, Tone, paint, print_json, text};
+use crate::output::{Cut, Format, TableCell, Tone, paint, print_json, printable, text};
 use crate::protocol::error_code::ErrorCode;
 use crate::select;
 use crate::session::Session;
@@ -136,7 +136,8 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
     let explained = session.format() != Format::Plain;
     let mut described = session.with_progress("Describing configs", admin.describe_configs(&resources, None, true, explained)).await;
     let mut documents = Vec::new();
-    let mut meanings = Meanings::new([text("CONFIG"), text("VALUE"), text("FROM"), text("DEFAULT")], session.width());
+    let columns = [text("CONFIG").cut(Cut::Middle).whole(), text("VALUE").whole(), text("FROM"), text("DEFAULT").whole()];
+    let mut meanings = Meanings::new(columns, session.width());
     for (at, resource) in resources.iter().enumerate() {
         let name = &resource.name;
         if session.format() == Format::Plain {
@@ -156,7 +157,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
             Format::Table => {
                 let whose = if name.is_empty() { format!("Defaults of {}", type_.name()) } else { format!("{} {name}", type_.key()) };
                 let gap = if at > 0 { "\n" } else { "" };
-                let whose = paint(&whose, Tone::Strong, session.color());
+                let whose = paint(&printable(&whose), Tone::Strong, session.color());
                 if entries.is_empty() {
                     writeln!(session.out, "{gap}{whose}: nothing is set{}", if request.all { "" } else { "; --all shows every config" })?;
                     continue;
@@ -253,7 +254,8 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
         entry.name.as_str().into(),
         TableCell::toned(value, tone),
         source.into(),
-        TableCell::toned(default_value(type_, entry).unwrap_or_default(), Tone::Quiet),
+        // The value of a config that nobody has set is its default, and would only take the room twice.
+        TableCell::toned(default_value(type_, entry).filter(|_| !entry.is_default()).unwrap_or_default(), Tone::Quiet),
     ];
     Row { cells, meaning: meaning(entry).unwrap_or_default().to_owned() }
 }

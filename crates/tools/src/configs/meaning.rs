@@ -1,16 +1,14 @@
-//! A table whose last column describes each row, on as many lines as the text needs.
+//! A table that describes each row, on as many lines as the text needs: in a last column, or below
+//! the row on a narrow terminal.
 
 use unicode_width::UnicodeWidthStr;
 
-use crate::output::{Column, GAP, Table, TableCell, Tone, text};
+use crate::output::{Column, GAP, Table, TableCell, Tone, printable, text, wrapped};
 
-/// The smallest useful width of the descriptions. If there is less space, the table leaves them
-/// out.
+/// The smallest useful width of a column of descriptions.
 const NARROWEST: usize = 24;
 /// The largest width of the descriptions, because longer lines are hard to read.
 const WIDEST: usize = 70;
-/// The largest width that a long value can take from the description next to it.
-const LONGEST_VALUE: usize = 40;
 
 /// One row and its description.
 pub(super) struct Row {
@@ -32,7 +30,7 @@ impl Meanings {
 
     pub(super) fn render(&self, color: bool) -> String {
         let widest = |at: usize| {
-            let cells = self.rows.iter().map(|row| row.cells[at].text.width().min(LONGEST_VALUE)).max().unwrap_or(0);
+            let cells = self.rows.iter().map(|row| printable(&row.cells[at].text).width()).max().unwrap_or(0);
             cells.max(self.columns[at].heading(false).width())
         };
         let others: usize = (0..self.columns.len()).map(|at| widest(at) + GAP).sum();
@@ -47,6 +45,9 @@ impl Meanings {
             let mut cells = row.cells.clone();
             if !explains {
                 table.row(cells);
+                if !row.meaning.is_empty() {
+                    table.note(&row.meaning);
+                }
                 continue;
             }
             for line in wrapped(&row.meaning, room) {
@@ -56,25 +57,6 @@ impl Meanings {
         }
         table.render(self.width, color)
     }
-}
-
-/// Wraps the text into lines of at most `width` columns; only a longer word exceeds it. Returns at
-/// least one line.
-fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split_whitespace() {
-        let last = lines.len() - 1;
-        if !lines[last].is_empty() && lines[last].width() + 1 + word.width() > width {
-            lines.push(word.to_owned());
-        } else {
-            let line = &mut lines[last];
-            if !line.is_empty() {
-                line.push(' ');
-            }
-            line.push_str(word);
-        }
-    }
-    lines
 }
 
 #[cfg(test)]
@@ -102,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn without_room_there_is_none() {
-        assert_eq!(sample(Some(30)), "CONFIG  VALUE\na       1\nb       2\n");
+    fn without_room_it_stands_below_its_row() {
+        assert_eq!(sample(Some(30)), "CONFIG  VALUE\na       1\n    How long something is\n    kept, in milliseconds.\nb       2\n");
     }
 }

@@ -137,7 +137,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
         Format::Json => print_json(session, &all.iter().map(document).collect::<Vec<_>>())?,
         Format::Table if all.is_empty() => writeln!(session.out, "Nothing is set.")?,
         Format::Table => {
-            let mut meanings = Meanings::new([text("ENTITY"), text("CONFIG"), text("VALUE")], session.width());
+            let mut meanings = Meanings::new([text("ENTITY").whole(), text("CONFIG").whole(), text("VALUE").whole()], session.width());
             meanings.rows = all.iter().flat_map(rows).collect();
             session.out.write_all(meanings.render(session.color()).as_bytes())?;
         }
@@ -260,7 +260,8 @@ pub(super) async fn alter(
         match result {
             Ok(None) => return Ok(Exit::INTERRUPTED),
             Ok(Some((details, configs))) => {
-                let text = if request.dry_run { can_be_updated(type_, name) + &details } else { completed(type_, name) };
+                let name = session.shown(name);
+                let text = if request.dry_run { can_be_updated(type_, &name) + &details } else { completed(type_, &name) };
                 let entity = entity(&request.types, names);
                 let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": configs});
                 outcome.done(session, Some(&text), document)?;

@@ -17,6 +17,7 @@ use crate::exit::{Failure, Usage};
 use crate::record_json::{self, RecordToWrite};
 use crate::suggest;
 use crate::template::{self, Field, Part};
+use crate::terminal::own_bytes;
 use crate::time::TimeFormat;
 
 /// Why a record cannot be printed.
@@ -143,6 +144,8 @@ impl Formatter {
             return Err(Usage(format!("{key} cannot be used with --format, which says what is printed")).into());
         }
         properties.entry("null.literal".to_owned()).or_default();
+        // The user chose the text of the template, so a terminal may obey the colours in it.
+        let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(own_bytes(text)) } else { part }).collect();
         Ok(Formatter::Template(parts, Columns::new(&properties, compat, warn)?))
     }
 
@@ -279,8 +282,8 @@ impl Columns {
             headers: shown("print.headers", false),
             key: shown("print.key", false),
             value: shown("print.value", true),
-            key_separator: bytes("key.separator", "\t"),
-            line_separator: bytes("line.separator", "\n"),
+            key_separator: own_bytes(&bytes("key.separator", "\t")),
+            line_separator: own_bytes(&bytes("line.separator", "\n")),
             headers_separator: bytes("headers.separator", ","),
             null_literal: bytes("null.literal", "null"),
             key_deserializer,
@@ -399,7 +402,7 @@ impl Columns {
     }
 }
 
-const KEYS: [&str; 13] = [
+pub(crate) const KEYS: [&str; 13] = [
     "print.timestamp",
     "print.partition",
     "print.offset",

@@ -32,6 +32,7 @@ use super::{Parser, Tool};
 use crate::client::admin::Admin;
 use crate::client::cluster::{AutoCreate, Topics};
 use crate::client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
+use crate::common::inert::shell_word;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::MetadataResponse;
 use crate::suggest;
@@ -158,7 +159,7 @@ impl Reading<'_> {
             if records.is_empty() {
                 if !is_told && self.count == 0 {
                     is_told = true;
-                    let (group, topic) = (&self.request.group, &self.request.topic);
+                    let (group, topic) = (shell_word(&self.request.group), shell_word(&self.request.topic));
                     session.warn(format_args!(
                         "nothing to read yet; a new share group starts at the end of a topic: to read what is there, stop this and call \
                          kafka-share-groups --reset-offsets --group {group} --topic {topic} --to-earliest --execute"

@@ -23,10 +23,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
     let execute = options.has("execute") && !options.has("dry-run");
     if execute && options.has("all-groups") && !ids.is_empty() && !session.compat() {
-        writeln!(session.err, "The offsets of these groups will be set ({}):", ids.len())?;
-        for id in &ids {
-            writeln!(session.err, "  {id}")?;
-        }
+        session.announce("The offsets of these groups will be set", &ids)?;
         if !session.confirm(&format!("Reset the offsets of {} groups?", ids.len()), true)? {
             return Ok(Exit::FAILURE);
         }
@@ -78,7 +75,7 @@ async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Res
 
 fn print(session: &mut Session, options: &Options, offsets: &BTreeMap<String, NewOffsets>) -> anyhow::Result<()> {
     if options.has("export") {
-        let csv = resets::reset_csv(offsets, options.values("group").len() == 1);
+        let csv = resets::reset_csv(offsets, options.values("group").len() == 1, session.compat());
         session.out.write_all(csv.as_bytes())?;
         return Ok(());
     }

@@ -6,7 +6,7 @@ use clap::Command;
 use clap_mangen::Man;
 
 use super::Program;
-use crate::KAFKA_VERSION;
+use crate::{KAFKA_VERSION, examples};
 
 /// The sections at the end of every tool's page, as roff.
 const COMMON: &str = r#".SH "EXIT STATUS"
@@ -67,6 +67,11 @@ pub(super) fn page(command: Command) -> anyhow::Result<Vec<u8>> {
 /// examples. `typed` is the name as users type it.
 fn definitions(name: &str, typed: &str, command: Command) -> anyhow::Result<Vec<u8>> {
     let mut page = Vec::new();
+    // `man` indents the text, and would wrap a longer example without a backslash.
+    let command = match command.get_after_help().map(|text| examples::fitted(&text.to_string(), 70)) {
+        Some(text) => command.after_help(text),
+        None => command,
+    };
     let man = Man::new(command.name(name.to_owned()).bin_name(typed.to_owned()).version(None::<&'static str>))
         .title(name.to_uppercase())
         .section("1")

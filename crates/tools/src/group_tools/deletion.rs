@@ -67,10 +67,7 @@ pub(crate) async fn delete(
     let ids: Vec<String> = ids.iter().filter(|id| !failed.contains_key(*id)).cloned().collect();
     let all = options.has("all-groups");
     if all && !ids.is_empty() && !session.compat() {
-        writeln!(session.err, "These groups will be deleted ({}):", ids.len())?;
-        for id in &ids {
-            writeln!(session.err, "  {id}")?;
-        }
+        session.announce("These groups will be deleted", &ids)?;
     }
     let what = if let [id] = &ids[..] { format!("group '{id}'") } else { format!("{} groups", ids.len()) };
     if !ids.is_empty() && !session.confirm(&format!("Delete {what} and {also} at {servers}?"), all)? {
@@ -131,7 +128,7 @@ pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, dele
     } else if failed.is_empty() {
         // Kafka's tool prints quotes even if there is no name.
         let is_empty_name = deleted.is_empty() && kind == Kind::Streams && session.compat();
-        let names = if is_empty_name { "''".to_owned() } else { quoted(&deleted) };
+        let names = if is_empty_name { "''".to_owned() } else { session.shown(&quoted(&deleted)) };
         writeln!(session.out, "Deletion of requested {noun} groups ({names}) was successful.")?;
     }
     if failed.is_empty() {
@@ -153,7 +150,8 @@ pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, dele
         session.report(&failure);
     }
     if !deleted.is_empty() && session.format() != Format::Json {
-        writeln!(session.out, "These {noun} groups were deleted successfully: {}{end}", quoted(&deleted))?;
+        let names = session.shown(&quoted(&deleted));
+        writeln!(session.out, "These {noun} groups were deleted successfully: {names}{end}")?;
     }
     Ok(Exit::FAILURE)
 }
@@ -167,7 +165,10 @@ pub(crate) async fn preview(session: &mut Session, admin: &Admin, kind: Kind, id
             Ok(0) if session.format() == Format::Json => {
                 deletable.push(json!({"group": id, "change": "deleted", "dryRun": true}));
             }
-            Ok(0) => writeln!(session.out, "Group '{id}' would be deleted.")?,
+            Ok(0) => {
+                let name = session.shown(&id);
+                writeln!(session.out, "Group '{name}' would be deleted.")?;
+            }
             Ok(members) => {
                 exit = Exit::FAILURE;
                 let failure = Failure::new(format!("group '{id}' could not be deleted")).advise(stop_members(members));

@@ -1,6 +1,8 @@
 //! Sums up the lag over all partitions of a group, and formats the line above the group's table.
 
-use crate::output::{Cut, Tone, cut, or_missing, paint, printable};
+use unicode_width::UnicodeWidthStr;
+
+use crate::output::{Tone, or_missing, paint, pieces, printable};
 
 /// A sum of lags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,13 +41,13 @@ pub(crate) fn lag_tone(lag: Option<i64>) -> Tone {
     }
 }
 
-/// Returns a line such as `orders-readers: Stable, lag 12`.
+/// Returns a line such as `orders-readers: Stable, lag 12`, or several if it does not fit. The name
+/// is never cut, because it appears only here.
 pub(crate) fn heading(group: &str, says: &str, width: Option<usize>, color: bool) -> String {
-    let rest = format!(": {says}");
-    let name = printable(group);
-    let name = match width {
-        Some(width) => cut(&name, width.saturating_sub(rest.len()).max(8), Cut::Middle),
-        None => name,
-    };
-    paint(&name, Tone::Strong, color) + &rest
+    let width = width.unwrap_or(usize::MAX);
+    let name = pieces(&printable(group), width.saturating_sub(1));
+    let used = name.last().map_or(0, |last| last.width());
+    let gap = if used + ": ".len() + says.width() > width { "\n  " } else { " " };
+    let name: Vec<String> = name.iter().map(|piece| paint(piece, Tone::Strong, color)).collect();
+    format!("{}:{gap}{says}", name.join("\n"))
 }

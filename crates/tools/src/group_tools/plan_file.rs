@@ -46,6 +46,7 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         };
         let Some(mut fields) = fields(line, separator) else { return Err(malformed("a quote is not closed".to_owned())) };
         while fields.pop_if(|field| field.is_empty()).is_some() {}
+        let fields: Vec<String> = fields.iter().map(|field| crate::common::inert::name_in_cell(field)).collect();
         if fields.is_empty() {
             continue;
         }

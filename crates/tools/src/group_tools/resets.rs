@@ -7,6 +7,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
+use crate::common::inert;
 use crate::common::topic_partition::TopicPartition;
 use crate::output::{Cut, Table, TableCell, number, pad, text, widest};
 
@@ -36,23 +37,39 @@ pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
 
 /// Formats a reset as lines of `TOPIC,PARTITION,OFFSET`. If there can be several groups, each line
 /// begins with the group. An empty line ends the text, as in Kafka.
-pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: bool) -> String {
+pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: bool, compat: bool) -> String {
+    let field = if compat { kafkas_field } else { field };
     let mut lines = String::new();
     for (group, offsets) in groups {
         for (partition, offset) in offsets {
             if !single_group {
-                let _ = write!(lines, "{},", csv_field(group));
+                let _ = write!(lines, "{},", field(group));
             }
-            let _ = writeln!(lines, "{},{},{offset}", csv_field(&partition.topic), partition.partition);
+            let _ = writeln!(lines, "{},{},{offset}", field(&partition.topic), partition.partition);
         }
     }
     lines.push('\n');
     lines
 }
 
-/// Quotes a field if it contains characters that a reader could take for a part of the format.
-fn csv_field(text: &str) -> String {
-    if text.contains([',', '"', '\n', '\r', ' ']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.to_owned() }
+/// Returns a name as a field that a spreadsheet takes for text, and that `--from-file` reads back.
+fn field(name: &str) -> String {
+    let text = inert::cell(name);
+    // Some spreadsheets split at semicolons, and `sep=` at the start of a file sets the separator.
+    if text.contains([',', ';', '"', ' ', '=']) { quoted(&text) } else { text.into_owned() }
+}
+
+/// Returns a name as Jackson writes it, which quotes long names without looking at them.
+fn kafkas_field(name: &str) -> String {
+    if name.encode_utf16().count() > 24 || name.contains(|character| character <= ',' || character == '\\') {
+        quoted(name)
+    } else {
+        name.to_owned()
+    }
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\"\""))
 }
 
 /// One partition of a reset, as an object in JSON.
@@ -103,7 +120,7 @@ mod tests {
              g               t               1          5\n"
         );
         assert_eq!(reset_plain(&BTreeMap::new()), "\n");
-        assert_eq!(reset_csv(&groups, true), "t,0,3\nt,1,5\n\n");
-        assert_eq!(reset_csv(&groups, false), "g,t,0,3\ng,t,1,5\n\n");
+        assert_eq!(reset_csv(&groups, true, false), "t,0,3\nt,1,5\n\n");
+        assert_eq!(reset_csv(&groups, false, false), "g,t,0,3\ng,t,1,5\n\n");
     }
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use super::glob::{self, Found};
 use super::tree::{Node, Tree};
+use crate::common::inert;
 use crate::metadata::image::MetadataImage;
+use crate::output::printable;
 
 /// A command: its name, its purpose, the words after it, and whether it exists only in the
 /// interactive shell.
@@ -48,13 +50,19 @@ pub(super) struct Surroundings<'a> {
 pub(super) struct Shell {
     tree: Tree,
     directory: String,
+    is_on_terminal: bool,
     /// Whether the user typed `exit`.
     pub(super) is_over: bool,
 }
 
 impl Shell {
-    pub(super) fn new(image: Arc<MetadataImage>) -> Shell {
-        Shell { tree: Tree::new(image), directory: "/".to_owned(), is_over: false }
+    pub(super) fn new(image: Arc<MetadataImage>, is_on_terminal: bool) -> Shell {
+        Shell { tree: Tree::new(image), directory: "/".to_owned(), is_on_terminal, is_over: false }
+    }
+
+    /// Returns a name as it is printed. On a terminal it cannot pose as several lines.
+    fn shown(&self, name: &str) -> String {
+        if self.is_on_terminal { printable(name) } else { name.to_owned() }
     }
 
     /// Runs a command and prints its result. Mistakes are printed as part of the result, as in
@@ -97,14 +105,14 @@ impl Shell {
     }
 
     /// Returns the names that complete the path's last part, each with the rest of the path in
-    /// front.
+    /// front. The line editor prints them itself, so names that a terminal obeys are left out.
     pub(super) fn completions(&self, path: &str) -> Vec<String> {
         let (before, last) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
         let Some(Found { node, .. }) = glob::find(&self.tree, &self.directory, if before.is_empty() { "." } else { before }).pop() else {
             return Vec::new();
         };
         let slash = |name: &str| if self.tree.child(&node, name).is_some_and(|child| child.is_directory()) { "/" } else { "" };
-        let names = self.tree.names(&node).into_iter().filter(|name| name.starts_with(last));
+        let names = self.tree.names(&node).into_iter().filter(|name| name.starts_with(last) && !name.contains(inert::is_obeyed));
         names.map(|name| format!("{before}{name}{}", slash(&name))).collect()
     }
 
@@ -153,7 +161,7 @@ impl Shell {
     }
 
     fn print_paths(&self, path: &str, node: &Node, out: &mut dyn Write) -> io::Result<()> {
-        writeln!(out, "{path}")?;
+        writeln!(out, "{}", self.shown(path))?;
         for name in self.tree.names(node) {
             let below = if path == "/" { format!("/{name}") } else { format!("{path}/{name}") };
             if let Some(child) = self.tree.child(node, &name) {
@@ -172,9 +180,10 @@ impl Shell {
             }
             for found in found {
                 if found.node.is_directory() {
-                    directories.push((found.name().to_owned(), self.tree.names(&found.node)));
+                    let names: Vec<String> = self.tree.names(&found.node).iter().map(|name| self.shown(name)).collect();
+                    directories.push((self.shown(found.name()), names));
                 } else {
-                    files.push(found.name().to_owned());
+                    files.push(self.shown(found.name()));
                 }
             }
         }
@@ -210,7 +219,7 @@ impl Shell {
             return writeln!(out, "{indent}{text}");
         }
         for name in self.tree.names(node) {
-            writeln!(out, "{indent}{name}:")?;
+            writeln!(out, "{indent}{}:", self.shown(&name))?;
             if let Some(child) = self.tree.child(node, &name) {
                 self.print_tree(&child, depth + 1, out)?;
             }

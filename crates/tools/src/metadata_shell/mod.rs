@@ -47,7 +47,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     let path = options.value("snapshot")?.unwrap_or_default();
     let image = load::image(session, Path::new(path))?;
-    let mut shell = Shell::new(image);
+    let mut shell = Shell::new(image, session.terminals.stdout);
     if options.stray().is_empty() {
         return prompt::run(session, shell);
     }

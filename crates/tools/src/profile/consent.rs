@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, Write};
 use std::sync::{Mutex, PoisonError};
 
+use crate::common::inert;
 use crate::session::Terminals;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,7 +61,7 @@ impl Consent {
 }
 
 fn answer(profile: &str) -> io::Result<bool> {
-    write!(io::stderr(), "This changes '{profile}'. Go on? [y/N] ")?;
+    write!(io::stderr(), "This changes '{}'. Go on? [y/N] ", inert::line(profile))?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(is_yes(&answer))

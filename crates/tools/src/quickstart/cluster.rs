@@ -8,6 +8,7 @@ use std::process::Command as Process;
 use anyhow::Context;
 
 use super::{Broker, Step, perform, show, start, typed, wrapped};
+use crate::common::inert::shell_word;
 use crate::exit::Exit;
 use crate::session::Session;
 
@@ -37,6 +38,8 @@ const PRODUCE: Step = Step {
         "500",
         "--command-property",
         "acks=all",
+        // The tour goes on writing meanwhile, which would leave a progress bar on the screen.
+        "--quiet",
     ],
     input: "",
 };
@@ -66,7 +69,7 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     let mut producer = start(&PRODUCE, &cluster.address)?;
     std::thread::sleep(std::time::Duration::from_secs(1));
     let id_file = dir.join("node-2/process-id");
-    explain(session, "Meanwhile node 2 dies:", &format!("$ kill -9 $(cat {})", id_file.display()))?;
+    explain(session, "Meanwhile node 2 dies:", &format!("$ kill -9 $(cat {})", shell_word(&id_file.to_string_lossy())))?;
     kill(&id_file)?;
     anyhow::ensure!(producer.wait()?.success(), "the producer failed");
     for (about, step) in [("Other replicas lead now, and node 2 is no longer in sync:", DESCRIBE), (COUNT.about, COUNT)] {
@@ -74,7 +77,7 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
         perform(&step, &cluster.address)?;
     }
     let properties = dir.join("node-2/server.properties");
-    explain(session, "Start node 2 again:", &format!("$ ottla serve --config {} &", properties.display()))?;
+    explain(session, "Start node 2 again:", &format!("$ ottla serve --config {} &", shell_word(&properties.to_string_lossy())))?;
     let node = Broker::start(&["--config", &properties.display().to_string()])?;
     wait_until_whole(&cluster.address)?;
     explain(session, "It has copied what it missed and is in sync again:", &typed(&DESCRIBE))?;

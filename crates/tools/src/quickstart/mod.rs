@@ -15,10 +15,10 @@ use std::process::{Child, Command as Process, Stdio};
 
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
-use crossterm::style::Stylize;
 
 use crate::Usage;
 use crate::exit::Exit;
+use crate::output::{Tone, paint};
 use crate::session::Session;
 
 /// A command of the tour.
@@ -118,13 +118,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 }
 
 fn show(session: &mut Session, typed: &str) -> std::io::Result<()> {
-    if session.color() {
-        for line in typed.lines() {
-            writeln!(session.out, "{}", line.bold())?;
-        }
-    } else {
-        writeln!(session.out, "{typed}")?;
-    }
+    let color = session.color();
+    typed.lines().try_for_each(|line| writeln!(session.out, "{}", paint(line, Tone::Strong, color)))?;
     // The command will write to the same terminal or pipe, so this text must be written first.
     session.out.flush()
 }

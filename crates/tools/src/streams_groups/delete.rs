@@ -105,7 +105,7 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
         return Ok(if failed.is_empty() || session.compat() { exit } else { Exit::FAILURE });
     }
     if failed.is_empty() {
-        let cleaned = deletion::quoted(deleted.iter().filter(|group| topics.contains_key(*group)));
+        let cleaned = session.shown(&deletion::quoted(deleted.iter().filter(|group| topics.contains_key(*group))));
         writeln!(session.out, "Deletion of associated internal topics of the streams groups ({cleaned}) was successful.")?;
         return Ok(exit);
     }

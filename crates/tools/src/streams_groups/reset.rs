@@ -90,10 +90,7 @@ fn confirm(
     if session.compat() || (topics.is_empty() && !all) || offsets.is_empty() {
         return Ok(true);
     }
-    writeln!(session.err, "The offsets of these groups will be set ({}):", offsets.len())?;
-    for group in offsets.keys() {
-        writeln!(session.err, "  {group}")?;
-    }
+    session.announce("The offsets of these groups will be set", offsets.keys())?;
     if !topics.is_empty() {
         writeln!(session.err, "These topics will be deleted ({}):", topics.len())?;
         for topic in topics {
@@ -130,7 +127,7 @@ async fn delete_topics_of_reset(session: &mut Session, admin: &Admin, group: &st
 
 fn print(session: &mut Session, options: &Options, offsets: &BTreeMap<String, NewOffsets>) -> anyhow::Result<()> {
     if options.has("export") {
-        let csv = resets::reset_csv(offsets, options.values("group").len() == 1);
+        let csv = resets::reset_csv(offsets, options.values("group").len() == 1, session.compat());
         session.out.write_all(csv.as_bytes())?;
         return Ok(());
     }

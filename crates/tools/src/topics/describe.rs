@@ -9,7 +9,7 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use super::options::Filters;
-use crate::output::{Cut, Table, TableCell, Tone, number, paint, text};
+use crate::output::{Cut, Table, TableCell, Tone, number, paint, printable, text};
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -195,7 +195,7 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
         }
         let _ = writeln!(drawn, "{}", heading(topic, width, color));
         for (key, value) in &topic.configs {
-            let _ = writeln!(drawn, "  {key}={value}");
+            let _ = writeln!(drawn, "  {key}={}", printable(value));
         }
         if topic.partitions.is_empty() {
             continue;

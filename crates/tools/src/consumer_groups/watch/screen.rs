@@ -11,6 +11,8 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
+use crate::terminal::own_bytes;
+
 /// What the user did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
@@ -47,7 +49,10 @@ impl Screen {
                 }
             })?;
         }
-        execute!(out, terminal::EnterAlternateScreen, cursor::Hide, terminal::DisableLineWrap)?;
+        let mut codes = Vec::new();
+        queue!(codes, terminal::EnterAlternateScreen, cursor::Hide, terminal::DisableLineWrap)?;
+        out.write_all(&own_bytes(&codes))?;
+        out.flush()?;
         Ok(screen)
     }
 
@@ -73,7 +78,9 @@ impl Screen {
         for row in 0..rows {
             // Every row is cleared and drawn, even the empty ones, because a resize may leave any
             // text there.
-            queue!(out, cursor::MoveTo(0, row as u16), terminal::Clear(terminal::ClearType::CurrentLine))?;
+            let mut codes = Vec::new();
+            queue!(codes, cursor::MoveTo(0, row as u16), terminal::Clear(terminal::ClearType::CurrentLine))?;
+            out.write_all(&own_bytes(&codes))?;
             let line = if row < shown { lines.get(row) } else { rest.as_ref().filter(|_| row == shown) };
             out.write_all(line.map_or("", String::as_str).as_bytes())?;
         }

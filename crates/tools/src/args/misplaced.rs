@@ -1,0 +1,44 @@
+//! Hints for words that a tool does not take: an option of another tool, or an option that was
+//! typed as a command.
+
+use std::cmp::Reverse;
+
+use clap::{Arg, Command};
+
+use crate::{TOOLS, suggest};
+
+/// A hint names at most this many tools.
+const NAMED: usize = 3;
+
+/// Returns the end of a message that names the tools with this option, or with a similar one. It is
+/// empty if there are none.
+pub(super) fn of_other_tools(command: &Command, name: &str) -> String {
+    let mut others: Vec<Command> = TOOLS.iter().filter(|tool| tool.name != command.get_name()).map(|tool| (tool.command)()).collect();
+    // A user most likely confused two tools with similar names.
+    let common_words = |other: &Command| other.get_name().split('-').filter(|word| command.get_name().contains(word)).count();
+    others.sort_by_key(|other| Reverse(common_words(other)));
+    let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else { return String::new() };
+    let mut owners: Vec<&str> = others.iter().filter(|other| shown_options(other).any(|it| it == meant)).map(Command::get_name).collect();
+    if owners.len() > NAMED {
+        owners.truncate(NAMED - 1);
+        owners.push("others");
+    }
+    let subject = if meant == name { "it".to_owned() } else { format!("--{meant}") };
+    format!("; {subject} is an option of {}", super::listed(owners, "and"))
+}
+
+fn shown_options(command: &Command) -> impl Iterator<Item = &str> {
+    command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(Arg::get_long)
+}
+
+/// Returns the end of a message that names the option for a word such as `list` in
+/// `kafka-topics list`. It is empty if there is none.
+pub(crate) fn as_option(command: &Command, word: &str) -> String {
+    let meant = match word {
+        "ls" => "list",
+        "rm" => "delete",
+        "get" | "show" => "describe",
+        other => other,
+    };
+    shown_options(command).find(|option| *option == meant).map(|option| format!("; did you mean --{option}?")).unwrap_or_default()
+}

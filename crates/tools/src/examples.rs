@@ -1,0 +1,54 @@
+//! Wraps the text at the end of a help, so that users can paste its examples into a shell.
+//!
+//! An indented line is a command. It is continued with a backslash, and an option stays on one line
+//! with its value. Without the backslash, a pasted `--delete` would run without its `--dry-run`.
+
+use crate::output::wrapped;
+
+/// Returns the text in lines of at most `width` columns. Only a longer word exceeds that.
+pub(crate) fn fitted(text: &str, width: usize) -> String {
+    let mut lines = Vec::new();
+    for line in text.replace("\\\n", "").lines() {
+        if line.starts_with("  ") {
+            lines.push(command(line, width));
+        } else {
+            lines.extend(wrapped(line, width));
+        }
+    }
+    lines.join("\n")
+}
+
+fn command(line: &str, width: usize) -> String {
+    let mut lines = vec![" ".to_owned()];
+    let parts = parts(line, width.saturating_sub("       \\".len()));
+    for (at, part) in parts.iter().enumerate() {
+        let end = if at + 1 < parts.len() { " \\".len() } else { 0 };
+        match lines.last_mut().filter(|last| at == 0 || last.len() + 1 + part.len() + end <= width) {
+            Some(last) => last.extend([" ", part]),
+            None => lines.push(format!("      {part}")),
+        }
+    }
+    lines.join(" \\\n")
+}
+
+/// Splits a command at the places where a line may end: before an option, or between words that
+/// together are longer than `longest`. Text in quotes stays whole.
+fn parts(line: &str, longest: usize) -> Vec<String> {
+    let mut quote = None;
+    let words = line.split(|character: char| {
+        match character {
+            _ if quote == Some(character) => quote = None,
+            '\'' | '"' if quote.is_none() => quote = Some(character),
+            _ => {}
+        }
+        character == ' ' && quote.is_none()
+    });
+    let mut parts: Vec<String> = Vec::new();
+    for word in words.filter(|word| !word.is_empty()) {
+        match parts.last_mut().filter(|last| !word.starts_with("--") && last.len() + 1 + word.len() <= longest) {
+            Some(last) => last.extend([" ", word]),
+            None => parts.push(word.to_owned()),
+        }
+    }
+    parts
+}

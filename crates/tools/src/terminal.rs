@@ -1,0 +1,74 @@
+//! Stands between a tool and a terminal, so that the terminal obeys no name, value or record.
+//!
+//! Invariant: a session writes to a terminal only through a [`Guarded`] stream, which escapes every
+//! control character except line feeds and tabs. A tool needs to do nothing for that. The colours
+//! and cursor movements of the tools themselves pass because [`own`] puts them between two marks.
+//! The mark is random and never leaves the process, so no name can contain it.
+
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Write};
+use std::sync::OnceLock;
+
+use memchr::memmem;
+
+use crate::common::inert;
+
+/// The mark around the tools' own codes. It exists only if standard output is guarded, because
+/// nothing would remove it otherwise.
+static MARK: OnceLock<String> = OnceLock::new();
+
+/// Returns text for standard output whose control characters the terminal is meant to obey. The
+/// text must contain nothing that somebody else chose, and must be written in one piece.
+pub(crate) fn own(codes: &str) -> String {
+    let mark = MARK.get().map_or("", String::as_str);
+    [mark, codes, mark].concat()
+}
+
+/// Does the same as [`own`] for bytes.
+pub(crate) fn own_bytes(codes: &[u8]) -> Vec<u8> {
+    let mark = MARK.get().map_or(&[][..], String::as_bytes);
+    [mark, codes, mark].concat()
+}
+
+/// A stream that shows control characters, and bytes that are not UTF-8, as escapes.
+pub(crate) struct Guarded<W>(W);
+
+impl<W: Write> Guarded<W> {
+    /// Guards standard output.
+    pub(crate) fn output(out: W) -> Guarded<W> {
+        MARK.get_or_init(|| format!("\u{1b}{:016x}", RandomState::new().hash_one(0)));
+        Guarded(out)
+    }
+
+    /// Guards standard error.
+    pub(crate) fn errors(err: W) -> Guarded<W> {
+        Guarded(err)
+    }
+
+    fn write_escaped(&mut self, bytes: &[u8]) -> io::Result<()> {
+        for chunk in bytes.utf8_chunks() {
+            self.0.write_all(inert::escaped(chunk.valid(), &['\n', '\t']).as_bytes())?;
+            chunk.invalid().iter().try_for_each(|byte| write!(self.0, "\\x{byte:02x}"))?;
+        }
+        Ok(())
+    }
+}
+
+impl<W: Write> Write for Guarded<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let (mut start, mut is_own) = (0, false);
+        if let Some(mark) = MARK.get() {
+            for at in memmem::find_iter(bytes, mark.as_bytes()) {
+                let part = &bytes[start..at];
+                if is_own { self.0.write_all(part) } else { self.write_escaped(part) }?;
+                (start, is_own) = (at + mark.len(), !is_own);
+            }
+        }
+        self.write_escaped(&bytes[start..])?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
