@@ -1,0 +1,100 @@
+//! Tables and help on a terminal of 80 columns, and the hints that lead to the right command.
+
+use super::call;
+use super::names::tools;
+use super::terminal::on_terminal;
+use crate::broker::Broker;
+
+/// Returns what a call shows on standard output and standard error, without colours.
+async fn shown(line: &str, columns: u16) -> String {
+    on_terminal(call(line).variable("NO_COLOR", "1").command, columns, "").await
+}
+
+fn assert_fits(text: &str, columns: usize) {
+    assert_eq!(text.lines().find(|line| line.chars().count() > columns), None, "{text}");
+}
+
+#[tokio::test]
+async fn names_that_differ_never_read_the_same() {
+    let broker = Broker::start();
+    let to = format!("--bootstrap-server {} --quiet", broker.address);
+    let topics = ["west", "east"].map(|region| format!("com.example.payments.eu-{region}-1.settlements.v12"));
+    let long = ["Q", "Z"].map(|middle| format!("{}{middle}{}", "a".repeat(100), "b".repeat(100)));
+    for (group, topics) in [("readers", &topics), ("long", &long)] {
+        for topic in topics {
+            broker.connect().create_topic(topic, 1);
+            call(&format!("kafka-consumer-groups {to} --group {group} --topic {topic} --reset-offsets --to-earliest --execute"))
+                .output()
+                .await;
+        }
+    }
+    let lag = shown(&format!("kafka-consumer-groups {to} --describe --group readers"), 80).await;
+    assert!(topics.iter().all(|topic| lag.contains(topic)), "{lag}");
+    assert_fits(&lag, 80);
+    for line in ["kafka-consumer-groups --describe --group long", "kafka-topics --list", "kafka-get-offsets"] {
+        let table = shown(&format!("{line} {to}"), 80).await;
+        assert!(table.contains("aQb") && table.contains("aZb"), "{table}");
+        assert_fits(&table, 80);
+    }
+}
+
+#[tokio::test]
+async fn all_configs_keep_their_names_values_and_meanings() {
+    let broker = Broker::start();
+    broker.connect().create_topic_with("t", 1, &[("retention.ms", "1000")]);
+    let table = shown(&format!("kafka-configs --bootstrap-server {} --quiet --describe --topic t --all", broker.address), 80).await;
+    for expected in ["\nunclean.leader.election.enable ", " 9223372036854775807 ", " 604800000\n", "\n    How old data is removed"] {
+        assert!(table.contains(expected), "{expected}: {table}");
+    }
+    let of_broker = shown(&format!("kafka-configs --bootstrap-server {} --quiet --describe --broker 1 --all", broker.address), 80).await;
+    assert!(of_broker.contains("\ntransaction.abort.timed.out.transaction.cleanup.interval.ms\n"), "{of_broker}");
+    for table in [table, of_broker] {
+        assert!(!table.contains('…'), "{table}");
+        assert_fits(&table, 80);
+    }
+}
+
+#[tokio::test]
+async fn examples_can_be_pasted() {
+    let mut continued = 0;
+    for line in tools().into_iter().filter(|tool| tool != "ottla").chain(["ottla profile", "ottla completion"].map(str::to_owned)) {
+        let help = shown(&format!("{line} --help"), 80).await;
+        let Some((_, examples)) = help.split_once("\nExample") else { continue };
+        assert_fits(examples, 80);
+        continued += examples.matches(" \\\n").count();
+        for command in examples.replace("\\\n", "").lines().skip(1).take_while(|line| !line.is_empty()) {
+            assert!(["  kafka-", "  ottla ", "  echo ", "  mkdir "].iter().any(|start| command.starts_with(start)), "{line}: {command}");
+        }
+    }
+    assert!(continued > 0);
+}
+
+#[tokio::test]
+async fn the_overview_is_grouped_and_complete() {
+    let overview = shown("ottla --help", 80).await;
+    assert_fits(&overview, 80);
+    assert!(overview.contains("\nTo begin:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
+    for tool in tools().iter().filter_map(|tool| tool.strip_prefix("kafka-")) {
+        assert!(["  ", "\n"].iter().any(|gap| overview.contains(&format!("\n  {tool}{gap}"))), "{tool}: {overview}");
+    }
+}
+
+#[tokio::test]
+async fn a_word_from_elsewhere_gets_a_hint() {
+    for (line, hint) in [
+        ("kafka-console-producer --from-beginning", "unknown option --from-beginning; it is an option of kafka-console-consumer\n"),
+        ("kafka-console-producer --from-begining", "; --from-beginning is an option of kafka-console-consumer\n"),
+        ("kafka-topics --frobnicate", "unknown option --frobnicate\n"),
+        ("ottla topics list", "unexpected argument 'list' ignored; did you mean --list?\n"),
+        ("ottla consume", "unknown command 'consume'; did you mean 'console-consumer'?\n"),
+    ] {
+        let transcript = call(line).transcript().await;
+        assert!(transcript.contains(hint), "{transcript}");
+    }
+}
+
+#[tokio::test]
+async fn the_tour_of_a_cluster_leaves_no_progress_bar() {
+    let tour = shown("ottla quickstart --nodes 3", 80).await;
+    assert!(tour.contains("That was the tour") && !tour.contains(['█', '░']), "{tour}");
+}
