@@ -8,6 +8,7 @@ mod pem;
 mod pkcs12;
 
 pub use self::identity::Identity;
+pub(crate) use self::pem::revocation_lists;
 use crate::ber::SEQUENCE;
 use crate::x509::certificate::{Certificate, PublicKey};
 

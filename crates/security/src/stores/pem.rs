@@ -11,19 +11,36 @@ use super::{Store, StoreError, StoredKey, expect};
 use crate::ber::Value;
 use crate::x509::certificate::Certificate;
 
-pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
+/// Returns the label and the body of each block, both without white space.
+fn blocks(bytes: &[u8]) -> Result<Vec<(String, String)>, StoreError> {
     // In an environment variable, line breaks often remain escaped.
     let text: String = text::decode(bytes).replace("\\n", "").replace("\\r", "").split_whitespace().collect();
     let (_, blocks) = text.split_once("--BEGIN").ok_or(StoreError::UnknownFormat)?;
+    let blocks = blocks.split("--BEGIN").map(|block| expect(|| block.split_once("--END")?.0.split_once('-')));
+    blocks.map(|block| block.map(|(label, body)| (label.to_owned(), body.to_owned()))).collect()
+}
+
+fn decode(body: &str) -> Option<Vec<u8>> {
+    STANDARD_NO_PAD.decode(body.trim_matches(['-', '='])).ok()
+}
+
+/// Returns the revocation lists of a file, which is PEM or one list in DER.
+pub(crate) fn revocation_lists(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
+    match blocks(bytes) {
+        Err(StoreError::UnknownFormat) => Ok(vec![bytes.to_vec()]),
+        blocks => blocks?.iter().filter(|(label, _)| label == "X509CRL").map(|(_, body)| expect(|| decode(body))).collect(),
+    }
+}
+
+pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
     let (mut key, mut trusted) = (None, Vec::new());
-    for block in blocks.split("--BEGIN") {
-        let (label, body) = expect(|| block.split_once("--END")?.0.split_once('-'))?;
-        let decode = || STANDARD_NO_PAD.decode(body.trim_matches(['-', '='])).ok();
+    for (label, body) in blocks(bytes)? {
+        let decode = || decode(&body);
         if label.ends_with("CERTIFICATE") {
             // OpenSSL's TRUSTED CERTIFICATE has more data behind the certificate.
             trusted.push(expect(|| Certificate::parse(Value::read(&decode()?)?.encoded))?);
         } else if label.ends_with("PRIVATEKEY") {
-            key = Some(match label {
+            key = Some(match label.as_str() {
                 _ if key.is_some() => StoredKey::Unusable(StoreError::SeveralKeys),
                 _ if body.contains("DEK-Info:") => {
                     StoredKey::Unusable(StoreError::UnsupportedProtection("OpenSSL's old PEM encryption".to_owned()))

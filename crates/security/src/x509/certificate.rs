@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Version};
 
+use super::ecdsa;
 use super::name::Name;
 use crate::ber::{self, Value};
 use crate::provider::PROVIDER;
@@ -34,9 +35,29 @@ pub(crate) struct Certificate {
     pub(crate) not_after: i64,
     pub(crate) public_key: PublicKey,
     pub(crate) extensions: Extensions,
+    /// Without leading zeros.
+    pub(crate) serial: Vec<u8>,
+    pub(super) signature: Signature,
+}
+
+/// The signature of a certificate or of a revocation list.
+#[derive(Clone, Debug)]
+pub(super) struct Signature {
     signed_part: Vec<u8>,
-    signature_algorithm: Vec<u8>,
-    signature: Vec<u8>,
+    algorithm: Vec<u8>,
+    value: Vec<u8>,
+}
+
+/// The extensions about policies. A policy is the content of its object identifier.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Policies {
+    pub(super) own: Vec<Vec<u8>>,
+    /// The issuer's policies, each with one that stands for it below.
+    pub(super) mappings: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The number of further certificates after which a policy is required.
+    pub(super) required_after: Option<u32>,
+    pub(super) no_mapping_after: Option<u32>,
+    pub(super) no_any_after: Option<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -54,7 +75,12 @@ pub(crate) struct Extensions {
     pub(crate) is_authority: bool,
     /// The number of authorities that may be below this one.
     pub(crate) max_path_length: Option<u32>,
-    pub(crate) constrains_names: bool,
+    /// These three are the encoded values of their extensions.
+    pub(super) name_constraints: Option<Vec<u8>>,
+    pub(super) encoded_alternative_names: Option<Vec<u8>>,
+    pub(super) distribution_points: Vec<u8>,
+    pub(super) policies: Policies,
+    pub(super) forbids_signing_lists: bool,
     pub(crate) forbids_signing_certificates: bool,
     pub(crate) forbids_signing_handshakes: bool,
     pub(crate) forbidden_sides: Vec<Side>,
@@ -70,7 +96,6 @@ impl Certificate {
         if !rest.is_empty() || repeats_an_extension || parsed.signature.algorithm != parsed.signature_algorithm.algorithm {
             return None;
         }
-        let [signed_part, signature_algorithm, _] = Value::read(der)?.items()?[..] else { return None };
         let mut extensions = Extensions::default();
         parsed.extensions().iter().for_each(|extension| extensions.add(extension));
         let key = parsed.public_key();
@@ -84,9 +109,8 @@ impl Certificate {
             not_after: parsed.validity.not_after.timestamp(),
             public_key: PublicKey { der: key.raw.to_vec(), bits: key.subject_public_key.data.to_vec(), algorithm },
             extensions,
-            signed_part: signed_part.encoded.to_vec(),
-            signature_algorithm: signature_algorithm.content.to_vec(),
-            signature: parsed.signature_value.data.to_vec(),
+            serial: parsed.serial.to_bytes_be(),
+            signature: Signature::of(der, &parsed.signature_value.data)?,
         })
     }
 
@@ -97,10 +121,7 @@ impl Certificate {
     /// Returns whether the key of `issuer` made the signature, or `None` if the algorithm is not
     /// supported.
     pub(crate) fn is_signed_by(&self, issuer: &Certificate) -> Option<bool> {
-        let all = PROVIDER.signature_verification_algorithms.all.iter().copied();
-        let named: Vec<_> = all.filter(|algorithm| algorithm.signature_alg_id().as_ref() == self.signature_algorithm).collect();
-        (!named.is_empty() && issuer.public_key.is_supported())
-            .then(|| issuer.public_key.verifies(&named, &self.signed_part, &self.signature))
+        self.signature.is_by(&issuer.public_key)
     }
 
     /// Returns why the certificate is not valid at the time `now`, such as `expired on …`.
@@ -126,6 +147,33 @@ impl Certificate {
     }
 }
 
+impl Signature {
+    /// `value` is the signature that ends `der`.
+    pub(super) fn of(der: &[u8], value: &[u8]) -> Option<Signature> {
+        let [signed_part, algorithm, _] = Value::read(der)?.items()?[..] else { return None };
+        Some(Signature { signed_part: signed_part.encoded.to_vec(), algorithm: algorithm.content.to_vec(), value: value.to_vec() })
+    }
+
+    /// Returns whether `key` made the signature, or `None` if the algorithm is not supported.
+    pub(super) fn is_by(&self, key: &PublicKey) -> Option<bool> {
+        if let Some(scheme) = self.slow_scheme(key) {
+            return Some(scheme.verifies(&key.bits, &self.signed_part, &self.value));
+        }
+        let named = self.algorithms_of_ring();
+        (!named.is_empty() && key.is_supported()).then(|| key.verifies(&named, &self.signed_part, &self.value))
+    }
+
+    /// Returns the scheme of a signature that ring cannot verify, and this crate can.
+    pub(super) fn slow_scheme(&self, key: &PublicKey) -> Option<ecdsa::Scheme> {
+        ecdsa::Scheme::of(&key.algorithm, &self.algorithm).filter(|_| !self.algorithms_of_ring().into_iter().any(|named| key.fits(named)))
+    }
+
+    fn algorithms_of_ring(&self) -> Vec<&'static dyn SignatureVerificationAlgorithm> {
+        let all = PROVIDER.signature_verification_algorithms.all.iter().copied();
+        all.filter(|algorithm| algorithm.signature_alg_id().as_ref() == self.algorithm).collect()
+    }
+}
+
 impl PublicKey {
     /// What [`PublicKey::is_supported`] accepts, for messages.
     pub(crate) const SUPPORTED: &str = "RSA with 2048 to 4096 bits, EC P-256, EC P-384 or Ed25519";
@@ -147,27 +195,41 @@ impl PublicKey {
 
 impl Extensions {
     fn add(&mut self, extension: &X509Extension<'_>) {
-        /// Key usage, alternative names, basic constraints, name constraints, extended key usage.
-        const RESTRICTING: [&str; 5] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.37"];
+        /// Key usage, alternative names, basic constraints, policy constraints, extended key usage.
+        const RESTRICTING: [&str; 5] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.36", "2.5.29.37"];
+        let oid = ber::oid(extension.oid.as_bytes()).unwrap_or_default();
+        match oid.as_str() {
+            "2.5.29.17" => self.encoded_alternative_names = Some(extension.value.to_vec()),
+            "2.5.29.30" => self.name_constraints = Some(extension.value.to_vec()),
+            "2.5.29.31" => self.distribution_points = extension.value.to_vec(),
+            _ => {}
+        }
         match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(names) => self.alternative_names = names.general_names.iter().map(Into::into).collect(),
             ParsedExtension::BasicConstraints(basic) => (self.is_authority, self.max_path_length) = (basic.ca, basic.path_len_constraint),
-            ParsedExtension::NameConstraints(_) => self.constrains_names = true,
+            // These are decoded where they count.
+            _ if ["2.5.29.30", "2.5.29.31"].contains(&oid.as_str()) => {}
             ParsedExtension::KeyUsage(usage) => {
                 self.forbids_signing_certificates = !usage.key_cert_sign();
+                self.forbids_signing_lists = !usage.crl_sign();
                 self.forbids_signing_handshakes = !usage.digital_signature();
             }
             ParsedExtension::ExtendedKeyUsage(usage) => self.allow(usage.any || usage.server_auth, usage.any || usage.client_auth),
             ParsedExtension::NSCertType(kind) => self.allow(kind.ssl_ca() || kind.ssl_server(), kind.ssl_ca() || kind.ssl_client()),
-            // Policies restrict nothing unless an authority requires one.
-            ParsedExtension::CertificatePolicies(_) | ParsedExtension::PolicyMappings(_) | ParsedExtension::InhibitAnyPolicy(_) => {}
-            ParsedExtension::PolicyConstraints(policy) if policy.require_explicit_policy.is_none() => {}
-            _ => {
-                let oid = ber::oid(extension.oid.as_bytes()).unwrap_or_default();
-                if extension.critical || RESTRICTING.contains(&oid.as_str()) {
-                    self.not_understood = Some(oid);
-                }
+            ParsedExtension::CertificatePolicies(all) => {
+                self.policies.own = all.iter().map(|it| it.policy_id.as_bytes().to_vec()).collect()
             }
+            ParsedExtension::PolicyMappings(all) => {
+                let pairs = all.mappings.iter().map(|it| (it.issuer_domain_policy.as_bytes(), it.subject_domain_policy.as_bytes()));
+                self.policies.mappings = pairs.map(|(from, to)| (from.to_vec(), to.to_vec())).collect();
+            }
+            ParsedExtension::InhibitAnyPolicy(inhibit) => self.policies.no_any_after = Some(inhibit.skip_certs),
+            ParsedExtension::PolicyConstraints(limits) => {
+                self.policies.required_after = limits.require_explicit_policy;
+                self.policies.no_mapping_after = limits.inhibit_policy_mapping;
+            }
+            _ if extension.critical || RESTRICTING.contains(&oid.as_str()) => self.not_understood = Some(oid),
+            _ => {}
         }
     }
 

@@ -34,7 +34,7 @@ pub(crate) fn check(certificate: &Certificate, host: &str, may_use_subject: bool
 }
 
 /// A wildcard stands for any part of the first label.
-fn matches(template: &str, host: &str) -> bool {
+pub(super) fn matches(template: &str, host: &str) -> bool {
     let (template, host) = (template.to_ascii_lowercase(), host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase());
     match template.split_once('*') {
         Some((before, after)) if !before.contains('.') && after.contains('.') => {

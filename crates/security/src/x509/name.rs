@@ -81,6 +81,28 @@ pub(crate) fn printable(text: &str) -> String {
     shown.chain(text.chars().nth(LIMIT).map(|_| '…')).collect()
 }
 
+/// The attributes of one level of a name, each with its object identifier.
+pub(super) type Part = Vec<(String, Vec<u8>)>;
+
+/// Returns the levels of a name from the top down, in a form in which equal ones have equal bytes.
+pub(super) fn parts(der: &[u8]) -> Option<Vec<Part>> {
+    const UNIVERSAL: u8 = 0x1c;
+    let attribute = |attribute: Value<'_>| {
+        let [oid, value] = attribute.items()?[..] else { return None };
+        let character = |unit: &[u8]| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?));
+        let text: Option<String> = if value.tag == UNIVERSAL { value.content.chunks(4).map(character).collect() } else { string(value) };
+        let text = text.map(|text| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" "));
+        Some((oid.oid()?, text.map_or_else(|| value.encoded.to_vec(), String::into_bytes)))
+    };
+    let mut parts = Vec::new();
+    for part in Value::read(der)?.items()? {
+        let mut part: Part = part.items()?.into_iter().map(attribute).collect::<Option<_>>()?;
+        part.sort();
+        parts.push(part);
+    }
+    Some(parts)
+}
+
 /// Returns the object identifier for a keyword such as `CN`.
 pub(crate) fn oid_of(keyword: &str) -> Option<&'static str> {
     KEYWORDS.iter().find(|(_, known)| *known == keyword).map(|(oid, _)| *oid)

@@ -2,33 +2,32 @@
 //!
 //! webpki, which rustls uses, follows the rules of the public web. It refuses what many Kafka
 //! clusters have: certificates of version 1, and a peer's own certificate in the truststore. So
-//! this file applies Java's rules, and asks webpki only about name constraints. As in Java, the
-//! dates of an authority in the truststore do not count, and nobody is asked about revocation.
+//! this file applies Java's rules. As in Java, the dates of an authority in the truststore do not
+//! count.
 //! Sources: RFC 5280 section 6, Java's `PKIXValidator` and `EndEntityChecker`.
 //!
 //! Differs: Java also accepts the following.
-//! - Signatures with SHA-1, DSA, P-521, or RSA below 2048 bits.
+//! - Signatures with SHA-1, DSA, or RSA below 2048 bits, and a peer's own key on P-521.
 //! - A peer's expired certificate, if the truststore has that very certificate.
 //! - As an authority, a trusted certificate of version 1 that is not self-signed.
 //! - A certificate that breaks a trusted authority's constraints, or an intermediate authority's
 //!   extended key usage.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, OtherError, RootCertStore};
+use rustls::{CertificateError, OtherError};
 
 use super::certificate::{Certificate, PublicKey, Side};
-use super::host_name;
 use super::name::printable;
-use crate::provider::PROVIDER;
+use super::revocation::{Demand, Revocations};
+use super::{constraints, host_name, policies};
 
 /// These limit the work that a peer can cause.
 const MAX_CHAIN_LENGTH: usize = 10;
 const MAX_SIGNATURES: usize = 32;
+/// A signature that ring cannot verify counts as this many.
+const SLOW_SIGNATURE: usize = 6;
 
 /// The certificates that are trusted.
 #[derive(Debug)]
@@ -36,6 +35,7 @@ pub(crate) struct Trust {
     pub(crate) certificates: Vec<Certificate>,
     /// The property that they come from, or `None` if they are the system's.
     pub(crate) property: Option<String>,
+    pub(crate) revocations: Revocations,
 }
 
 /// Wraps a clause that says why a certificate is refused.
@@ -55,19 +55,32 @@ impl Trust {
         time: UnixTime,
     ) -> Result<(), CertificateError> {
         if others.len() >= MAX_CHAIN_LENGTH {
-            return Err(refusal(format!("the certificate chain is longer than {MAX_CHAIN_LENGTH}")));
+            return Err(refusal(too_long()));
         }
         let own = Certificate::parse(own).ok_or(CertificateError::BadEncoding)?;
         let others: Vec<_> = others.iter().filter_map(|der| Certificate::parse(der)).collect();
-        let refuse = |problem: String| refusal(format!("the certificate {} {problem}", own.subject));
         check_dates(&own, time)?;
-        check_use(&own, side).map_err(refuse)?;
-        let mut search = Search { trust: self, others: &others, side, time, path: vec![&own], signatures_left: MAX_SIGNATURES };
-        if !self.certificates.iter().any(|trusted| trusted.der == own.der) {
-            search.extend(&own).map_err(refuse)?;
+        let path = self.find_path(&own, &others, side, time.as_secs() as i64, Demand::NotRevoked).map_err(refusal)?;
+        // Name constraints do not cover the CN, so it counts only for a host that they allow.
+        host.map_or(Ok(()), |host| host_name::check(&own, host, constraints::allow_host(&path, host)).map_err(refusal))
+    }
+
+    /// Returns the path from `own` to the truststore. The caller checks the dates of `own`.
+    pub(crate) fn find_path<'a>(
+        &'a self,
+        own: &'a Certificate,
+        others: &'a [Certificate],
+        side: Side,
+        now: i64,
+        demand: Demand,
+    ) -> Result<Vec<&'a Certificate>, String> {
+        if others.len() >= MAX_CHAIN_LENGTH {
+            return Err(too_long());
         }
-        // Name constraints do not cover the CN, so under them it must not count as a host name.
-        host.map_or(Ok(()), |host| host_name::check(&own, host, !search.has_name_constraints()).map_err(refusal))
+        let mut search = Search { trust: self, others, side, now, demand, path: vec![own], signatures_left: MAX_SIGNATURES };
+        let is_trusted = self.certificates.iter().any(|trusted| trusted.der == own.der);
+        let found = check_use(own, side).and_then(|()| if is_trusted { search.check_path() } else { search.extend(own) });
+        found.map(|()| search.path).map_err(|problem| format!("the certificate {} {problem}", own.subject))
     }
 
     fn lacks_issuer_of(&self, certificate: &Certificate) -> String {
@@ -76,6 +89,10 @@ impl Trust {
             None => format!("is signed by {}, which this system does not trust: set ssl.truststore.location", certificate.issuer),
         }
     }
+}
+
+fn too_long() -> String {
+    format!("the certificate chain is longer than {MAX_CHAIN_LENGTH}")
 }
 
 /// Returns rustls' own errors, because they make it send the alert `certificate_expired`.
@@ -107,7 +124,8 @@ struct Search<'a> {
     trust: &'a Trust,
     others: &'a [Certificate],
     side: Side,
-    time: UnixTime,
+    now: i64,
+    demand: Demand,
     /// Begins with the peer's own certificate. Each one is signed by the next.
     path: Vec<&'a Certificate>,
     signatures_left: usize,
@@ -125,7 +143,7 @@ impl Search<'_> {
             }
             let link = self.check_signature(last, issuer).and_then(|()| self.check_authority(issuer, is_trusted));
             self.path.push(issuer);
-            match link.and_then(|()| if is_trusted { self.check_name_constraints() } else { self.extend(issuer) }) {
+            match link.and_then(|()| if is_trusted { self.check_path() } else { self.extend(issuer) }) {
                 Ok(()) => return Ok(()),
                 Err(_) if self.signatures_left == 0 => return Err("has too many possible issuers".to_owned()),
                 Err(problem) => first_problem.get_or_insert(problem),
@@ -136,7 +154,8 @@ impl Search<'_> {
     }
 
     fn check_signature(&mut self, certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
-        self.signatures_left = self.signatures_left.checked_sub(1).ok_or("has too many possible issuers")?;
+        let cost = if certificate.signature.slow_scheme(&issuer.public_key).is_some() { SLOW_SIGNATURE } else { 1 };
+        self.signatures_left = self.signatures_left.checked_sub(cost).ok_or("has too many possible issuers")?;
         let name = &issuer.subject;
         match certificate.is_signed_by(issuer) {
             Some(true) => Ok(()),
@@ -159,38 +178,17 @@ impl Search<'_> {
             None
         } else {
             let wrong_side = issuer.side_problem(self.side).map(str::to_owned);
-            issuer.date_problem(self.time.as_secs() as i64).or(wrong_side).or_else(|| extension_problem(issuer))
+            issuer.date_problem(self.now).or(wrong_side).or_else(|| extension_problem(issuer))
         };
         problem.map_or(Ok(()), |problem| Err(format!("is signed by {}, which {problem}", issuer.subject)))
     }
 
-    fn has_name_constraints(&self) -> bool {
-        self.path[1..].iter().any(|authority| authority.extensions.constrains_names)
-    }
-
-    /// Lets webpki check a complete path if an authority on it may only sign for certain names.
-    fn check_name_constraints(&self) -> Result<(), String> {
-        if self.has_name_constraints() && self.ask_webpki().is_none() {
-            return Err("does not meet the name constraints of its authority".to_owned());
+    /// Checks the rules that concern a complete path.
+    fn check_path(&self) -> Result<(), String> {
+        constraints::check(&self.path)?;
+        if !policies::are_met(&self.path[..self.path.len() - 1]) {
+            return Err("lacks a certificate policy that its authorities require".to_owned());
         }
-        Ok(())
-    }
-
-    fn ask_webpki(&self) -> Option<()> {
-        let path: Vec<_> = self.path.iter().map(|certificate| certificate.der.clone()).collect();
-        let [own, between @ .., root] = &path[..] else { return None };
-        let mut roots = RootCertStore::empty();
-        roots.add(root.clone()).ok()?;
-        match self.side {
-            Side::Server => {
-                let algorithms = PROVIDER.signature_verification_algorithms.all;
-                verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(own).ok()?, &roots, between, self.time, algorithms)
-                    .ok()
-            }
-            Side::Client => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(PROVIDER.clone())).build().ok()?;
-                verifier.verify_client_cert(own, between, self.time).ok().map(drop)
-            }
-        }
+        self.trust.revocations.check(&self.path, self.demand, self.now)
     }
 }

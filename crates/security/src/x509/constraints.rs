@@ -1,0 +1,197 @@
+//! Name constraints: the names for which an authority may sign. Source: RFC 5280, 4.2.1.10.
+//!
+//! Invariant: a name that cannot be compared with a constraint of its form is refused.
+
+use std::net::Ipv6Addr;
+
+use super::certificate::Certificate;
+use super::host_name;
+use super::name::{self, Name, printable};
+use crate::ber::Value;
+
+// The numbers that the forms of a `GeneralName` have in their tags.
+const OTHER: u8 = 0;
+const EMAIL: u8 = 1;
+const DNS: u8 = 2;
+const DIRECTORY: u8 = 4;
+const URI: u8 = 6;
+const ADDRESS: u8 = 7;
+const REGISTERED_ID: u8 = 8;
+
+const EMAIL_ATTRIBUTE: &str = "1.2.840.113549.1.9.1";
+/// Windows' login name, which is constrained as an e-mail address is.
+const USER_PRINCIPAL_NAME: &str = "1.3.6.1.4.1.311.20.2.3";
+
+/// Limits the work that an authority below a trusted one can cause.
+const MAX_COMPARISONS: usize = 250_000;
+
+#[derive(Clone, Copy)]
+struct GeneralName<'a> {
+    form: u8,
+    content: &'a [u8],
+}
+
+#[derive(Default)]
+struct Constraints<'a> {
+    permitted: Vec<GeneralName<'a>>,
+    excluded: Vec<GeneralName<'a>>,
+}
+
+/// Checks a path that begins with the peer's certificate. An error continues the words "the
+/// certificate".
+pub(super) fn check(path: &[&Certificate]) -> Result<(), String> {
+    for (at, authority) in path.iter().enumerate().skip(1) {
+        let Some(encoded) = &authority.extensions.name_constraints else { continue };
+        let name = &authority.subject;
+        let constraints = Constraints::parse(encoded).ok_or_else(|| format!("is below {name}, whose name constraints are malformed"))?;
+        // An authority that renews its own key need not have a name that it may sign for.
+        for below in path[..1].iter().chain(path[1..at].iter().filter(|below| !below.is_self_issued())) {
+            constraints.check_certificate(below).map_err(|problem| format!("does not meet the name constraints of {name}: {problem}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether all authorities of the path may sign for this host name.
+pub(super) fn allow_host(path: &[&Certificate], host: &str) -> bool {
+    let host = GeneralName { form: DNS, content: host.as_bytes() };
+    let mut all = path[1..].iter().filter_map(|authority| authority.extensions.name_constraints.as_deref());
+    all.all(|encoded| Constraints::parse(encoded).is_some_and(|constraints| constraints.check_name(host).is_ok()))
+}
+
+impl<'a> Constraints<'a> {
+    fn parse(encoded: &'a [u8]) -> Option<Constraints<'a>> {
+        let mut constraints = Constraints::default();
+        for subtrees in Value::read(encoded)?.items()? {
+            let list = match subtrees.tag {
+                0xa0 => &mut constraints.permitted,
+                0xa1 => &mut constraints.excluded,
+                _ => return None,
+            };
+            for subtree in subtrees.items()? {
+                let items = subtree.items()?;
+                let (base, distances) = items.split_first()?;
+                // Only the default distance, a minimum of 0, has a meaning.
+                if distances.iter().any(|distance| distance.encoded != [0x80, 1, 0]) {
+                    return None;
+                }
+                list.push(GeneralName::of(*base));
+            }
+        }
+        Some(constraints)
+    }
+
+    fn check_certificate(&self, certificate: &Certificate) -> Result<(), String> {
+        const MALFORMED: &str = "a name is malformed";
+        let subject = name::parts(&certificate.subject.der).ok_or(MALFORMED)?;
+        let mut names = Vec::new();
+        names.extend((!subject.is_empty()).then_some(GeneralName { form: DIRECTORY, content: &certificate.subject.der }));
+        let emails = subject.iter().flatten().filter(|(oid, _)| oid == EMAIL_ATTRIBUTE);
+        names.extend(emails.map(|(_, email)| GeneralName { form: EMAIL, content: email }));
+        if let Some(encoded) = &certificate.extensions.encoded_alternative_names {
+            names.extend(Value::read(encoded).and_then(Value::items).ok_or(MALFORMED)?.into_iter().map(GeneralName::of));
+        }
+        if names.len() * (self.permitted.len() + self.excluded.len()) > MAX_COMPARISONS {
+            return Err("there are too many names".to_owned());
+        }
+        names.into_iter().try_for_each(|name| self.check_name(name))
+    }
+
+    fn check_name(&self, name: GeneralName<'_>) -> Result<(), String> {
+        let has_its_form = |base: &&GeneralName<'_>| base.form == name.form && base.kind() == name.kind();
+        let permitted: Vec<_> = self.permitted.iter().filter(has_its_form).map(|base| name.is_within(*base)).collect();
+        let excluded: Vec<_> = self.excluded.iter().filter(has_its_form).map(|base| name.overlaps(*base)).collect();
+        let is_permitted = permitted.is_empty() || permitted.contains(&Some(true));
+        let problem = if excluded.contains(&Some(true)) {
+            "is excluded"
+        } else if excluded.contains(&None) || (!is_permitted && permitted.contains(&None)) {
+            "cannot be compared with them, which is not supported"
+        } else if !is_permitted {
+            "is not permitted"
+        } else {
+            return Ok(());
+        };
+        Err(format!("{} {problem}", name.describe()))
+    }
+}
+
+impl<'a> GeneralName<'a> {
+    fn of(value: Value<'a>) -> GeneralName<'a> {
+        GeneralName { form: value.tag & 0x1f, content: value.content }
+    }
+
+    /// Returns the type of an `otherName`. Each type is a form of its own.
+    fn kind(self) -> Option<String> {
+        (self.form == OTHER).then(|| Value::read(self.content)?.oid()).flatten()
+    }
+
+    /// Returns the text in lower case, without the dot that may end a host name.
+    fn text(self) -> Option<String> {
+        let bytes = match self.form {
+            OTHER => Value::read(&self.content[Value::read(self.content)?.encoded.len()..])?.item(0)?.content,
+            _ => self.content,
+        };
+        Some(str::from_utf8(bytes).ok()?.trim_end_matches('.').to_ascii_lowercase())
+    }
+
+    /// Returns `None` if the two cannot be compared.
+    fn is_within(self, base: GeneralName<'_>) -> Option<bool> {
+        match self.form {
+            DNS => {
+                let (name, base) = (self.text()?, base.text()?);
+                Some(is_at(&name, &base) || name.ends_with(&format!(".{base}")))
+            }
+            EMAIL => is_mailbox_at(&self.text()?, &base.text()?),
+            OTHER if self.kind()? == USER_PRINCIPAL_NAME => is_mailbox_at(&self.text()?, base.text()?.trim_start_matches('@')),
+            URI => Some(is_at(host_of_uri(&self.text()?)?, &base.text()?)),
+            DIRECTORY => Some(name::parts(self.content)?.starts_with(&name::parts(base.content)?)),
+            ADDRESS => {
+                // Clients take an IPv4 address in the form of IPv6 for that IPv4 address.
+                let mapped = <[u8; 16]>::try_from(self.content).ok().and_then(|bytes| Ipv6Addr::from(bytes).to_ipv4_mapped());
+                let mapped = mapped.map(|address| address.octets());
+                let address = mapped.as_ref().map_or(self.content, |octets| &octets[..]);
+                let (network, mask) = [8, 32].contains(&base.content.len()).then(|| base.content.split_at(base.content.len() / 2))?;
+                Some(address.len() == mask.len() && address.iter().zip(network).zip(mask).all(|((a, b), mask)| (a ^ b) & mask == 0))
+            }
+            REGISTERED_ID => Some(self.content == base.content),
+            _ => (self.content == base.content).then_some(true),
+        }
+    }
+
+    /// A wildcard may stand for an excluded name without being below it.
+    fn overlaps(self, base: GeneralName<'_>) -> Option<bool> {
+        Some(self.is_within(base)? || (self.form == DNS && host_name::matches(&self.text()?, &base.text()?)))
+    }
+
+    fn describe(self) -> String {
+        let text = || printable(&String::from_utf8_lossy(self.content));
+        match self.form {
+            DNS => format!("the DNS name {}", text()),
+            EMAIL => format!("the e-mail address {}", text()),
+            URI => format!("the URI {}", text()),
+            DIRECTORY => Name::from_der(self.content).map_or_else(|| "a subject".to_owned(), |name| format!("the subject {name}")),
+            ADDRESS => "an IP address".to_owned(),
+            OTHER => format!("an otherName of the type {}", printable(&self.kind().unwrap_or_default())),
+            REGISTERED_ID => "a registeredID".to_owned(),
+            _ => "an X.400 or EDI name".to_owned(),
+        }
+    }
+}
+
+/// A base stands for one host, or with a dot in front for all hosts below it.
+fn is_at(host: &str, base: &str) -> bool {
+    base.is_empty() || host == base || (base.starts_with('.') && host.ends_with(base))
+}
+
+fn is_mailbox_at(mailbox: &str, base: &str) -> Option<bool> {
+    let (_, host) = mailbox.rsplit_once('@')?;
+    Some(if base.contains('@') { mailbox == base } else { is_at(host, base) })
+}
+
+/// Returns `None` unless the URI has a host name.
+fn host_of_uri(uri: &str) -> Option<&str> {
+    let authority = uri.split_once(':')?.1.strip_prefix("//")?.split(['/', '?', '#']).next()?;
+    let host = authority.rsplit('@').next()?.split(':').next()?.trim_end_matches('.');
+    let is_name = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    (is_name && host.bytes().any(|byte| byte.is_ascii_alphabetic())).then_some(host)
+}

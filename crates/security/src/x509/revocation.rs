@@ -1,0 +1,152 @@
+//! Revocation lists. Source: RFC 5280, sections 5 and 6.3.
+//!
+//! Invariant: where lists are in use, a peer is accepted only if a list that its authority has
+//! signed covers its certificate, has not expired, and does not name it.
+
+use std::sync::OnceLock;
+
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
+
+use super::certificate::{Certificate, Signature, expired_on};
+use super::name::Name;
+use crate::ber::{self, Value};
+
+pub(crate) const PROPERTY: &str = "ssl.crl.location";
+
+const ISSUING_DISTRIBUTION_POINT: &str = "2.5.29.28";
+const DELTA_INDICATOR: &str = "2.5.29.27";
+
+#[derive(Debug)]
+pub(crate) struct RevocationList {
+    pub(crate) issuer: Name,
+    /// Seconds since 1970.
+    pub(crate) next_update: Option<i64>,
+    /// Sorted.
+    serials: Vec<Vec<u8>>,
+    scope: Scope,
+    signature: Signature,
+    /// The key that is known to have signed the list, so that a long list is hashed only once.
+    signer: OnceLock<Vec<u8>>,
+}
+
+/// The part of an authority's certificates that a list speaks for.
+#[derive(Debug, Default)]
+struct Scope {
+    /// A certificate must name one of these as its distribution point, unless there are none.
+    points: Vec<Vec<u8>>,
+    /// Whether it is only for authorities, or only for others.
+    is_for_authorities: Option<bool>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Revocations {
+    /// Empty if revocation is not checked.
+    pub(crate) lists: Vec<RevocationList>,
+    /// Whether intermediate authorities need a list too, as they do in Java.
+    pub(crate) cover_authorities: bool,
+}
+
+/// What a check asks of the lists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demand {
+    Nothing,
+    /// They speak for the certificate, even if they revoke it.
+    Coverage,
+    NotRevoked,
+}
+
+impl RevocationList {
+    /// An error follows the name of the file.
+    pub(crate) fn parse(der: &[u8]) -> Result<RevocationList, String> {
+        const DAMAGED: &str = "is not a revocation list in PEM or DER, or is damaged";
+        let (_, parsed) = CertificateRevocationList::from_der(der).ok().filter(|(rest, _)| rest.is_empty()).ok_or(DAMAGED)?;
+        let mut scope = Scope::default();
+        for extension in parsed.extensions().iter().chain(parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions())) {
+            match ber::oid(extension.oid.as_bytes()).ok_or(DAMAGED)?.as_str() {
+                ISSUING_DISTRIBUTION_POINT => {
+                    scope = Scope::parse(extension.value).ok_or("has a list that is indirect or only for some reasons: use a full list")?;
+                }
+                DELTA_INDICATOR => return Err("has a delta list, which is not supported: use a full list".to_owned()),
+                oid if extension.critical => return Err(format!("has a list with the unknown critical extension {oid}")),
+                _ => {}
+            }
+        }
+        let mut serials: Vec<_> = parsed.iter_revoked_certificates().map(|entry| entry.serial().to_bytes_be()).collect();
+        serials.sort();
+        Ok(RevocationList {
+            issuer: Name::from_der(parsed.issuer().as_raw()).ok_or(DAMAGED)?,
+            next_update: parsed.next_update().map(|time| time.timestamp()),
+            serials,
+            scope,
+            signature: Signature::of(der, &parsed.signature_value.data).ok_or(DAMAGED)?,
+            signer: OnceLock::new(),
+        })
+    }
+
+    /// Returns when the list has expired, if that was before `now`.
+    pub(crate) fn end_before(&self, now: i64) -> Option<i64> {
+        self.next_update.filter(|end| *end < now)
+    }
+
+    pub(crate) fn is_signed_by(&self, authority: &Certificate) -> bool {
+        let key = &authority.public_key;
+        if self.signer.get().is_none() && self.signature.is_by(key) == Some(true) {
+            self.signer.get_or_init(|| key.der.clone());
+        }
+        self.signer.get() == Some(&key.der) && !authority.extensions.forbids_signing_lists
+    }
+
+    fn names(&self, certificate: &Certificate) -> bool {
+        self.issuer == certificate.issuer && self.serials.binary_search(&certificate.serial).is_ok()
+    }
+}
+
+impl Scope {
+    fn parse(encoded: &[u8]) -> Option<Scope> {
+        let mut scope = Scope::default();
+        for field in Value::read(encoded)?.items()? {
+            match (field.tag, field.content) {
+                (0xa0, _) => scope.points = field.item(0)?.items()?.iter().map(|name| name.encoded.to_vec()).collect(),
+                (0x81 | 0x82 | 0x84 | 0x85, [0]) => {}
+                (0x81 | 0x82, _) => scope.is_for_authorities = Some(field.tag == 0x82),
+                _ => return None,
+            }
+        }
+        Some(scope)
+    }
+
+    fn covers(&self, certificate: &Certificate) -> bool {
+        let own = &certificate.extensions;
+        let is_named = |point: &Vec<u8>| own.distribution_points.windows(point.len()).any(|bytes| bytes == point);
+        self.is_for_authorities.is_none_or(|only| only == own.is_authority) && (self.points.is_empty() || self.points.iter().any(is_named))
+    }
+}
+
+impl Revocations {
+    /// Checks a path from a peer's certificate to a trusted one. An error continues the words "the
+    /// certificate".
+    pub(super) fn check(&self, path: &[&Certificate], demand: Demand, now: i64) -> Result<(), String> {
+        if self.lists.is_empty() || demand == Demand::Nothing {
+            return Ok(());
+        }
+        for (at, certificate) in path.iter().enumerate() {
+            let issuer = path.get(at + 1);
+            let mut lists: Vec<_> = self.lists.iter().filter(|list| list.issuer == certificate.issuer).collect();
+            let needs_list = issuer.is_some() && (at == 0 || self.cover_authorities || !lists.is_empty());
+            // A trusted certificate needs no list, but a list can still revoke it.
+            lists.retain(|list| issuer.is_none_or(|issuer| list.is_signed_by(issuer)));
+            if demand == Demand::NotRevoked && lists.iter().any(|list| list.names(certificate)) {
+                return Err(if at == 0 { "is revoked".to_owned() } else { format!("is below {}, which is revoked", certificate.subject) });
+            }
+            lists.retain(|list| list.scope.covers(certificate));
+            if needs_list && !lists.iter().any(|list| list.end_before(now).is_none()) {
+                let name = &certificate.issuer;
+                return Err(match lists.iter().filter_map(|list| list.next_update).max() {
+                    Some(end) => format!("may be revoked: the list of {name} in {PROPERTY} {}", expired_on(end)),
+                    None => format!("may be revoked: {PROPERTY} has no list for it that {name} has signed"),
+                });
+            }
+        }
+        Ok(())
+    }
+}
