@@ -18,6 +18,7 @@ pub mod certificates;
 pub mod delegation_token;
 pub mod jaas;
 mod java_class;
+mod java_properties;
 pub mod oauth;
 mod os_random;
 pub mod principal;

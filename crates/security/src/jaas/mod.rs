@@ -1,14 +1,17 @@
 //! Finds the JAAS options of a client or a listener: in `sasl.jaas.config`, or else in the file that
-//! `-Djava.security.auth.login.config` names in `KAFKA_OPTS`. Source: `JaasContext`.
+//! `-Djava.security.auth.login.config` names in `KAFKA_OPTS` or a variable like it. Source:
+//! `JaasContext`.
 
 mod syntax;
 #[cfg(test)]
 mod tests;
 
+use ottla_wire::common::java_options::JavaOptions;
+
 pub use self::syntax::{LoginModule, parse_file, parse_property};
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
-use crate::text_file;
+use crate::{java_properties, text_file};
 
 pub(crate) const PROPERTY: &str = "sasl.jaas.config";
 pub(crate) const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -33,18 +36,18 @@ impl JaasContext {
 
     fn load(settings: &Settings, sections: &[&str]) -> Result<JaasContext, SettingError> {
         let Some(text) = settings.prefixed_text(PROPERTY) else {
-            return JaasContext::of_file(&std::env::var("KAFKA_OPTS").unwrap_or_default(), sections);
+            return JaasContext::of_file(java_properties::all()?, sections);
         };
         parse_property(text).and_then(|module| JaasContext::new(vec![module])).map_err(|problem| settings.error(PROPERTY, problem))
     }
 
     /// Reads the first of `sections` that the file has.
-    fn of_file(java_options: &str, sections: &[&str]) -> Result<JaasContext, SettingError> {
-        let Some(path) = system_property(java_options, "java.security.auth.login.config") else { return Ok(JaasContext::default()) };
+    fn of_file(java_options: &JavaOptions, sections: &[&str]) -> Result<JaasContext, SettingError> {
+        let Some(option) = java_options.get(java_properties::JAAS_FILE) else { return Ok(JaasContext::default()) };
         // A second `=` tells Java to read no other file.
-        let path = path.trim_start_matches('=');
+        let path = option.value.trim_start_matches('=');
         let path = text_file::path_of_url(path).unwrap_or_else(|| path.into());
-        let text = text_file::read(&path).map_err(|problem| SettingError(format!("the JAAS file in KAFKA_OPTS: {problem}")))?;
+        let text = text_file::read(&path).map_err(|problem| SettingError(format!("the JAAS file of {option}: {problem}")))?;
         let context = parse_file(&text).and_then(|mut file| {
             let mut modules = sections.iter().find_map(|section| file.remove(*section)).unwrap_or_default();
             // A section serves all mechanisms, and the others work without GSSAPI.
@@ -59,6 +62,7 @@ impl JaasContext {
     }
 
     fn new(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
+        modules.iter().try_for_each(|module| java_properties::check_login_module(&module.class))?;
         match modules.iter().find(|module| ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE].contains(&module.class.as_str())) {
             Some(other) => {
                 Err(format!("ottla cannot run the Java class {:?}; use {PLAIN_MODULE}, {SCRAM_MODULE} or {OAUTH_MODULE}", other.class))
@@ -74,20 +78,13 @@ impl JaasContext {
     }
 }
 
-/// Returns the value of the last `-Dname=value`.
-fn system_property<'a>(java_options: &'a str, name: &str) -> Option<&'a str> {
-    let prefix = format!("-D{name}=");
-    let unquoted = |text: &'a str| text.trim_matches(['"', '\'']);
-    java_options.split_whitespace().rev().find_map(|option| unquoted(option).strip_prefix(&prefix)).map(unquoted)
-}
-
 /// Replaces each `${name}` with that system property. Returns `None` if one is not set.
-fn expand(mut value: &str, java_options: &str) -> Option<Secret> {
+fn expand(mut value: &str, java_options: &JavaOptions) -> Option<Secret> {
     let mut expanded = String::new();
     while let Some((before, rest)) = value.split_once("${")
         && let Some((name, after)) = rest.split_once('}')
     {
-        expanded.extend([before, if name == "/" { name } else { system_property(java_options, name)? }]);
+        expanded.extend([before, if name == "/" { name } else { java_options.get(name)?.value.as_str() }]);
         value = after;
     }
     Some(Secret::new(expanded + value))

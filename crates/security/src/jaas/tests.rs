@@ -36,7 +36,8 @@ fn a_file_serves_by_section_in_any_encoding() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
         let password = |more: &str, section| {
-            let options = format!("-Xmx1G -Djava.security.auth.login.config={} {more}", file.path().display());
+            let mut options = JavaOptions::default();
+            options.add("KAFKA_OPTS", &format!("-Xmx1G -Djava.security.auth.login.config={} {more}", file.path().display())).unwrap();
             JaasContext::of_file(&options, &[section, "KafkaServer"])
                 .map(|context| context.module(PLAIN_MODULE).text("user_a").unwrap().to_owned())
         };

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
+use super::java_options::JavaOptions;
 use super::pattern::Pattern;
 use super::properties;
 
@@ -80,6 +81,7 @@ fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderErr
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         let key = format!("config.providers.{name}.class");
         let class = values.get(&key).map(|class| class.trim()).ok_or_else(|| ProviderError::NoClass { key: key.clone() })?;
+        check_allowed(class).map_err(|reason| ProviderError::Invalid { key: key.clone(), value: class.to_owned(), reason })?;
         let parameter = |parameter: &str| {
             let key = format!("config.providers.{name}.param.{parameter}");
             values.get(&key).cloned().map(|value| (key, value))
@@ -96,6 +98,24 @@ fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderErr
         providers.insert(name.to_owned(), provider);
     }
     Ok(providers)
+}
+
+/// Source: `AbstractConfig.automaticConfigProvidersFilter`.
+fn check_allowed(class: &str) -> Result<(), String> {
+    let short = |class: &str| class.trim_start_matches(PACKAGE).to_owned();
+    match JavaOptions::of_process()?.get("org.apache.kafka.automatic.config.providers") {
+        Some(allowed) if !allowed.list().into_iter().any(|it| short(it) == short(class)) => Err(format!("{allowed} does not list it")),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the `ssl.*` values that refer to files which can be read again, together with the
+/// providers. [`resolve`] finds renewed certificates with these.
+#[doc(hidden)]
+pub fn renewable(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let can_change = |value: &str| Reference::find(value).map(|it| Path::new(it.path)).is_some_and(|path| path.is_file() || path.is_dir());
+    let is_kept = |key: &str, value: &str| key.starts_with("config.providers") || (key.contains("ssl.") && can_change(value));
+    values.iter().filter(|(key, value)| is_kept(key, value)).map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 fn pattern((key, value): (String, String)) -> Result<Pattern, ProviderError> {

@@ -18,6 +18,8 @@ pub mod histories;
 #[doc(hidden)]
 pub mod inert;
 pub mod java_hash;
+#[doc(hidden)]
+pub mod java_options;
 pub mod loggers;
 pub mod pattern;
 pub mod placement;

@@ -1,0 +1,141 @@
+//! What becomes of Java's system properties about trust. Each is obeyed, or has no bearing here, or
+//! is refused by name wherever TLS is used.
+//!
+//! Invariant: a property of Java's security packages that this file does not list is refused,
+//! because to ignore it could admit peers that it would keep out.
+
+use ottla_wire::common::java_options::{JavaOptions, SystemProperty};
+
+use crate::settings::{SettingError, Settings};
+
+pub(crate) const JAAS_FILE: &str = "java.security.auth.login.config";
+pub(crate) const TRUSTSTORE: &str = "javax.net.ssl.trustStore";
+pub(crate) const TRUSTSTORE_PASSWORD: &str = "javax.net.ssl.trustStorePassword";
+pub(crate) const NAMED_GROUPS: &str = "jdk.tls.namedGroups";
+/// For clients, and for servers.
+pub(crate) const PROTOCOLS: [&str; 2] = ["jdk.tls.client.protocols", "jdk.tls.server.protocols"];
+pub(crate) const CIPHER_SUITES: [&str; 2] = ["jdk.tls.client.cipherSuites", "jdk.tls.server.cipherSuites"];
+/// Each of these asks for revocation lists.
+pub(crate) const REVOCATION: [&str; 2] = ["com.sun.net.ssl.checkRevocation", "com.sun.security.enableCRLDP"];
+/// Those that Java uses only for HTTPS, each with Kafka's property of the same meaning.
+pub(crate) const OF_HTTPS: [(&str, &str); 5] = [
+    ("https.protocols", "ssl.enabled.protocols"),
+    ("https.cipherSuites", "ssl.cipher.suites"),
+    ("javax.net.ssl.keyStore", "ssl.keystore.location"),
+    ("javax.net.ssl.keyStorePassword", "ssl.keystore.password"),
+    ("javax.net.ssl.keyStoreType", "ssl.keystore.type"),
+];
+
+// Kafka's own properties. Unlike in Kafka, one that is not set allows everything.
+pub(crate) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+pub(crate) const ALLOWED_FILES: &str = "org.apache.kafka.sasl.oauthbearer.allowed.files";
+const ALLOWED_MODULES: &str = "org.apache.kafka.allowed.login.modules";
+const DISALLOWED_MODULES: &str = "org.apache.kafka.disallowed.login.modules";
+
+/// The beginnings of the names that may bear on trust.
+const PACKAGES: [&str; 15] = [
+    "com.ibm.jsse2.",
+    "com.redhat.fips",
+    "com.sun.net.ssl.",
+    "com.sun.security.",
+    "java.security.",
+    "javax.net.ssl.",
+    "jdk.certpath.",
+    "jdk.disabled.",
+    "jdk.security.",
+    "jdk.tls.",
+    "jsse.",
+    "ocsp.",
+    "security.provider.",
+    "ssl.",
+    "sun.security.",
+];
+
+/// The beginnings of the names that keep nobody out who gets in here. They concern Kerberos, Java's
+/// own workings, or parts of TLS that ottla never uses.
+const WITHOUT_BEARING: [&str; 22] = [
+    "com.sun.security.enableAIAcaIssuers",
+    "com.sun.security.onlyCheckRevocationOfEECert",
+    "java.security.auth.debug",
+    "java.security.debug",
+    "java.security.egd",
+    "java.security.krb5.",
+    "java.security.manager",
+    "java.security.policy",
+    "javax.net.ssl.sessionCacheSize",
+    "jdk.tls.acknowledgeCloseNotify",
+    "jdk.tls.client.enableSessionTicketExtension",
+    "jdk.tls.ephemeralDHKeySize",
+    "jdk.tls.maxHandshakeMessageSize",
+    "jdk.tls.rejectClientInitiatedRenegotiation",
+    "jdk.tls.server.enableSessionTicketExtension",
+    "jsse.enableCBCProtection",
+    "jsse.enableSNIExtension",
+    "sun.security.jgss.",
+    "sun.security.krb5.",
+    "sun.security.spnego.",
+    "sun.security.ssl.allowLegacyHelloMessages",
+    "sun.security.ssl.allowUnsafeRenegotiation",
+];
+
+/// Properties whose other values are refused.
+const WITH_USUAL_VALUES: [(&str, &[&str]); 7] = [
+    ("com.redhat.fips", &["false"]),
+    ("javax.net.ssl.keyStoreProvider", &["SUN", "SunJSSE"]),
+    ("javax.net.ssl.trustStoreProvider", &["SUN", "SunJSSE"]),
+    ("javax.net.ssl.trustStoreType", &["JKS", "PKCS12", "PEM"]),
+    ("jdk.tls.client.enableStatusRequestExtension", &["false"]),
+    ("jdk.tls.server.enableStatusRequestExtension", &["false"]),
+    ("ocsp.enable", &["false"]),
+];
+
+pub(crate) fn all() -> Result<&'static JavaOptions, SettingError> {
+    JavaOptions::of_process().map_err(SettingError)
+}
+
+/// Returns a property unless it is empty.
+pub(crate) fn get(name: &str) -> Result<Option<&'static SystemProperty>, SettingError> {
+    Ok(all()?.get(name).filter(|property| !property.value.is_empty()))
+}
+
+/// Refuses the properties about TLS that ottla cannot obey.
+pub(crate) fn check_for_tls() -> Result<(), SettingError> {
+    let obeyed = [JAAS_FILE, TRUSTSTORE, TRUSTSTORE_PASSWORD, NAMED_GROUPS];
+    let obeyed = [&obeyed[..], &PROTOCOLS, &CIPHER_SUITES, &REVOCATION, &OF_HTTPS.map(|(name, _)| name)].concat();
+    let is_refused = |SystemProperty { name, value, .. }: &&SystemProperty| {
+        let begins_with = |beginnings: &[&str]| beginnings.iter().any(|beginning| name.starts_with(beginning));
+        let is_usual = |(known, usual): &(&str, &[&str])| known == name && usual.iter().any(|usual| usual.eq_ignore_ascii_case(value));
+        begins_with(&PACKAGES)
+            && !begins_with(&WITHOUT_BEARING)
+            && !obeyed.contains(&name.as_str())
+            && !WITH_USUAL_VALUES.iter().any(is_usual)
+    };
+    let refused: Vec<String> = all()?.iter().filter(is_refused).map(ToString::to_string).collect();
+    if refused.is_empty() {
+        return Ok(());
+    }
+    let names = refused.join(", ");
+    Err(SettingError(format!("ottla cannot obey {names}, which may decide who is trusted: remove it, and use the ssl.* properties")))
+}
+
+/// Checks that the system property `list` allows the value of `key`.
+pub(crate) fn check_allowed(settings: &Settings, key: &str, list: &str) -> Result<(), SettingError> {
+    settings.text(key).map_or(Ok(()), |value| check_listed(list, value)).map_err(|problem| settings.error(key, problem))
+}
+
+fn check_listed(list: &str, item: &str) -> Result<(), String> {
+    match JavaOptions::of_process()?.get(list) {
+        Some(allowed) if !allowed.list().contains(&item) => Err(format!("{allowed} does not allow it")),
+        _ => Ok(()),
+    }
+}
+
+/// Source: `JaasContext.throwIfLoginModuleIsNotAllowed`.
+pub(crate) fn check_login_module(class: &str) -> Result<(), String> {
+    let options = JavaOptions::of_process()?;
+    let checked = match options.get(DISALLOWED_MODULES).filter(|_| options.get(ALLOWED_MODULES).is_none()) {
+        Some(disallowed) if disallowed.list().contains(&class) => Err(format!("{disallowed} does not allow it")),
+        _ => check_listed(ALLOWED_MODULES, class),
+    };
+    checked.map_err(|problem| format!("cannot use {class}: {problem}"))
+}

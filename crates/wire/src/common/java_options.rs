@@ -1,0 +1,104 @@
+//! The system properties that the environment would give to Kafka's JVM. Users keep these variables
+//! when they move, and some of the properties decide who is trusted. Sources: `kafka-run-class.sh`,
+//! `kafka-server-start.sh`, and the manual of `java`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::LazyLock;
+
+/// The variables that reach the JVM. A later one takes precedence.
+pub const VARIABLES: [&str; 10] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "_JAVA_OPTIONS",
+];
+
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// One `-Dname=value`. It is displayed without its value, which may be a password.
+pub struct SystemProperty {
+    pub name: String,
+    pub value: String,
+    variable: &'static str,
+}
+
+impl SystemProperty {
+    /// Returns the items between the commas.
+    pub fn list(&self) -> Vec<&str> {
+        self.value.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+    }
+
+    pub fn is_true(&self) -> bool {
+        !self.value.eq_ignore_ascii_case("false")
+    }
+}
+
+impl fmt::Display for SystemProperty {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "-D{} in {}", self.name.escape_debug(), self.variable)
+    }
+}
+
+#[derive(Default)]
+pub struct JavaOptions(BTreeMap<String, SystemProperty>);
+
+impl JavaOptions {
+    /// Returns an error if a variable names a file of options that cannot be read.
+    pub fn of_process() -> Result<&'static JavaOptions, String> {
+        static OPTIONS: LazyLock<Result<JavaOptions, String>> = LazyLock::new(|| {
+            let mut options = JavaOptions::default();
+            for variable in VARIABLES {
+                options.add(variable, &std::env::var_os(variable).unwrap_or_default().to_string_lossy())?;
+            }
+            Ok(options)
+        });
+        OPTIONS.as_ref().map_err(String::clone)
+    }
+
+    /// Adds the options in the text of a variable, and those in the files that it names.
+    pub fn add(&mut self, variable: &'static str, text: &str) -> Result<(), String> {
+        for word in words(text) {
+            let Some(path) = word.strip_prefix('@').or(word.strip_prefix("-XX:VMOptionsFile=")) else {
+                self.add_word(variable, word);
+                continue;
+            };
+            let text = std::fs::File::open(path).and_then(|file| std::io::read_to_string(std::io::Read::take(file, MAX_FILE_BYTES)));
+            let text = text.map_err(|error| format!("cannot read {path}, which {variable} names: {error}"))?;
+            text.lines()
+                .flat_map(|line| words(line).take_while(|word| !word.starts_with('#')))
+                .for_each(|word| self.add_word(variable, word));
+        }
+        Ok(())
+    }
+
+    fn add_word(&mut self, variable: &'static str, word: &str) {
+        if let Some(property) = word.strip_prefix("-D") {
+            let (name, value) = property.split_once('=').unwrap_or((property, ""));
+            self.0.insert(name.to_owned(), SystemProperty { name: name.to_owned(), value: unquoted(value).to_owned(), variable });
+        }
+    }
+
+    pub fn get(&self, name: &str) -> Option<&SystemProperty> {
+        self.0.get(name)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &SystemProperty> {
+        self.0.values()
+    }
+}
+
+/// Quotes do not join words, as in Kafka's scripts. So a stray quote cannot hide an option.
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split_whitespace().map(unquoted)
+}
+
+fn unquoted(text: &str) -> &str {
+    text.trim_matches(['"', '\''])
+}
