@@ -118,3 +118,26 @@ async fn the_broker_follows_the_issuer_to_a_new_key() {
     }
     secured.refuses("SASL_SSL", &old, "invalid_token", "the key \"1\", which the JWKS does not have").await;
 }
+
+#[tokio::test]
+async fn the_files_of_librdkafka_and_of_strimzis_handler_work() {
+    let issuer = Issuer::start();
+    let (node, url) = (issuer.broker(), format!("{}/token", issuer.url));
+    let librdkafka = format!(
+        "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url={url}\n\
+         sasl.oauthbearer.client.id=orders\nsasl.oauthbearer.client.secret={SECRET}"
+    );
+    let strimzi = |more: &str| {
+        format!(
+            "sasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class=io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler\n\
+             sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required oauth.client.id=\"orders\" \
+             oauth.client.secret=\"{SECRET}\" oauth.token.endpoint.uri=\"{url}\" {more};"
+        )
+    };
+    for properties in [librdkafka, strimzi("")] {
+        let output = node.tool("SASL_SSL", &properties, "kafka-topics --list").output().await;
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    }
+    let refused = node.tool("SASL_SSL", &strimzi("oauth.refresh.token=\"x\""), "kafka-topics --list").output().await;
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("oauth.refresh.token is not supported"), "{refused:?}");
+}

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::jaas::{self, LoginModule};
+use crate::java_properties;
 use crate::quote::quote;
 use crate::settings::{SettingError, Settings};
 use crate::tls::{self, ClientTls};
@@ -50,7 +51,7 @@ impl Endpoint {
     pub(super) fn new(settings: &Settings, module: &LoginModule, key: &str, retry_prefix: &str) -> Result<Endpoint, SettingError> {
         let url = settings.text(key).and_then(|url| url.parse::<Uri>().ok()).filter(is_supported);
         let url = url.ok_or_else(|| settings.error(key, "expected https://HOST[:PORT]/PATH, http://HOST[:PORT]/PATH or file:/PATH"))?;
-        let tls = (url.scheme_str() == Some("https")).then(|| ClientTls::new(&module.below("").collect()));
+        let tls = (url.scheme_str() == Some("https")).then(|| ClientTls::new(&tls_settings(module)?));
         let millis = |key: &str, default| settings.number(key, default).map(Duration::from_millis);
         // In Java, a timeout of zero never ends.
         let limit = |key| millis(key, DEFAULT_TIMEOUT_MS).map(|limit| if limit.is_zero() { Duration::MAX } else { limit });
@@ -127,6 +128,18 @@ impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}{}", self.url.scheme_str().unwrap_or_default(), authority(&self.url), self.url.path())
     }
+}
+
+/// Java's properties for HTTPS count where the JAAS text has no `ssl.*` option.
+fn tls_settings(module: &LoginModule) -> Result<Settings, SettingError> {
+    if module.below("ssl.").any(|(key, _)| key != "crl.location") {
+        return Ok(module.below("").collect());
+    }
+    let options = java_properties::all()?;
+    let of_java = java_properties::OF_HTTPS.into_iter().filter_map(|(name, key)| Some((key, options.get(name)?.value.as_str())));
+    let mut settings: Settings = module.below("").collect();
+    of_java.for_each(|(key, value)| settings.set(key, value));
+    Ok(settings)
 }
 
 fn authority(url: &Uri) -> &str {

@@ -17,7 +17,7 @@ use super::jwks::{ALGORITHMS, Jwks};
 use super::jwt::Jwt;
 use crate::jaas::LoginModule;
 use crate::settings::{SettingError, Settings};
-use crate::text_file;
+use crate::{java_properties, text_file};
 
 pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
@@ -32,6 +32,7 @@ pub(super) struct KeySource {
 
 impl KeySource {
     pub(super) async fn start(settings: &Settings, module: &LoginModule) -> Result<KeySource, SettingError> {
+        java_properties::check_allowed(settings, JWKS_URL, java_properties::ALLOWED_URLS)?;
         let location = match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
             Some(path) => Location::File(path),
             None => Location::Http(Box::new(Endpoint::new(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?)),

@@ -6,6 +6,7 @@ pub mod jwks;
 pub mod jwt;
 mod key_source;
 mod retriever;
+pub(crate) mod strimzi;
 #[cfg(test)]
 mod tests;
 pub(crate) mod token_source;

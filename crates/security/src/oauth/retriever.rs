@@ -2,6 +2,7 @@
 //! Sources: `ClientCredentialsJwtRetriever`, `JwtBearerJwtRetriever`, `JwtResponseParser`.
 //!
 //! Differs: the client leaves it to the broker to judge the token, which need not even be a JWT.
+//! librdkafka's names for the client's id and secret work too.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
@@ -34,7 +35,7 @@ pub(super) struct Token {
 impl Retriever {
     pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<Retriever, SettingError> {
         let endpoint = Endpoint::new(settings, module, TOKEN_URL, "sasl.login")?;
-        let client_id = settings.text(CLIENT_ID).or(module.text("clientId"));
+        let client_id = settings.text(CLIENT_ID).or(module.text("clientId")).or(settings.text("sasl.oauthbearer.client.id"));
         let mut form = Form { authorization: None, fields: vec![("grant_type", "client_credentials".to_owned())] };
         let mut encode: fn(&str) -> String = url_encode;
         let assertion = if JWT_RETRIEVER.read(settings)? == Some(JWT_BEARER_RETRIEVER) {
@@ -49,12 +50,14 @@ impl Retriever {
             if !settings.boolean("sasl.oauthbearer.header.urlencode", false)? {
                 encode = str::to_owned;
             }
-            let credentials = client_id.zip(settings.text(CLIENT_SECRET).or(module.text("clientSecret")));
+            let secret = settings.text(CLIENT_SECRET).or(module.text("clientSecret"));
+            let credentials = client_id.zip(secret.or(settings.text("sasl.oauthbearer.client.secret")));
             let (id, secret) = credentials.ok_or_else(|| settings.error(TOKEN_URL, format!("also set {CLIENT_ID} and {CLIENT_SECRET}")))?;
             form.authorization = Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", encode(id), encode(secret)))));
             None
         };
         form.fields.extend(settings.text("sasl.oauthbearer.scope").or(module.text("scope")).map(|scope| ("scope", encode(scope))));
+        form.fields.extend(module.text("oauth.audience").map(|audience| ("audience", url_encode(audience))));
         Ok(Retriever { endpoint, form, assertion })
     }
 

@@ -16,7 +16,10 @@ use crate::jaas::{self, LoginModule};
 use crate::java_class::{JWT_RETRIEVER, JWT_VALIDATOR, LOGIN_HANDLER, UNSECURED_LOGIN};
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
-use crate::{os_random, text_file};
+use crate::{java_properties, os_random, text_file};
+
+/// librdkafka's choice between a token endpoint and a callback.
+const METHOD: &str = "sasl.oauthbearer.method";
 
 /// How long a client keeps to its old token after it has failed to get a new one.
 const RETRY_RENEWAL_MS: i64 = 10_000;
@@ -41,6 +44,13 @@ impl TokenSource {
         if LOGIN_HANDLER.read(settings)?.map_or(has_unsecured_options, |class| class == UNSECURED_LOGIN) {
             let login = UnsecuredLogin::new(module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
             return Ok(TokenSource(Source::Unsecured(login)));
+        }
+        java_properties::check_allowed(settings, TOKEN_URL, java_properties::ALLOWED_URLS)?;
+        for file in ["file", "private.key.file", "template.file"] {
+            java_properties::check_allowed(settings, &format!("sasl.oauthbearer.assertion.{file}"), java_properties::ALLOWED_FILES)?;
+        }
+        if let Some(method) = settings.text(METHOD).filter(|method| !method.eq_ignore_ascii_case("oidc")) {
+            return Err(settings.error(METHOD, format!("{method} is not supported: use oidc")));
         }
         let url = settings.text(TOKEN_URL);
         let url =

@@ -9,6 +9,7 @@ use super::mechanism::{GSSAPI, Mechanism};
 use super::scram::client::{ScramClient, ScramExchange};
 use super::{oauthbearer, plain};
 use crate::jaas::{self, JaasContext, LoginModule};
+use crate::oauth::strimzi;
 use crate::oauth::token_source::TokenSource;
 use crate::quote::quote;
 use crate::secret::Secret;
@@ -50,6 +51,11 @@ impl SaslClient {
     }
 
     fn with(mechanism: Mechanism, settings: &Settings, context: &JaasContext) -> Result<SaslClient, SettingError> {
+        if let Some((settings, module)) = strimzi::translated(settings, &context.module(jaas::OAUTH_MODULE))?
+            && matches!(mechanism, Mechanism::OAuthBearer)
+        {
+            return SaslClient::with(mechanism, &settings, &JaasContext { modules: vec![module] });
+        }
         for property in [java_class::CLIENT_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
             property.read(settings)?;
         }

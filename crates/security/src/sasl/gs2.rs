@@ -5,7 +5,8 @@ pub(super) const HEADER: &str = "n,,";
 
 /// Splits a client's first message into the authorization id, which may be empty, and the rest.
 pub(super) fn split_header(message: &[u8]) -> Option<(String, &str)> {
-    let (id, rest) = str::from_utf8(message).ok()?.strip_prefix("n,")?.split_once(',')?;
+    // With `y`, the client could bind the login to the channel and has seen that the broker cannot.
+    let (id, rest) = str::from_utf8(message).ok()?.strip_prefix(['n', 'y'])?.strip_prefix(',')?.split_once(',')?;
     Some((if id.is_empty() { String::new() } else { unescape(id.strip_prefix("a=")?)? }, rest))
 }
 

@@ -12,6 +12,8 @@ const MAX_FIRST_BYTES: usize = 8192;
 
 pub(super) struct ClientFirst {
     pub(super) authorization_id: String,
+    /// The header in Base64, which the final message must repeat.
+    pub(super) binding: String,
     /// The message without its header.
     pub(super) bare: String,
     pub(super) user: String,
@@ -29,7 +31,15 @@ impl ClientFirst {
         }
         let is_token =
             bare.rsplit(',').find_map(|part| part.strip_prefix("tokenauth=")).is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        Some(ClientFirst { authorization_id, bare: bare.to_owned(), user: gs2::unescape(user)?, nonce: nonce.to_owned(), is_token })
+        let binding = BASE64_STANDARD.encode(&message[..message.len() - bare.len()]);
+        Some(ClientFirst {
+            authorization_id,
+            binding,
+            bare: bare.to_owned(),
+            user: gs2::unescape(user)?,
+            nonce: nonce.to_owned(),
+            is_token,
+        })
     }
 }
 
@@ -48,6 +58,7 @@ impl ServerFirst<'_> {
 
 pub(super) struct ClientFinal<'a> {
     pub(super) without_proof: &'a str,
+    pub(super) binding: &'a str,
     pub(super) nonce: &'a str,
     pub(super) proof: Vec<u8>,
 }
@@ -55,8 +66,8 @@ pub(super) struct ClientFinal<'a> {
 impl ClientFinal<'_> {
     pub(super) fn parse(message: &[u8]) -> Option<ClientFinal<'_>> {
         let (without_proof, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
-        let [_channel_binding, nonce] = values(without_proof, ["c=", "r="])?;
-        Some(ClientFinal { without_proof, nonce, proof: BASE64_STANDARD.decode(proof).ok()? })
+        let [binding, nonce] = values(without_proof, ["c=", "r="])?;
+        Some(ClientFinal { without_proof, binding, nonce, proof: BASE64_STANDARD.decode(proof).ok()? })
     }
 }
 

@@ -5,6 +5,7 @@
 //!   refuses one message earlier, which tells strangers who exists.
 //! - librdkafka before 2.6.1 puts its own nonce in front of the combined one. Kafka 4 refuses that.
 //!   We accept it: the proof still covers our nonce, so nobody can replay it.
+//! - The flag `y` is accepted, and `c=` must repeat the header, both as RFC 5802 has it.
 //! - An expired token is refused even if the controller has not removed it yet.
 
 use std::collections::HashMap;
@@ -63,6 +64,9 @@ impl ScramServer {
         let last = ClientFinal::parse(message).ok_or_else(|| self.refusal("the final SCRAM message is malformed"))?;
         if last.nonce != nonce && last.nonce.strip_prefix(&first.nonce) != Some(nonce) {
             return Err(self.refusal(format!("user {} answered with the nonce of another login", quote(&first.user))));
+        }
+        if last.binding != first.binding {
+            return Err(self.refusal(format!("user {} did not repeat the header of the first message", quote(&first.user))));
         }
         let auth_message = format!("{},{challenge},{}", first.bare, last.without_proof);
         let found = if first.is_token { self.find_token(first, users, now_ms) } else { self.find_user(&first.user, users) };
