@@ -9,6 +9,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use ottla_wire::common::config_providers;
+
 use crate::secret::Secret;
 
 /// What is wrong with the properties: one line that names the property and the way out.
@@ -22,15 +24,61 @@ pub struct Settings {
     values: Arc<BTreeMap<String, String>>,
     /// The longest prefix comes first.
     prefixes: Vec<String>,
+    /// The values that came from files by way of config providers, as they were written.
+    references: Arc<BTreeMap<String, String>>,
 }
 
 impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Settings {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(values: I) -> Settings {
-        Settings { values: Arc::new(values.into_iter().map(|(key, value)| (key.into(), value.into())).collect()), prefixes: Vec::new() }
+        Settings { values: Arc::new(values.into_iter().map(|(key, value)| (key.into(), value.into())).collect()), ..Settings::default() }
     }
 }
 
+/// The properties of TLS and SASL that Kafka does not define, and whether each is a secret. The
+/// names are librdkafka's.
+#[doc(hidden)]
+pub const BEYOND_KAFKA: [(&str, bool); 10] = [
+    ("sasl.oauthbearer.client.id", false),
+    ("sasl.oauthbearer.client.secret", true),
+    ("sasl.oauthbearer.method", false),
+    ("ssl.ca.location", false),
+    ("ssl.ca.pem", false),
+    ("ssl.certificate.location", false),
+    ("ssl.certificate.pem", false),
+    ("ssl.crl.location", false),
+    ("ssl.key.location", false),
+    ("ssl.key.pem", true),
+];
+
 impl Settings {
+    /// Lets TLS read renewed files. `references` come from `config_providers::renewable`.
+    #[doc(hidden)]
+    pub fn with_references(self, references: BTreeMap<String, String>) -> Settings {
+        Settings { references: Arc::new(references), ..self }
+    }
+
+    /// Returns the settings with the values that config providers have for `keys` now.
+    pub(crate) fn resolved_again(&self, keys: &[&str]) -> Result<Settings, SettingError> {
+        let names: Vec<String> = keys.iter().map(|key| self.name(key)).filter(|name| self.references.contains_key(name)).collect();
+        let mut settings = self.clone();
+        if !names.is_empty() {
+            let mut values = BTreeMap::clone(&self.references);
+            values.retain(|key, _| key.starts_with("config.providers") || names.contains(key));
+            let unresolved = config_providers::resolve(&mut values).map_err(|error| SettingError(error.to_string()))?;
+            if !unresolved.is_empty() {
+                return Err(SettingError(unresolved.join("; ")));
+            }
+            Arc::make_mut(&mut settings.values).extend(values);
+        }
+        Ok(settings)
+    }
+
+    /// Sets `key` so that it counts before all its other values.
+    pub(crate) fn set(&mut self, key: &str, value: impl Into<String>) {
+        let name = self.prefixed(key);
+        Arc::make_mut(&mut self.values).insert(name, value.into());
+    }
+
     /// Returns a node's properties as its listener `name` sees them.
     pub fn of_listener(&self, name: &str) -> Settings {
         self.below(&format!("listener.name.{name}."))

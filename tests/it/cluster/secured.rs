@@ -6,6 +6,11 @@ use super::*;
 
 /// Starts a cluster whose brokers log in by SCRAM over TLS. Only that user and the nodes' certificate have rights.
 fn start(controllers: &str) -> Cluster {
+    start_with(controllers, |_| String::new())
+}
+
+/// Also writes `renewal.pem`.
+fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> Cluster {
     let mut cluster = Cluster::planned();
     let authority = Authority::new("CN=ca", Validity::days(1)).expect("an authority");
     let keystore = authority.issue("CN=node", &["127.0.0.1"], Validity::days(1)).expect("issued").keystore();
@@ -13,6 +18,7 @@ fn start(controllers: &str) -> Cluster {
         std::fs::write(cluster.dir.path().join(name), text).expect("written");
         cluster.dir.path().join(name).display().to_string()
     };
+    write("renewal.pem", &renewal(&authority));
     let trust = format!("ssl.truststore.type=PEM\nssl.truststore.location={}", write("ca.pem", authority.certificate()));
     let jaas = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"node\" password=\"p\";";
     let more = format!(
@@ -65,4 +71,24 @@ async fn controllers_log_in_by_scram_before_they_have_a_leader() {
     (1..=3).for_each(|id| cluster.take(id).kill());
     cluster.start_nodes(&[1, 2, 3]);
     replicates(&cluster).await;
+}
+
+#[tokio::test]
+async fn a_renewal_under_another_name_reaches_no_connection_between_nodes() {
+    let mut cluster =
+        start_with("SSL", |authority| authority.issue("CN=stranger", &["127.0.0.1"], Validity::days(1)).expect("issued").keystore());
+    let [file, renewal, old] = ["node.pem", "renewal.pem", "old.pem"].map(|name| cluster.dir.path().join(name));
+    // The node that restarts needs a file of its own.
+    std::fs::copy(&file, &old).expect("copied");
+    let properties = std::fs::read_to_string(&cluster.nodes[0].properties).expect("read");
+    std::fs::write(&cluster.nodes[0].properties, properties.replace("node.pem", "old.pem")).expect("written");
+    std::fs::rename(renewal, file).expect("renamed");
+    // Longer than a node or a client takes to look at its files. A shorter wait could only miss a fault.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    cluster.take(1).kill();
+    cluster.start_nodes(&[1]);
+    // Only the restarted node and its new connections make a majority now.
+    cluster.take(2).kill();
+    let topic = NewTopic { name: "t".to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
+    cluster.admin().await.create_topics(&[topic], false).await.remove("t").expect("an outcome").expect("created");
 }

@@ -28,6 +28,7 @@ use crate::common::suggest;
 use crate::credentials::Credentials;
 use crate::guard::ChangeGuard;
 use crate::protocol::api_key::ApiKey;
+use crate::security::settings::{BEYOND_KAFKA, Settings};
 
 /// The time limit for the first connection if `socket.connection.setup.timeout.ms` is not set.
 /// Kafka's default is 10 s.
@@ -156,16 +157,7 @@ const ALIASES: &[(&str, &str)] = &[("metadata.broker.list", "bootstrap.servers")
 
 /// Names of librdkafka that correspond to no single property of Kafka. The code for TLS and logins
 /// reads them.
-const KNOWN_ELSEWHERE: &[&str] = &[
-    "sasl.password",
-    "sasl.username",
-    "ssl.ca.location",
-    "ssl.ca.pem",
-    "ssl.certificate.location",
-    "ssl.certificate.pem",
-    "ssl.key.location",
-    "ssl.key.pem",
-];
+const KNOWN_ELSEWHERE: &[&str] = &["sasl.password", "sasl.username"];
 
 impl ClientConfigBuilder {
     /// Prepares the properties of a [`ShareConsumer`](crate::share_consumer::ShareConsumer): those
@@ -262,8 +254,8 @@ impl ClientConfigBuilder {
                 }
             }
         }
-        providers::resolve(&mut merged)?;
-        ClientConfig::from_merged(self.kind, self.of_share_group, merged)
+        let references = providers::resolve(&mut merged)?;
+        ClientConfig::from_merged(self.kind, self.of_share_group, merged, references)
     }
 }
 
@@ -281,6 +273,7 @@ impl ClientConfig {
         kind: ClientKind,
         of_share_group: bool,
         merged: BTreeMap<String, (String, Source)>,
+        references: BTreeMap<String, String>,
     ) -> Result<ClientConfig, ConfigError> {
         let mut values = BTreeMap::new();
         for definition in definitions::DEFINITIONS.iter().filter(|definition| definition.clients & kind.bit() != 0) {
@@ -307,7 +300,8 @@ impl ClientConfig {
         config.check_lists()?;
         config.check_rules()?;
         config.servers = config.bootstrap()?;
-        config.load_credentials(&merged.into_iter().map(|(key, (text, _))| (key, text)).collect())?;
+        let settings: Settings = merged.into_iter().map(|(key, (text, _))| (key, text)).collect();
+        config.load_credentials(&settings.with_references(references))?;
         Ok(config)
     }
 
@@ -463,6 +457,7 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
 fn is_known(key: &str) -> bool {
     definitions::find(key, definitions::ALL).is_some()
         || KNOWN_ELSEWHERE.contains(&key)
+        || BEYOND_KAFKA.iter().any(|(name, _)| *name == key)
         || key.starts_with("config.providers.")
         // Serializers and deserializers read these settings themselves.
         || ["key.serializer.", "value.serializer.", "key.deserializer.", "value.deserializer."].iter().any(|prefix| key.starts_with(prefix))

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use super::{ConfigError, Source};
 use crate::common::config_providers::{self, ProviderError};
 
-/// Replaces the references in all values.
-pub(super) fn resolve(values: &mut BTreeMap<String, (String, Source)>) -> Result<(), ConfigError> {
+/// Replaces the references in all values. Returns those behind which certificates may be renewed.
+pub(super) fn resolve(values: &mut BTreeMap<String, (String, Source)>) -> Result<BTreeMap<String, String>, ConfigError> {
     if !values.contains_key("config.providers") {
-        return Ok(());
+        return Ok(BTreeMap::new());
     }
     let mut texts = values.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
+    let references = config_providers::renewable(&texts);
     config_providers::resolve(&mut texts).map_err(|error| match error {
         ProviderError::NoClass { key } => ConfigError::Missing { key },
         ProviderError::Invalid { key, value, reason } => ConfigError::Invalid { key, value, reason },
@@ -20,7 +21,7 @@ pub(super) fn resolve(values: &mut BTreeMap<String, (String, Source)>) -> Result
     for (key, (value, _)) in values.iter_mut() {
         *value = texts.remove(key).unwrap_or_default();
     }
-    Ok(())
+    Ok(references)
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 
 use super::explain::explain;
-use super::keys::Keys;
+use super::fitness::Duties;
+use super::material::Material;
 use super::protocols::Protocols;
-use super::sources::{Fingerprint, Sources, system_trust};
 use super::verifier::ServerVerifier;
 use crate::settings::{SettingError, Settings};
 use crate::x509::certificate::Side;
@@ -33,36 +33,34 @@ pub struct ClientTls {
 
 #[derive(Debug)]
 struct Loaded {
-    keys: Arc<Keys>,
+    material: Material,
     trust: Arc<Trust>,
     /// Made when it is first needed.
     config: Option<Arc<ClientConfig>>,
-    /// Of the files that were last seen, even if they were unusable.
-    fingerprint: Fingerprint,
+    /// `None` if the client does not look at its files by itself.
     next_look: Option<Instant>,
+    /// Why the files were refused at the last look, so that the log says it once.
+    refusal: Option<SettingError>,
 }
 
 impl Loaded {
-    fn new(sources: &Sources<'_>, now: Instant) -> Result<Loaded, SettingError> {
-        Ok(Loaded {
-            keys: Arc::new(Keys(sources.identities()?)),
-            trust: Arc::new(sources.truststore()?.unwrap_or_else(system_trust)),
-            config: None,
-            fingerprint: sources.fingerprint(),
-            next_look: sources.can_change().then(|| now + LOOK_INTERVAL),
-        })
+    fn install(&mut self, material: Material) -> Result<(), SettingError> {
+        (self.trust, self.config) = (material.trust_for_peers()?, None);
+        self.material = material;
+        Ok(())
     }
 
     /// Takes the files if they have changed and are usable. A file may be missing or half written
     /// for a moment while it is replaced.
     fn refresh(&mut self, settings: &Settings, now: Instant) {
         self.next_look = Some(now + LOOK_INTERVAL);
-        let Some(sources) = Sources::read(settings).ok().filter(|sources| sources.fingerprint() != self.fingerprint) else { return };
-        self.fingerprint = sources.fingerprint();
-        match Loaded::new(&sources, now) {
-            Ok(loaded) => *self = loaded,
-            Err(error) => tracing::warn!("keeping the previous certificates: {error}"),
+        let duties = Duties { connects: true, ..Duties::default() };
+        let successor = self.material.successor(settings, |new| duties.check_change(&self.material, new, settings));
+        let refusal = successor.taken.and_then(|new| self.install(new).err()).or(successor.refusal);
+        if let Some(error) = refusal.as_ref().filter(|_| refusal != self.refusal) {
+            tracing::warn!("keeping the previous certificates: {error}");
         }
+        self.refusal = refusal;
     }
 }
 
@@ -71,9 +69,10 @@ impl ClientTls {
     pub fn new(settings: &Settings) -> Result<ClientTls, SettingError> {
         let mut warnings = Vec::new();
         let protocols = Protocols::new(settings, Side::Client, &mut warnings)?;
-        let sources = Sources::read(settings)?;
-        warnings.extend(sources.warning());
-        let loaded = Mutex::new(Loaded::new(&sources, Instant::now())?);
+        let material = Material::read(settings)?;
+        warnings.extend(material.keys.warning.clone());
+        let next_look = material.can_be_read_again().then(|| Instant::now() + LOOK_INTERVAL);
+        let loaded = Mutex::new(Loaded { trust: material.trust_for_peers()?, material, config: None, next_look, refusal: None });
         Ok(ClientTls { settings: settings.clone(), protocols, checks_name: checks_name(settings)?, warnings, loaded })
     }
 
@@ -91,6 +90,22 @@ impl ClientTls {
         Arc::clone(loaded.config.insert(config))
     }
 
+    /// Stops looking at the files, because a node changes them together with those of its listener.
+    /// If this client replaces another, it continues with the certificates of that one.
+    #[doc(hidden)]
+    pub fn leave_renewals_to_node(&self, predecessor: Option<&ClientTls>) -> Result<(), SettingError> {
+        self.loaded().next_look = None;
+        predecessor.map_or(Ok(()), |predecessor| self.install(predecessor.material()))
+    }
+
+    pub(super) fn material(&self) -> Material {
+        self.loaded().material.clone()
+    }
+
+    pub(super) fn install(&self, material: Material) -> Result<(), SettingError> {
+        self.loaded().install(material)
+    }
+
     pub(super) fn config_for_any_host(&self) -> Arc<ClientConfig> {
         self.build(&self.loaded(), false)
     }
@@ -102,13 +117,13 @@ impl ClientTls {
 
     /// Returns the cause of an error, as a clause that follows `host:port: `.
     pub fn explain(&self, error: &rustls::Error) -> String {
-        explain(error, Side::Client, &self.loaded().keys, &self.protocols)
+        explain(error, Side::Client, &self.loaded().material.keys.content, &self.protocols)
     }
 
     fn build(&self, loaded: &Loaded, checks_name: bool) -> Arc<ClientConfig> {
         let verifier = Arc::new(ServerVerifier { trust: Arc::clone(&loaded.trust), checks_name });
         let builder = self.protocols.builder(ClientConfig::builder_with_provider).dangerous().with_custom_certificate_verifier(verifier);
-        let mut config = builder.with_client_cert_resolver(loaded.keys.clone());
+        let mut config = builder.with_client_cert_resolver(loaded.material.keys.content.clone());
         // rustls keeps sessions by host alone, but each port of a host may be another broker.
         config.resumption = Resumption::disabled();
         Arc::new(config)
@@ -119,7 +134,7 @@ impl ClientTls {
     }
 }
 
-fn checks_name(settings: &Settings) -> Result<bool, SettingError> {
+pub(super) fn checks_name(settings: &Settings) -> Result<bool, SettingError> {
     const KEY: &str = "ssl.endpoint.identification.algorithm";
     match settings.raw(KEY).unwrap_or("https").to_lowercase().as_str() {
         "https" | "ldap" | "ldaps" => Ok(true),

@@ -21,6 +21,7 @@ pub(super) fn explain(error: &Error, side: Side, keys: &Keys, protocols: &Protoc
             alert @ (Alert::BadCertificate
             | Alert::CertificateRequired
             | Alert::CertificateExpired
+            | Alert::CertificateRevoked
             | Alert::CertificateUnknown
             | Alert::UnknownCA
             | Alert::UnsupportedCertificate),
@@ -40,7 +41,7 @@ pub(super) fn explain(error: &Error, side: Side, keys: &Keys, protocols: &Protoc
         Error::PeerIncompatible(NoCipherSuitesInCommon) => {
             format!("{peer} offers no usable cipher suite: compare ssl.cipher.suites on both sides")
         }
-        Error::PeerIncompatible(NoKxGroupsInCommon) => format!("{peer} offers neither X25519 nor P-256 for the key exchange"),
+        Error::PeerIncompatible(NoKxGroupsInCommon) => format!("{peer} offers no usable key exchange: use X25519, P-256 or P-384"),
         Error::PeerIncompatible(NoSignatureSchemesInCommon) => format!("{peer} does not accept the type of key that the keystore has"),
         Error::AlertReceived(Alert::HandshakeFailure | Alert::InsufficientSecurity) => {
             let or_else = if keys.0.is_empty() { ", or set ssl.keystore.location if it requires a client certificate" } else { "" };
@@ -71,6 +72,7 @@ fn likely_cause(alert: Alert, own: &Certificate, side: Side) -> String {
     match keys::problem(own, side) {
         Some(problem) => format!(", which {problem}"),
         None if alert == Alert::CertificateExpired => " as expired: check the clocks, and the dates of the authority".to_owned(),
+        None if alert == Alert::CertificateRevoked => ", which is revoked".to_owned(),
         None if side == Side::Client || alert == Alert::UnknownCA => format!(": check that its truststore has {}", own.issuer),
         None => format!(": check that its truststore has {}, and that it uses a host name from the certificate", own.issuer),
     }

@@ -3,8 +3,11 @@
 
 mod client;
 mod explain;
+mod fitness;
 mod in_memory;
 mod keys;
+mod link;
+mod material;
 mod protocols;
 mod server;
 mod sources;
@@ -12,6 +15,8 @@ mod verifier;
 
 pub use self::client::{ClientTls, server_name};
 pub use self::in_memory::handshake_in_memory;
+#[doc(hidden)]
+pub use self::link::{Link, Renewal};
 pub use self::server::{CertificateInfo, ServerTls};
 
 #[cfg(test)]

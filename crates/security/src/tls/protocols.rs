@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ConfigBuilder, ConfigSide, SupportedCipherSuite, SupportedProtocolVersion, WantsVerifier, WantsVersions};
 
+use crate::java_properties;
 use crate::provider::PROVIDER;
 use crate::settings::{SettingError, Settings};
 use crate::x509::certificate::Side;
@@ -39,7 +40,10 @@ pub(super) struct Protocols {
 impl Protocols {
     pub(super) fn new(settings: &Settings, side: Side, warnings: &mut Vec<String>) -> Result<Protocols, SettingError> {
         check_java_settings(settings, warnings)?;
-        let mut versions = select(settings, ENABLED_PROTOCOLS, &[&TLS12, &TLS13], version_name, warnings)?;
+        java_properties::check_for_tls()?;
+        let of_side = |[of_client, of_server]: [&'static str; 2]| if side == Side::Client { of_client } else { of_server };
+        let wanted = Wanted::of(settings, ENABLED_PROTOCOLS, of_side(java_properties::PROTOCOLS))?;
+        let mut versions = select(wanted, &[&TLS12, &TLS13], version_name, warnings)?;
         // In Java, `ssl.protocol` only chooses a client's default suites.
         if stops_at_tls12(settings)? && side == Side::Client && settings.list(CIPHER_SUITES).is_empty() {
             versions.retain(|version| **version == TLS12);
@@ -47,19 +51,26 @@ impl Protocols {
                 return Err(settings.error("ssl.protocol", format!("excludes TLSv1.3, the only version in {ENABLED_PROTOCOLS}")));
             }
         }
-        let mut cipher_suites = select(settings, CIPHER_SUITES, &PROVIDER.cipher_suites, suite_name, warnings)?;
+        let wanted = Wanted::of(settings, CIPHER_SUITES, of_side(java_properties::CIPHER_SUITES))?;
+        let mut cipher_suites = select(wanted, &PROVIDER.cipher_suites, suite_name, warnings)?;
         cipher_suites.retain(|suite| versions.contains(&suite.version()));
         versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
         if versions.is_empty() {
             return Err(settings.error(CIPHER_SUITES, format!("has no suite for the versions in {}", settings.name(ENABLED_PROTOCOLS))));
         }
-        // A rustls server chooses P-384 whenever both sides have it, which makes a handshake nine
-        // times as expensive. A TLS 1.2 client must offer it to get a P-384 certificate.
-        let kx_groups = match side {
-            Side::Server => vec![X25519, SECP256R1],
-            Side::Client => vec![X25519, SECP256R1, SECP384R1],
-        };
+        let groups = [X25519, SECP256R1, SECP384R1];
+        let kx_groups = select(Wanted::of_java(java_properties::NAMED_GROUPS)?, &groups, group_name, warnings)?;
         Ok(Protocols { provider: Arc::new(CryptoProvider { cipher_suites, kx_groups, ..PROVIDER.clone() }), versions })
+    }
+
+    /// Leaves out P-384 unless it is the only key exchange. A rustls server chooses it whenever
+    /// both sides have it, which makes a handshake nine times as expensive.
+    pub(super) fn with_cheap_groups(&self) -> Protocols {
+        let mut provider = CryptoProvider::clone(&self.provider);
+        if provider.kx_groups.iter().any(|group| group.name() != SECP384R1.name()) {
+            provider.kx_groups.retain(|group| group.name() != SECP384R1.name());
+        }
+        Protocols { provider: Arc::new(provider), versions: self.versions.clone() }
     }
 
     pub(super) fn builder<Config: ConfigSide>(
@@ -83,6 +94,10 @@ fn version_name(version: &SupportedProtocolVersion) -> String {
     if *version == TLS12 { "TLSv1.2" } else { "TLSv1.3" }.to_owned()
 }
 
+fn group_name(group: &dyn SupportedKxGroup) -> String {
+    group.name().as_str().unwrap_or_default().to_lowercase()
+}
+
 fn suite_name(suite: SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
@@ -96,24 +111,38 @@ fn stops_at_tls12(settings: &Settings) -> Result<bool, SettingError> {
     }
 }
 
-/// Returns the items that the list in `key` names, in its order, or all if the list is empty.
-fn select<T: Copy>(
-    settings: &Settings,
-    key: &str,
-    all: &[T],
-    name: fn(T) -> String,
-    warnings: &mut Vec<String>,
-) -> Result<Vec<T>, SettingError> {
+/// A list of names, and the property that has it.
+#[derive(Default)]
+struct Wanted<'a> {
+    property: String,
+    names: Vec<&'a str>,
+}
+
+impl<'a> Wanted<'a> {
+    /// Java's system property counts if Kafka's property is not set.
+    fn of(settings: &'a Settings, key: &str, of_java: &str) -> Result<Wanted<'a>, SettingError> {
+        let names = settings.list(key);
+        if names.is_empty() { Wanted::of_java(of_java) } else { Ok(Wanted { property: settings.name(key), names }) }
+    }
+
+    fn of_java(name: &str) -> Result<Wanted<'a>, SettingError> {
+        Ok(java_properties::get(name)?.map(|option| Wanted { property: option.to_string(), names: option.list() }).unwrap_or_default())
+    }
+}
+
+/// Returns the items that are wanted, in that order, or all if the list is empty.
+fn select<T: Copy>(wanted: Wanted<'_>, all: &[T], name: fn(T) -> String, warnings: &mut Vec<String>) -> Result<Vec<T>, SettingError> {
+    let Wanted { property, names } = wanted;
     let find = |wanted: &str| all.iter().copied().find(|item| name(*item).eq_ignore_ascii_case(wanted));
-    let selected: Vec<T> = settings.list(key).into_iter().filter_map(find).collect();
-    let skipped = settings.list(key).into_iter().filter(|wanted| find(wanted).is_none()).collect::<Vec<_>>().join(", ");
+    let selected: Vec<T> = names.iter().copied().filter_map(find).collect();
+    let skipped = names.into_iter().filter(|wanted| find(wanted).is_none()).collect::<Vec<_>>().join(", ");
     match (selected.is_empty(), skipped.is_empty()) {
         (true, true) => return Ok(all.to_vec()),
         (true, false) => {
             let known = all.iter().copied().map(name).collect::<Vec<_>>().join(", ");
-            return Err(settings.error(key, format!("ottla does not support {skipped}: choose from {known}")));
+            return Err(SettingError(format!("{property}: ottla does not support {skipped}: choose from {known}")));
         }
-        (false, false) => warnings.push(settings.error(key, format!("skipping {skipped}, which ottla does not support")).0),
+        (false, false) => warnings.push(format!("{property}: skipping {skipped}, which ottla does not support")),
         (false, true) => {}
     }
     Ok(selected)

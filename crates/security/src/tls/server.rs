@@ -11,14 +11,15 @@
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
+use rustls::{NamedGroup, ServerConfig};
 
 use super::explain::explain;
+use super::fitness::{Duties, MAPPING_RULES};
 use super::keys::{self, Keys};
+use super::material::Material;
 use super::protocols::Protocols;
-use super::sources::{Fingerprint, Sources, system_trust};
 use super::verifier::ClientVerifier;
 use crate::principal::Principal;
 use crate::security_protocol::SecurityProtocol;
@@ -26,12 +27,11 @@ use crate::settings::{SettingError, Settings};
 use crate::stores::Identity;
 use crate::x509::certificate::{Certificate, Side};
 use crate::x509::mapping_rules::MappingRules;
-use crate::x509::trust::Trust;
 
 /// A certificate that a listener uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateInfo {
-    /// `keystore` or `truststore`.
+    /// `keystore`, `truststore`, or `crl` for the revocation list of the authority `subject`.
     pub store: &'static str,
     pub subject: String,
     pub not_after_ms: i64,
@@ -60,27 +60,37 @@ enum ClientAuth {
 #[derive(Debug)]
 struct Loaded {
     config: Arc<ServerConfig>,
+    /// For clients that offer none of the usual key exchanges.
+    with_all_groups: Arc<ServerConfig>,
+    /// Those that a cipher suite can use.
     keys: Arc<Keys>,
-    truststore: Option<Arc<Trust>>,
-    fingerprint: Fingerprint,
+    material: Material,
     warnings: Vec<String>,
 }
 
 impl ServerTls {
     /// Reads the stores. `settings` come from [`Settings::of_listener`].
     pub fn new(settings: &Settings, protocol: SecurityProtocol) -> Result<ServerTls, SettingError> {
-        const RULES: &str = "ssl.principal.mapping.rules";
         let mut warnings = Vec::new();
         let protocols = Protocols::new(settings, Side::Server, &mut warnings)?;
         let client_auth = ClientAuth::new(settings, protocol, &mut warnings)?;
-        let rules = MappingRules::parse(settings.raw(RULES).unwrap_or("DEFAULT")).map_err(|problem| settings.error(RULES, problem))?;
-        let loaded = RwLock::new(Arc::new(Loaded::new(settings, &Sources::read(settings)?, &protocols, client_auth)?));
+        let rules = MappingRules::parse(settings.raw(MAPPING_RULES).unwrap_or("DEFAULT"));
+        let rules = rules.map_err(|problem| settings.error(MAPPING_RULES, problem))?;
+        let loaded = RwLock::new(Arc::new(Loaded::new(settings, Material::read(settings)?, &protocols, client_auth)?));
         Ok(ServerTls { protocols, client_auth, rules, warnings, loaded, reloading: Mutex::new(()) })
     }
 
     /// Returns the config for a new connection.
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded().config)
+    }
+
+    /// Returns the config for a client that offers these key exchanges.
+    pub(crate) fn config_for(&self, offered: Option<&[NamedGroup]>) -> Arc<ServerConfig> {
+        let loaded = self.loaded();
+        let usual = &loaded.config.crypto_provider().kx_groups;
+        let has_usual = offered.is_none_or(|offered| usual.iter().any(|group| offered.contains(&group.name())));
+        Arc::clone(if has_usual { &loaded.config } else { &loaded.with_all_groups })
     }
 
     /// Returns who a client is, given the certificates of its finished handshake.
@@ -99,8 +109,7 @@ impl ServerTls {
     pub fn reload(&self, settings: &Settings) -> Result<bool, SettingError> {
         let _reloading = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(new) = self.load_changes(settings)? else { return Ok(false) };
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
-        Ok(true)
+        self.install(new, settings).map(|()| true)
     }
 
     /// Returns one entry for each store and subject. If a store has a certificate and its renewal,
@@ -108,12 +117,16 @@ impl ServerTls {
     pub fn certificates(&self) -> Vec<CertificateInfo> {
         let loaded = self.loaded();
         let own = loaded.keys.0.iter().flat_map(|identity| &identity.chain).map(|certificate| ("keystore", certificate));
-        let trusted = loaded.truststore.iter().flat_map(|trust| &trust.certificates).map(|certificate| ("truststore", certificate));
-        let mut all: Vec<_> = own.chain(trusted).collect();
-        all.sort_by_key(|(store, certificate)| (*store, certificate.subject.text(), -certificate.not_after));
-        all.dedup_by_key(|(store, certificate)| (*store, certificate.subject.text()));
-        all.iter()
-            .map(|(store, it)| CertificateInfo { store, subject: it.subject.text().to_owned(), not_after_ms: it.not_after * 1000 })
+        let trust = loaded.material.trust.content.as_deref();
+        let trusted = trust.filter(|trust| trust.property.is_some()).into_iter().flat_map(|trust| &trust.certificates);
+        let trusted = trusted.map(|certificate| ("truststore", certificate));
+        let lists = trust.into_iter().flat_map(|trust| &trust.revocations.lists);
+        let lists = lists.filter_map(|list| Some(("crl", list.issuer.text(), list.next_update?)));
+        let mut all: Vec<_> = own.chain(trusted).map(|(store, it)| (store, it.subject.text(), it.not_after)).chain(lists).collect();
+        all.sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));
+        all.dedup_by_key(|(store, subject, _)| (*store, *subject));
+        all.into_iter()
+            .map(|(store, subject, end)| CertificateInfo { store, subject: subject.to_owned(), not_after_ms: end * 1000 })
             .collect()
     }
 
@@ -131,20 +144,39 @@ impl ServerTls {
         Arc::clone(&self.loaded.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn load_changes(&self, settings: &Settings) -> Result<Option<Loaded>, SettingError> {
-        let (old, sources) = (self.loaded(), Sources::read(settings)?);
-        if sources.fingerprint() == old.fingerprint {
-            return Ok(None);
-        }
-        let new = Loaded::new(settings, &sources, &self.protocols, self.client_auth)?;
-        check_same_names(settings, &old.keys, &new.keys)?;
+    fn load_changes(&self, settings: &Settings) -> Result<Option<Material>, SettingError> {
+        let (old, duties) = (self.material(), Duties { serves: true, ..Duties::default() });
+        old.successor(settings, |new| self.check_change(new, settings).and_then(|()| duties.check_change(&old, new, settings))).whole()
+    }
+
+    pub(super) fn material(&self) -> Material {
+        self.loaded().material.clone()
+    }
+
+    pub(super) fn asks_for_certificates(&self) -> bool {
+        self.client_auth != ClientAuth::None
+    }
+
+    /// Checks that this listener can change to `new` while it runs.
+    pub(super) fn check_change(&self, new: &Material, settings: &Settings) -> Result<(), SettingError> {
         let needs_restart = |change: &str| Err(SettingError(format!("cannot {change} a running listener: restart the node")));
-        match (&old.truststore, &new.truststore) {
-            (None, Some(_)) => needs_restart("add a truststore to"),
-            (Some(_), None) if self.client_auth != ClientAuth::None => needs_restart("remove the truststore of"),
-            _ => Ok(Some(new)),
+        match (self.loaded().material.has_truststore(), new.has_truststore()) {
+            (false, true) => needs_restart("add a truststore to"),
+            (true, false) if self.asks_for_certificates() => needs_restart("remove the truststore of"),
+            _ => Loaded::new(settings, new.clone(), &self.protocols, self.client_auth).map(drop),
         }
     }
+
+    pub(super) fn install(&self, new: Material, settings: &Settings) -> Result<(), SettingError> {
+        let loaded = Arc::new(Loaded::new(settings, new, &self.protocols, self.client_auth)?);
+        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        Ok(())
+    }
+}
+
+/// Returns whether a listener with these settings would ask its clients for certificates.
+pub(super) fn would_ask_for_certificates(settings: &Settings, protocol: SecurityProtocol) -> bool {
+    ClientAuth::new(settings, protocol, &mut Vec::new()).is_ok_and(|client_auth| client_auth != ClientAuth::None)
 }
 
 impl ClientAuth {
@@ -165,35 +197,40 @@ impl ClientAuth {
 }
 
 impl Loaded {
-    fn new(settings: &Settings, sources: &Sources<'_>, protocols: &Protocols, client_auth: ClientAuth) -> Result<Loaded, SettingError> {
-        let keys = Arc::new(usable_keys(settings, sources.identities()?, protocols)?);
-        let truststore = sources.truststore()?.map(Arc::new);
+    fn new(settings: &Settings, material: Material, protocols: &Protocols, client_auth: ClientAuth) -> Result<Loaded, SettingError> {
+        let keys = Arc::new(usable_keys(settings, material.keys.content.0.clone(), protocols)?);
         let refusal = |own: &Certificate| {
             Some(format!("clients will refuse the certificate {}, which {}", own.subject, keys::problem(own, Side::Server)?))
         };
         let refusals: Option<Vec<String>> = keys.0.iter().map(Identity::certificate).map(refusal).collect();
-        let mut warnings: Vec<String> = refusals.into_iter().flatten().chain(sources.warning()).collect();
+        let mut warnings: Vec<String> = refusals.into_iter().flatten().chain(material.keys.warning.clone()).collect();
 
-        let builder = protocols.builder(ServerConfig::builder_with_provider);
-        let builder = if client_auth == ClientAuth::None {
-            builder.with_no_client_auth()
-        } else {
-            let trust = truststore.clone().unwrap_or_else(|| {
+        let mut verifier = None;
+        if client_auth != ClientAuth::None {
+            if !material.has_truststore() {
                 warnings
                     .push("ssl.truststore.location is not set, so client certificates of all public authorities are accepted".to_owned());
-                Arc::new(system_trust())
-            });
-            builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(trust, client_auth == ClientAuth::Required)))
-        };
-        // Each config has its own sessions, so none from before a reload can resume.
-        let mut config = builder.with_cert_resolver(keys.clone());
-        config.ignore_client_order = true;
-        config.send_tls13_tickets = 1;
-        if client_auth != ClientAuth::None {
-            config.session_storage = Arc::new(NoServerSessionStorage {});
-            config.send_tls13_tickets = 0;
+            }
+            verifier = Some(Arc::new(ClientVerifier::new(material.trust_for_peers()?, client_auth == ClientAuth::Required)));
         }
-        Ok(Loaded { config: Arc::new(config), keys, truststore, fingerprint: sources.fingerprint(), warnings })
+        let build = |protocols: &Protocols| {
+            let builder = protocols.builder(ServerConfig::builder_with_provider);
+            let builder = match &verifier {
+                Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
+                None => builder.with_no_client_auth(),
+            };
+            // Each config has its own sessions, so none from before a reload can resume.
+            let mut config = builder.with_cert_resolver(keys.clone());
+            config.ignore_client_order = true;
+            config.send_tls13_tickets = 1;
+            if verifier.is_some() {
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+            }
+            Arc::new(config)
+        };
+        let (config, with_all_groups) = (build(&protocols.with_cheap_groups()), build(protocols));
+        Ok(Loaded { config, with_all_groups, keys, material, warnings })
     }
 }
 
@@ -209,26 +246,4 @@ fn usable_keys(settings: &Settings, mut identities: Vec<Identity>, protocols: &P
         return Err(settings.error("ssl.cipher.suites", "has no suite for the type of key in the keystore"));
     }
     Ok(Keys(identities))
-}
-
-/// Checks that each old certificate has a successor with its subject and its alternative names.
-fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), SettingError> {
-    const DN: &str = "ssl.allow.dn.changes";
-    const SAN: &str = "ssl.allow.san.changes";
-    let (allows_dn, allows_san) = (settings.boolean(DN, false)?, settings.boolean(SAN, false)?);
-    let refuse = |problem: String, key: &str| Err(SettingError(format!("the new keystore {problem}: that needs a restart, or {key}=true")));
-    if old.0.len() != new.0.len() && !(allows_dn && allows_san) {
-        return refuse(format!("changes the number of keys from {} to {}", old.0.len(), new.0.len()), if allows_dn { SAN } else { DN });
-    }
-    for old in old.0.iter().map(Identity::certificate) {
-        let lost_name =
-            |new: &Certificate| old.extensions.alternative_names.iter().find(|name| !new.extensions.alternative_names.contains(name));
-        let successors = new.0.iter().map(Identity::certificate).filter(|new| allows_dn || new.subject == old.subject);
-        match successors.map(lost_name).min_by_key(Option::is_some) {
-            None => return refuse(format!("is for {}, not for {}", new.0[0].certificate().subject, old.subject), DN),
-            Some(Some(lost)) if !allows_san => return refuse(format!("lacks the alternative name {}", lost.text()), SAN),
-            Some(_) => {}
-        }
-    }
-    Ok(())
 }

@@ -1,5 +1,5 @@
-//! Finds the keystore and the truststore that the properties name. Reading them is apart from
-//! decoding them, so that it is cheap to see whether anything has changed. Sources:
+//! Finds the keystore, the truststore and the revocation lists that the properties name. Reading is
+//! apart from decoding, so that it is cheap to see whether anything has changed. Sources:
 //! `DefaultSslEngineFactory.createKeystore` and `createTruststore`.
 //!
 //! Differs: a store's type need not match its content, and a password that a store does not need is
@@ -10,12 +10,15 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use ottla_wire::common::java_options::SystemProperty;
 use ottla_wire::common::text;
 use ring::digest::{Context, SHA256};
 
+use crate::java_properties;
 use crate::settings::{SettingError, Settings};
-use crate::stores::{Identity, Store, StoreError};
+use crate::stores::{self, Identity, Store, StoreError};
 use crate::x509::certificate::Certificate;
+use crate::x509::revocation::{self, RevocationList, Revocations};
 use crate::x509::trust::Trust;
 
 /// The properties of which one may be set. Kafka's come first, and the last two are librdkafka's.
@@ -27,10 +30,14 @@ const KEYSTORE_PASSWORD: &str = "ssl.keystore.password";
 const KEY_PASSWORD: &str = "ssl.key.password";
 const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
 
+/// The properties that [`Sources::of_keys`] and [`Sources::of_trust`] read.
+pub(super) const OF_KEYS: [&[&str]; 3] = [KEY, CHAIN, &[KEYSTORE_PASSWORD, KEY_PASSWORD]];
+pub(super) const OF_TRUST: [&[&str]; 2] = [TRUST, &[TRUSTSTORE_PASSWORD, revocation::PROPERTY]];
+
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// A hash of the stores and their passwords.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Fingerprint(Vec<u8>);
 
 impl std::fmt::Debug for Fingerprint {
@@ -39,12 +46,14 @@ impl std::fmt::Debug for Fingerprint {
     }
 }
 
-/// The bytes of the stores.
+/// The bytes of the keys, or of what is trusted.
 pub(super) struct Sources<'a> {
     settings: &'a Settings,
     key: Option<Source<'a>>,
     chain: Option<Source<'a>>,
     trust: Option<Source<'a>>,
+    lists: Option<Source<'a>>,
+    passwords: Vec<Option<&'a str>>,
 }
 
 /// A file, or the value of a property.
@@ -55,27 +64,37 @@ struct Source<'a> {
 }
 
 impl<'a> Sources<'a> {
-    pub(super) fn read(settings: &'a Settings) -> Result<Sources<'a>, SettingError> {
-        let (key, chain, trust) = (Source::read(settings, KEY)?, Source::read(settings, CHAIN)?, Source::read(settings, TRUST)?);
-        for (store, source) in [("keystore", &key), ("truststore", &trust)] {
-            let (kind, password) = (format!("ssl.{store}.type"), format!("ssl.{store}.password"));
-            if let Some(other) = settings.text(&kind).filter(|kind| !["JKS", "PKCS12", "PEM"].contains(&kind.to_uppercase().as_str())) {
-                return Err(settings.error(&kind, format!("{other} is not supported: use PEM, PKCS12 or JKS")));
-            }
-            if source.is_none() && settings.text(&password).is_some() {
-                return Err(SettingError(format!("{} is set, but ssl.{store}.location is not", settings.name(&password))));
-            }
-        }
+    pub(super) fn of_keys(settings: &'a Settings) -> Result<Sources<'a>, SettingError> {
+        let (key, chain) = (Source::read(settings, KEY)?, Source::read(settings, CHAIN)?);
+        check_type_and_password(settings, "keystore", key.is_some())?;
+        let passwords = vec![settings.text(KEYSTORE_PASSWORD), settings.text(KEY_PASSWORD)];
         match (&key, &chain) {
             (None, Some(chain)) => Err(settings.error(chain.property, "the certificate needs its private key: set ssl.keystore.key")),
             (Some(key), Some(chain)) if key.property == KEY[0] => Err(both_are_set(settings, key.property, chain.property)),
-            _ => Ok(Sources { settings, key, chain, trust }),
+            _ => Ok(Sources { settings, key, chain, trust: None, lists: None, passwords }),
         }
     }
 
+    /// As in Kafka, Java's truststore counts where the properties name none.
+    pub(super) fn of_trust(settings: &'a Settings) -> Result<Sources<'a>, SettingError> {
+        let mut trust = Source::read(settings, TRUST)?;
+        check_type_and_password(settings, "truststore", trust.is_some())?;
+        if let Some(option) = java_properties::get(java_properties::TRUSTSTORE)?.filter(|_| trust.is_none()) {
+            let path = option.value.as_str();
+            let bytes = read_file(Path::new(path)).map_err(|error| SettingError(format!("{option}: cannot read {path}: {error}")))?;
+            trust = Some(Source { property: java_properties::TRUSTSTORE, path: Some(path), bytes });
+        }
+        let lists = Source::read(settings, &[revocation::PROPERTY])?;
+        Ok(Sources { settings, key: None, chain: None, trust, lists, passwords: vec![settings.text(TRUSTSTORE_PASSWORD)] })
+    }
+
+    fn all(&self) -> [&Option<Source<'a>>; 4] {
+        [&self.key, &self.chain, &self.trust, &self.lists]
+    }
+
     pub(super) fn fingerprint(&self) -> Fingerprint {
-        let stores = [&self.key, &self.chain, &self.trust].map(|source| source.as_ref().map(|source| &source.bytes[..]));
-        let passwords = [KEYSTORE_PASSWORD, KEY_PASSWORD, TRUSTSTORE_PASSWORD].map(|key| self.settings.text(key).map(str::as_bytes));
+        let stores = self.all().map(|source| source.as_ref().map(|source| &source.bytes[..]));
+        let passwords = self.passwords.iter().map(|password| password.map(str::as_bytes));
         let mut hash = Context::new(&SHA256);
         for part in stores.into_iter().chain(passwords) {
             hash.update(&part.map_or(usize::MAX, <[u8]>::len).to_be_bytes());
@@ -84,11 +103,9 @@ impl<'a> Sources<'a> {
         Fingerprint(hash.finish().as_ref().to_vec())
     }
 
-    /// Returns whether there are files and all can be read again, which a pipe cannot.
-    pub(super) fn can_change(&self) -> bool {
-        let paths: Vec<_> =
-            [&self.key, &self.chain, &self.trust].into_iter().flatten().filter_map(|source| source.path).map(Path::new).collect();
-        !paths.is_empty() && paths.iter().all(|path| path.is_file() || path.is_dir())
+    /// Returns whether all files can be read again, which a pipe cannot.
+    pub(super) fn can_be_read_again(&self) -> bool {
+        self.all().into_iter().flatten().filter_map(|source| source.path).map(Path::new).all(|path| path.is_file() || path.is_dir())
     }
 
     /// Returns the keys of the keystore, or none if there is no keystore.
@@ -103,10 +120,32 @@ impl<'a> Sources<'a> {
         })
     }
 
+    /// Returns `None` if the system's authorities count, and there are no revocation lists.
     pub(super) fn truststore(&self) -> Result<Option<Trust>, SettingError> {
-        let Some(source) = &self.trust else { return Ok(None) };
-        let certificates = self.decode(source, TRUSTSTORE_PASSWORD, Store::certificates)?;
-        Ok(Some(Trust { certificates, property: Some(self.settings.name(source.property)) }))
+        let (certificates, property) = match (&self.trust, java_properties::get(java_properties::TRUSTSTORE)?) {
+            (Some(source), Some(option)) if source.property == java_properties::TRUSTSTORE => {
+                let password = java_properties::get(java_properties::TRUSTSTORE_PASSWORD)?.map(|password| password.value.as_str());
+                let certificates = Store::read(&source.bytes, password).and_then(Store::certificates);
+                (certificates.map_err(|error| SettingError(format!("{option}: {} {error}", option.value)))?, Some(option.to_string()))
+            }
+            (Some(source), _) => {
+                (self.decode(source, TRUSTSTORE_PASSWORD, Store::certificates)?, Some(self.settings.name(source.property)))
+            }
+            (None, _) if self.lists.is_some() => (system_trust().certificates, None),
+            (None, _) => return Ok(None),
+        };
+        let revocations = Revocations { lists: self.revocation_lists()?, cover_authorities: demand_for_lists()?.is_some() };
+        Ok(Some(Trust { certificates, property, revocations }))
+    }
+
+    fn revocation_lists(&self) -> Result<Vec<RevocationList>, SettingError> {
+        let Some(source) = &self.lists else { return Ok(Vec::new()) };
+        let lists = match stores::revocation_lists(&source.bytes) {
+            Ok(lists) if lists.is_empty() => Err("has no revocation list".to_owned()),
+            Ok(lists) => lists.iter().map(|der| RevocationList::parse(der)).collect(),
+            Err(error) => Err(error.to_string()),
+        };
+        lists.map_err(|problem| self.settings.error(source.property, format!("{} {problem}", source.path.unwrap_or_default())))
     }
 
     /// Returns a warning if every user of the machine may read the file with the key.
@@ -161,7 +200,28 @@ impl<'a> Source<'a> {
 /// Returns the authorities that the operating system trusts.
 pub(super) fn system_trust() -> Trust {
     let certificates = rustls_native_certs::load_native_certs().certs;
-    Trust { certificates: certificates.iter().filter_map(|der| Certificate::parse(der)).collect(), property: None }
+    Trust {
+        certificates: certificates.iter().filter_map(|der| Certificate::parse(der)).collect(),
+        property: None,
+        revocations: Revocations::default(),
+    }
+}
+
+/// Returns the option of Java that asks for a check of revocation.
+pub(super) fn demand_for_lists() -> Result<Option<&'static SystemProperty>, SettingError> {
+    let options = java_properties::all()?;
+    Ok(java_properties::REVOCATION.into_iter().filter_map(|name| options.get(name)).find(|option| option.is_true()))
+}
+
+fn check_type_and_password(settings: &Settings, store: &str, is_set: bool) -> Result<(), SettingError> {
+    let (kind, password) = (format!("ssl.{store}.type"), format!("ssl.{store}.password"));
+    if let Some(other) = settings.text(&kind).filter(|kind| !["JKS", "PKCS12", "PEM"].contains(&kind.to_uppercase().as_str())) {
+        return Err(settings.error(&kind, format!("{other} is not supported: use PEM, PKCS12 or JKS")));
+    }
+    if !is_set && settings.text(&password).is_some() {
+        return Err(SettingError(format!("{} is set, but ssl.{store}.location is not", settings.name(&password))));
+    }
+    Ok(())
 }
 
 fn both_are_set(settings: &Settings, one: &str, other: &str) -> SettingError {

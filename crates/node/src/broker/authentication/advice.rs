@@ -54,9 +54,14 @@ pub(super) fn expiring_certificates(gate: &Gate, now_ms: i64) -> Vec<String> {
         let when = match certificate.not_after_ms.saturating_sub(now_ms).div_euclid(DAY_MS) {
             ..0 => "has expired".to_owned(),
             0 => "expires within a day".to_owned(),
+            // Many authorities make a new list every week.
+            _ if certificate.store == "crl" => return None,
             days @ 1..NOTICE_DAYS => format!("expires within {} days", days + 1),
             NOTICE_DAYS.. => return None,
         };
+        if certificate.store == "crl" {
+            return Some(format!("listener {}: the revocation list of \"{}\" {when}", gate.listener, certificate.subject));
+        }
         Some(format!("listener {}: the certificate \"{}\" in its {} {when}", gate.listener, certificate.subject, certificate.store))
     });
     warnings.collect()

@@ -1,7 +1,8 @@
 //! Follows changes of keys and certificates while the node runs. Sources: `SslFactory`,
 //! `DynamicListenerConfig`.
 //!
-//! Invariant: a listener keeps its certificate until a new one is whole and valid.
+//! Invariant: a node keeps its certificates until new ones work in both directions. The start, a
+//! replaced file and AlterConfigs all ask the same [`Link`].
 //!
 //! Differs: Kafka reads a file again only after AlterConfigs, and never for a controller's listener.
 //! Here every listener looks at its files every few seconds.
@@ -12,11 +13,12 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
-use super::{Authentication, Gate, advice, outgoing};
+use super::{Authentication, Gate, advice};
 use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
+use crate::broker::net::ports::is_wildcard;
 use crate::common::clock::Clock;
 use crate::security::settings::SettingError;
-use crate::security::tls::{self, ServerTls};
+use crate::security::tls::{Link, ServerTls};
 
 /// How often the files of keys and certificates are read.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,7 +29,7 @@ impl Authentication {
         let mut logged = BTreeSet::new();
         loop {
             let config = configs.current();
-            if !self.gates().is_empty() {
+            if !self.gates().is_empty() || !self.outgoing.with_tls().is_empty() {
                 let (this, config, now_ms) = (Arc::clone(&self), Arc::clone(&config), clock.now_ms());
                 let warnings = tokio::task::spawn_blocking(move || this.reload(&config, now_ms)).await.unwrap_or_default();
                 warnings.difference(&logged).for_each(|warning| warn!("{warning}"));
@@ -43,17 +45,46 @@ impl Authentication {
 
     /// Returns all warnings that hold afterwards.
     fn reload(&self, config: &Arc<BrokerConfig>, now_ms: i64) -> BTreeSet<String> {
-        let (settings, mut warnings) = (config.settings(), BTreeSet::new());
-        for gate in self.gates() {
-            match gate.tls.as_ref().map(|tls| tls.reload(&settings.of_listener(&gate.listener))) {
-                Some(Ok(true)) => info!("listener {} uses its new certificates", gate.listener),
-                Some(Err(error)) => drop(warnings.insert(format!("listener {} keeps its certificates: {error}", gate.listener))),
-                Some(Ok(false)) | None => {}
-            }
-            warnings.extend(advice::expiring_certificates(&gate, now_ms));
-        }
         self.outgoing.follow(config);
+        let mut warnings = BTreeSet::new();
+        self.for_each_link(config, |listener, link| {
+            let renewal = link.renew();
+            if renewal.has_changed {
+                info!("listener {listener} uses its new certificates");
+            }
+            warnings.extend(renewal.refusal.map(|error| format!("listener {listener} keeps its certificates: {error}")));
+        });
+        warnings.extend(self.gates().iter().flat_map(|gate| advice::expiring_certificates(gate, now_ms)));
         warnings
+    }
+
+    /// Checks that nodes with the same certificates would accept this one.
+    pub(super) fn check_certificates(&self, config: &BrokerConfig) -> Result<(), SettingError> {
+        let mut errors = Vec::new();
+        self.for_each_link(config, |listener, link| match link.check_start() {
+            Ok(Some(warning)) if config.roles_are_given() => warn!("listener {listener}: {warning}"),
+            Ok(_) => {}
+            Err(error) => errors.push(SettingError(format!("listener {listener}: {error}"))),
+        });
+        errors.into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// Visits every listener for which the node has certificates, in either direction.
+    fn for_each_link(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
+        let (gates, outgoing, settings) = (self.gates(), self.outgoing.with_tls(), config.settings());
+        let open = gates.iter().filter(|gate| gate.tls.is_some()).map(|gate| &gate.listener);
+        for listener in open.chain(outgoing.keys()).collect::<BTreeSet<_>>() {
+            let link = Link {
+                settings: settings.of_listener(listener),
+                protocol: config.security_protocol(listener),
+                incoming: gates.iter().find(|gate| gate.listener == *listener).and_then(|gate| gate.tls.as_ref()),
+                outgoing: outgoing.get(listener).and_then(|credentials| credentials.tls()),
+                is_between_nodes: (config.is_broker() && *listener == config.inter_broker_listener_name)
+                    || config.controller_listener_names.first() == Some(listener),
+                hosts: advertised_hosts(config, listener),
+            };
+            visit(listener, link);
+        }
     }
 
     fn open_gate(&self, listener: &str) -> Option<Arc<Gate>> {
@@ -79,28 +110,15 @@ impl Authentication {
         }
         Ok(())
     }
+}
 
-    /// Checks that a listener can use the keys in `new`.
-    fn validate_keys(&self, endpoint: &Endpoint, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), SettingError> {
-        let settings = new.settings().of_listener(&endpoint.listener);
-        let renewed = ServerTls::new(&settings, endpoint.security_protocol)?;
-        let gate = self.open_gate(&endpoint.listener);
-        let Some(current) = gate.as_ref().and_then(|gate| gate.tls.as_ref()) else { return Ok(()) };
-        current.validate(&settings)?;
-        if endpoint.listener != new.inter_broker_listener_name {
-            return Ok(());
-        }
-        // The brokers change their keys one after the other, so old and new must accept each other.
-        let accepts = |client: &BrokerConfig, server: &ServerTls| match outgoing::to_brokers(client)?.tls() {
-            Some(client) => tls::handshake_in_memory(client, server).map(drop).map_err(SettingError),
-            None => Ok(()),
-        };
-        if accepts(old, current).is_err() {
-            return Ok(());
-        }
-        let both_ways = accepts(old, &renewed).and_then(|()| accepts(new, current));
-        both_ways.map_err(|error| SettingError(format!("other brokers could no longer connect: {error}")))
-    }
+fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
+    let advertised = config.advertised_listeners.iter().chain(&config.advertised_controller_listeners);
+    let advertised = advertised.filter(|endpoint| endpoint.listener == listener).filter_map(|endpoint| endpoint.host.as_deref());
+    let is_of_quorum = config.controller_listener_names.first().is_some_and(|first| first == listener);
+    let as_voter = config.quorum_voters().filter(|(id, _)| is_of_quorum && *id == config.node_id);
+    let as_voter = as_voter.filter_map(|(_, address)| address.rsplit_once(':')).map(|(host, _)| host.trim_matches(['[', ']']));
+    advertised.chain(as_voter).filter(|host| !host.is_empty() && !is_wildcard(host)).map(str::to_owned).collect()
 }
 
 impl Reconfigurable for Authentication {
@@ -108,11 +126,22 @@ impl Reconfigurable for Authentication {
         self.validate_fixed_settings(old, new)?;
         // Setting the same path again is Kafka's way to ask for a reload.
         self.reload_wanted.notify_one();
-        let changes_keys = new.differences(old).any(|name| name.contains("ssl."));
-        let is_affected =
-            |endpoint: &&Endpoint| endpoint.security_protocol.uses_tls() && (changes_keys || !old.listeners.contains(endpoint));
-        new.listeners.iter().filter(is_affected).try_for_each(|endpoint| {
-            self.validate_keys(endpoint, old, new).map_err(|error| format!("listener {}: {error}", endpoint.listener))
-        })
+        let refuse = |listener: &str, error: SettingError| format!("listener {listener}: {error}");
+        let is_changed = |listener: &str| {
+            let prefix = format!("listener.name.{}.ssl.", listener.to_lowercase());
+            new.differences(old).any(|name| name.starts_with("ssl.") || name.starts_with(&prefix))
+        };
+        for endpoint @ Endpoint { listener, security_protocol, .. } in &new.listeners {
+            if security_protocol.uses_tls() && (is_changed(listener) || !old.listeners.contains(endpoint)) {
+                ServerTls::new(&new.settings().of_listener(listener), *security_protocol).map_err(|error| refuse(listener, error))?;
+            }
+        }
+        let mut verdict = Ok(());
+        self.for_each_link(new, |listener, link| {
+            if verdict.is_ok() && is_changed(listener) {
+                verdict = link.validate().map_err(|error| refuse(listener, error));
+            }
+        });
+        verdict
     }
 }

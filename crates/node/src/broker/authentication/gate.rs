@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use crate::broker::config::{BrokerConfig, Endpoint, SecurityProtocol, connections_max_idle};
+use crate::broker::config::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, connections_max_idle};
 use crate::security::sasl::SaslServer;
 use crate::security::settings::{SettingError, Settings};
 use crate::security::tls::ServerTls;
 
-/// How long a client has for its TLS handshake and its first login together.
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+const DEFAULT_FIRST_MESSAGE_MS: NonZero<u32> = NonZero::new(10_000).expect("it is not 0");
 
 const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
@@ -35,7 +34,11 @@ pub(crate) struct Gate {
     pub(crate) protocol: SecurityProtocol,
     pub(crate) tls: Option<ServerTls>,
     pub(crate) sasl: Option<SaslServer>,
+    /// How long a client has for its first message.
     pub(crate) time_limit: Duration,
+    /// `connections.max.idle.ms`, which limits each further step. A Java consumer takes only one
+    /// step in each poll.
+    pub(crate) step_limit: Duration,
     /// `connection.failed.authentication.delay.ms`.
     pub(crate) failure_delay: Duration,
     /// `sasl.server.max.receive.size`.
@@ -57,8 +60,10 @@ impl Gate {
         let sasl = if protocol.uses_sasl() { Some(SaslServer::new(&settings, &listener).await?) } else { None };
         let max_session_ms = |mechanism| Ok((mechanism, settings.of_mechanism(mechanism).number("connections.max.reauth.ms", 0)?));
         let number = |key: &str| settings.number(key, config.long(key));
+        let first_message_ms = settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_MS)?;
         Ok(Gate {
-            time_limit: TIME_LIMIT.min(connections_max_idle(config)),
+            time_limit: Duration::from_millis(first_message_ms.get().into()).min(connections_max_idle(config)),
+            step_limit: connections_max_idle(config),
             failure_delay: Duration::from_millis(u64::try_from(number("connection.failed.authentication.delay.ms")?).unwrap_or(0)),
             max_login_bytes: i32::try_from(number("sasl.server.max.receive.size")?).unwrap_or(i32::MAX),
             max_session_ms: sasl.iter().flat_map(SaslServer::mechanisms).map(max_session_ms).collect::<Result<_, SettingError>>()?,

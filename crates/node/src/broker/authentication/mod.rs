@@ -47,8 +47,9 @@ impl Authentication {
     /// could not connect to other nodes with them.
     pub(crate) fn load(&self, config: &Arc<BrokerConfig>, users: ScramImage) -> Result<(), SettingError> {
         self.stored_users.get_or_init(|| users);
-        self.outgoing.follow(config);
-        self.outgoing.check()
+        self.outgoing.start(config);
+        self.outgoing.check()?;
+        self.check_certificates(config)
     }
 
     /// Returns a gate for a listener that is about to open, or `None` if it is PLAINTEXT.

@@ -1,6 +1,9 @@
 //! The credentials with which this node connects to other nodes. They come from the settings of the
 //! listener that it connects to. Sources: `NetworkUtils.buildNetworkClient`, `KafkaRaftManager`.
+//!
+//! Invariant: once the node has started, only `changes` gives them new certificates.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::watch;
@@ -23,11 +26,8 @@ pub(crate) struct Outgoing {
 
 impl Outgoing {
     pub(super) fn new(config: &Arc<BrokerConfig>) -> Outgoing {
-        Outgoing {
-            brokers: watch::Sender::new(to_brokers(config)),
-            controllers: watch::Sender::new(to_controllers(config)),
-            config: Mutex::new(Arc::clone(config)),
-        }
+        let [brokers, controllers] = targets(config).map(|target| watch::Sender::new(load(config, target, None)));
+        Outgoing { brokers, controllers, config: Mutex::new(Arc::clone(config)) }
     }
 
     pub(crate) fn to_brokers(&self) -> NodeCredentials {
@@ -43,31 +43,56 @@ impl Outgoing {
         [&self.brokers, &self.controllers].into_iter().try_for_each(|loaded| loaded.borrow().clone().map(drop))
     }
 
-    /// Reads the credentials again if their settings have changed. Those that cannot be read stay
-    /// as they were.
+    /// Returns the credentials that have TLS, by the listener that they are for.
+    pub(super) fn with_tls(&self) -> BTreeMap<String, Credentials> {
+        let config = Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner));
+        let all = targets(&config).into_iter().zip([&self.brokers, &self.controllers]);
+        let loaded = all.filter_map(|((listener, _), loaded)| Some((listener?.clone(), loaded.borrow().clone().ok()?)));
+        loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect()
+    }
+
+    /// Takes the configs with which the node starts, and the certificates that they name.
+    pub(super) fn start(&self, config: &Arc<BrokerConfig>) {
+        self.replace(config, false);
+    }
+
+    /// Reads the credentials again if their settings have changed, but keeps their certificates.
     pub(super) fn follow(&self, config: &Arc<BrokerConfig>) {
+        self.replace(config, true);
+    }
+
+    /// Credentials that cannot be read stay as they were.
+    fn replace(&self, config: &Arc<BrokerConfig>, keeps_certificates: bool) {
         let old = std::mem::replace(&mut *self.config.lock().unwrap_or_else(PoisonError::into_inner), Arc::clone(config));
         if !config.differences(&old).any(|name| name.contains("ssl.") || name.contains("sasl.")) {
             return;
         }
-        for (current, loaded) in [(&self.brokers, to_brokers(config)), (&self.controllers, to_controllers(config))] {
-            match loaded {
-                Err(error) if current.borrow().is_ok() => tracing::warn!("this node keeps its credentials for other nodes: {error}"),
+        for (current, target) in [&self.brokers, &self.controllers].into_iter().zip(targets(config)) {
+            let predecessor = current.borrow().clone().ok();
+            match load(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
+                Err(error) if predecessor.is_some() => tracing::warn!("this node keeps its credentials for other nodes: {error}"),
                 loaded => drop(current.send_replace(loaded)),
             }
         }
     }
 }
 
-pub(super) fn to_brokers(config: &BrokerConfig) -> Loaded {
-    load(config, config.is_broker().then_some(&config.inter_broker_listener_name), "sasl.mechanism.inter.broker.protocol")
+/// A listener of other nodes, and the config that names the mechanism for it.
+type Target<'a> = (Option<&'a String>, &'static str);
+
+/// Returns the listener of brokers, and that of controllers.
+fn targets(config: &BrokerConfig) -> [Target<'_>; 2] {
+    [
+        (config.is_broker().then_some(&config.inter_broker_listener_name), "sasl.mechanism.inter.broker.protocol"),
+        (config.controller_listener_names.first(), "sasl.mechanism.controller.protocol"),
+    ]
 }
 
-fn to_controllers(config: &BrokerConfig) -> Loaded {
-    load(config, config.controller_listener_names.first(), "sasl.mechanism.controller.protocol")
-}
-
-fn load(config: &BrokerConfig, listener: Option<&String>, mechanism_key: &str) -> Loaded {
+fn load(config: &BrokerConfig, (listener, mechanism_key): Target<'_>, predecessor: Option<&Credentials>) -> Loaded {
     let Some(listener) = listener else { return Ok(Credentials::default()) };
-    Credentials::of_node(config.security_protocol(listener), &config.settings(), listener, mechanism_key)
+    let credentials = Credentials::of_node(config.security_protocol(listener), &config.settings(), listener, mechanism_key)?;
+    if let Some(tls) = credentials.tls() {
+        tls.leave_renewals_to_node(predecessor.and_then(Credentials::tls))?;
+    }
+    Ok(credentials)
 }

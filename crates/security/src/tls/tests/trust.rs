@@ -59,7 +59,7 @@ fn add_critical_extension(it: &mut CertificateParams) {
 }
 
 fn signer(keystore: &str) -> CertifiedKey {
-    CertifiedKey::clone(&Sources::read(&settings(&[keystore])).unwrap().identities().unwrap()[0].signer)
+    CertifiedKey::clone(&Sources::of_keys(&settings(&[keystore])).unwrap().identities().unwrap()[0].signer)
 }
 
 /// Checks that both a client and a server refuse a peer that presents `key`, whatever they ask for.
@@ -169,7 +169,7 @@ fn a_certificate_is_useless_without_its_key() {
 
 #[test]
 fn a_changed_byte_makes_a_certificate_invalid() {
-    let trust = Sources::read(&settings(&[TRUSTSTORE])).unwrap().truststore().unwrap().unwrap();
+    let trust = Sources::of_trust(&settings(&[TRUSTSTORE])).unwrap().truststore().unwrap().unwrap();
     let is_valid = |der: &[u8]| trust.verify(der, &[], Side::Client, None, UnixTime::now()).is_ok();
     let der = signer(KEYSTORE).cert[0].to_vec();
     assert!(is_valid(&der));

@@ -1,0 +1,99 @@
+//! The two directions in which a node uses the certificates of one listener: it accepts connections
+//! on the listener, and it connects to the same listener of other nodes.
+//!
+//! Invariant: both directions change together, to files that were read once and checked for both.
+
+use super::client::{ClientTls, checks_name};
+use super::fitness::{self, Duties};
+use super::material::{Material, Successor};
+use super::server::{ServerTls, would_ask_for_certificates};
+use crate::security_protocol::SecurityProtocol;
+use crate::settings::{SettingError, Settings};
+
+pub struct Link<'a> {
+    /// The current properties, as the listener sees them.
+    pub settings: Settings,
+    pub protocol: SecurityProtocol,
+    /// `None` if the node does not have the listener, as a broker lacks that of the controllers.
+    pub incoming: Option<&'a ServerTls>,
+    pub outgoing: Option<&'a ClientTls>,
+    pub is_between_nodes: bool,
+    /// The names under which the listener is advertised.
+    pub hosts: Vec<String>,
+}
+
+/// What [`Link::renew`] has done. It may have taken the truststore and refused the keys, or the
+/// reverse.
+pub struct Renewal {
+    pub has_changed: bool,
+    pub refusal: Option<SettingError>,
+}
+
+impl Link<'_> {
+    /// Checks that other nodes with the same files would accept this one. Returns a warning if they
+    /// would refuse its host name, because they may be set not to check it.
+    pub fn check_start(&self) -> Result<Option<String>, SettingError> {
+        let Some(own) = self.material().filter(|_| self.is_between_nodes) else { return Ok(None) };
+        let duties = Duties { connects: self.asks_for_certificates(), ..self.duties() };
+        duties.check_start(&own)?;
+        let is_refused = duties.serves && !duties.hosts.iter().any(|host| fitness::is_for(&own.keys.content, host));
+        Ok(duties
+            .hosts
+            .first()
+            .filter(|_| is_refused)
+            .map(|host| format!("other nodes will refuse the certificate, which is not for {host}")))
+    }
+
+    /// Checks that [`Link::renew`] would take all that has changed.
+    pub fn validate(&self) -> Result<(), SettingError> {
+        self.successor().whole().map(drop)
+    }
+
+    /// Reads the files again, and uses for new connections what has changed and works.
+    pub fn renew(&self) -> Renewal {
+        let Successor { taken, refusal } = self.successor();
+        let has_changed = taken.is_some();
+        match self.install(taken) {
+            Ok(()) => Renewal { has_changed, refusal },
+            Err(error) => Renewal { has_changed: false, refusal: Some(error) },
+        }
+    }
+
+    fn install(&self, taken: Option<Material>) -> Result<(), SettingError> {
+        if let Some((incoming, new)) = self.incoming.zip(taken.clone()) {
+            incoming.install(new, &self.settings)?;
+        }
+        // At the start the two directions read the files one after the other, so they may differ.
+        let Some((outgoing, new)) = self.outgoing.zip(taken.or_else(|| self.material())) else { return Ok(()) };
+        let old = outgoing.material();
+        if old.has_keys_of(&new) && old.has_trust_of(&new) { Ok(()) } else { outgoing.install(new) }
+    }
+
+    fn successor(&self) -> Successor {
+        let Some(old) = self.material() else { return Successor::default() };
+        old.successor(&self.settings, |new| {
+            self.incoming.map_or(Ok(()), |incoming| incoming.check_change(new, &self.settings))?;
+            self.duties().check_change(&old, new, &self.settings)
+        })
+    }
+
+    fn material(&self) -> Option<Material> {
+        self.incoming.map(ServerTls::material).or_else(|| self.outgoing.map(ClientTls::material))
+    }
+
+    fn asks_for_certificates(&self) -> bool {
+        self.incoming.map_or_else(|| would_ask_for_certificates(&self.settings, self.protocol), ServerTls::asks_for_certificates)
+    }
+
+    fn duties(&self) -> Duties<'_> {
+        // A broker's properties need not say whether the controllers ask for certificates.
+        let connects = self.is_between_nodes && self.incoming.is_none_or(ServerTls::asks_for_certificates);
+        Duties {
+            serves: self.incoming.is_some(),
+            connects,
+            is_between_nodes: self.is_between_nodes,
+            is_known_by_subject: connects && !self.protocol.uses_sasl(),
+            hosts: if checks_name(&self.settings).unwrap_or(true) { &self.hosts[..] } else { &[] },
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The keys of one side and what it trusts, and how to find their successors.
+//!
+//! Invariant: the two halves change independently if they cannot change together. So a bad key
+//! never holds up a revocation, and a bad list never holds up a renewed key.
+
+use std::sync::Arc;
+
+use super::keys::Keys;
+use super::sources::{self, Fingerprint, Sources, system_trust};
+use crate::settings::{SettingError, Settings};
+use crate::x509::revocation;
+use crate::x509::trust::Trust;
+
+#[derive(Clone, Debug)]
+pub(super) struct Material {
+    pub(super) keys: Half<Arc<Keys>>,
+    /// `None` stands for the system's authorities, which are loaded only where they are needed.
+    pub(super) trust: Half<Option<Arc<Trust>>>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Half<T> {
+    pub(super) content: T,
+    pub(super) warning: Option<String>,
+    fingerprint: Fingerprint,
+    can_be_read_again: bool,
+}
+
+/// The outcome of a look at the files. One half may be taken while the other is refused.
+#[derive(Default)]
+pub(super) struct Successor {
+    pub(super) taken: Option<Material>,
+    pub(super) refusal: Option<SettingError>,
+}
+
+/// How one half is read.
+struct Reader<T> {
+    properties: &'static [&'static [&'static str]],
+    read: fn(&Settings) -> Result<Sources<'_>, SettingError>,
+    decode: fn(&Sources<'_>) -> Result<T, SettingError>,
+}
+
+const KEYS: Reader<Arc<Keys>> = Reader {
+    properties: &sources::OF_KEYS,
+    read: |settings| Sources::of_keys(settings),
+    decode: |sources| Ok(Arc::new(Keys(sources.identities()?))),
+};
+const TRUST: Reader<Option<Arc<Trust>>> = Reader {
+    properties: &sources::OF_TRUST,
+    read: |settings| Sources::of_trust(settings),
+    decode: |sources| Ok(sources.truststore()?.map(Arc::new)),
+};
+
+impl<T> Reader<T> {
+    fn half(&self, sources: &Sources<'_>) -> Result<Half<T>, SettingError> {
+        let (fingerprint, can_be_read_again) = (sources.fingerprint(), sources.can_be_read_again());
+        Ok(Half { content: (self.decode)(sources)?, warning: sources.warning(), fingerprint, can_be_read_again })
+    }
+
+    fn changed(&self, old: &Half<T>, settings: &Settings) -> Result<Option<Half<T>>, SettingError> {
+        let settings = settings.resolved_again(&self.properties.concat())?;
+        let sources = (self.read)(&settings)?;
+        (sources.fingerprint() != old.fingerprint).then(|| self.half(&sources)).transpose()
+    }
+}
+
+impl Material {
+    pub(super) fn read(settings: &Settings) -> Result<Material, SettingError> {
+        let (keys, trust) = (Sources::of_keys(settings)?, Sources::of_trust(settings)?);
+        Ok(Material { keys: KEYS.half(&keys)?, trust: TRUST.half(&trust)? })
+    }
+
+    /// Returns what a side trusts that checks its peers.
+    pub(super) fn trust_for_peers(&self) -> Result<Arc<Trust>, SettingError> {
+        let trust = self.trust.content.clone().unwrap_or_else(|| Arc::new(system_trust()));
+        match sources::demand_for_lists()? {
+            Some(option) if trust.revocations.lists.is_empty() => Err(SettingError(format!(
+                "{option} asks for revocation lists, which ottla does not download: put them into a file and set {}",
+                revocation::PROPERTY
+            ))),
+            _ => Ok(trust),
+        }
+    }
+
+    pub(super) fn has_truststore(&self) -> bool {
+        self.trust.content.as_ref().is_some_and(|trust| trust.property.is_some())
+    }
+
+    pub(super) fn can_be_read_again(&self) -> bool {
+        self.keys.can_be_read_again && self.trust.can_be_read_again
+    }
+
+    pub(super) fn has_keys_of(&self, other: &Material) -> bool {
+        self.keys.fingerprint == other.keys.fingerprint
+    }
+
+    pub(super) fn has_trust_of(&self, other: &Material) -> bool {
+        self.trust.fingerprint == other.trust.fingerprint
+    }
+
+    /// Reads the files again, and returns as much of their change as `check` accepts.
+    pub(super) fn successor(&self, settings: &Settings, check: impl Fn(&Material) -> Result<(), SettingError>) -> Successor {
+        let (keys, trust) = (KEYS.changed(&self.keys, settings), TRUST.changed(&self.trust, settings));
+        let mut refusal = keys.as_ref().err().or(trust.as_ref().err()).cloned();
+        let (keys, trust) = (keys.ok().flatten(), trust.ok().flatten());
+        let candidates = [
+            keys.clone().zip(trust.clone()).map(|(keys, trust)| Material { keys, trust }),
+            trust.map(|trust| Material { trust, ..self.clone() }),
+            keys.map(|keys| Material { keys, ..self.clone() }),
+        ];
+        for candidate in candidates.into_iter().flatten() {
+            match check(&candidate) {
+                Ok(()) => return Successor { taken: Some(candidate), refusal },
+                Err(error) => refusal = refusal.or(Some(error)),
+            }
+        }
+        Successor { taken: None, refusal }
+    }
+}
+
+impl Successor {
+    /// Returns the change only if nothing of it is refused.
+    pub(super) fn whole(self) -> Result<Option<Material>, SettingError> {
+        self.refusal.map_or(Ok(self.taken), Err)
+    }
+}

@@ -1,0 +1,170 @@
+//! A running node takes new certificates only when they work in both directions, however they come.
+
+use std::path::Path;
+
+use super::*;
+
+const PAST: Validity = Validity { from_ms: 1_577_836_800_000, to_ms: 1_580_000_000_000 };
+const FUTURE: Validity = Validity { from_ms: 7_258_118_400_000, to_ms: 7_260_000_000_000 };
+const BETWEEN_NODES: &str = "inter.broker.listener.name=SSL\nssl.client.auth=required";
+const PROVIDER: &str = "config.providers=dir\nconfig.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+const DAYS_LEFT: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
+
+/// Keystores with which other nodes could not work, each with a part of the reason.
+fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
+    let (hosts, valid) = (["127.0.0.1"], Validity::days(200));
+    let issue = |subject, hosts: &[&str], validity| authority.issue(subject, hosts, validity).expect("issued").keystore();
+    vec![
+        (issue("CN=broker", &hosts, PAST), "expired on 2020"),
+        (issue("CN=broker", &hosts, FUTURE), "is not valid before 2200"),
+        (issue("CN=other", &hosts, valid), "is for \"CN=other\""),
+        (issue("CN=broker", &["elsewhere"], valid), "lacks the alternative name"),
+        (server_certificate(&new_authority("CN=other ca"), valid).keystore(), "is signed by \"CN=other ca\""),
+        (server_certificate(&new_authority("CN=test ca"), valid).keystore(), "is not signed by the key"),
+    ]
+}
+
+/// Makes the node look at its files now.
+async fn look(node: &Secured) {
+    node.configs("--alter --broker 1 --add-config log.retention.ms=1000000").await.expect("set");
+}
+
+fn replace(node: &Secured, name: &str, text: &str) {
+    std::fs::rename(node.write("unfinished", text), node.dir.path().join(name)).expect("renamed");
+}
+
+fn holder(node: &Secured, issued: &Issued) -> String {
+    format!("ssl.keystore.location={}", node.write("client.pem", &issued.keystore()))
+}
+
+#[tokio::test]
+async fn no_way_brings_a_bad_keystore_in_and_each_brings_a_good_one() {
+    let behind_provider = format!("{PROVIDER}\nssl.keystore.location=\nssl.keystore.key=${{dir:.:server.pem}}");
+    for (way, more) in [("file", ""), ("provider", &*behind_provider), ("kafka-configs", "")] {
+        let node = Secured::start(&format!("{BETWEEN_NODES}\n{more}"));
+        let offer = async |keystore: &str| {
+            if way == "kafka-configs" {
+                node.write("new.pem", keystore);
+                return node.configs("--alter --broker 1 --add-config listener.name.ssl.ssl.keystore.location=new.pem").await.err();
+            }
+            replace(&node, "server.pem", keystore);
+            look(&node).await;
+            None
+        };
+        for (keystore, reason) in bad_keystores(&node.authority) {
+            match offer(&keystore).await {
+                Some(error) => assert!(error.contains(reason), "{way}: {error}"),
+                None => drop(node.logged(reason)),
+            }
+            assert_eq!(node.metric(DAYS_LEFT).round(), 90.0, "{way}: {reason}");
+        }
+        assert_eq!(offer(&server_certificate(&node.authority, Validity::days(300)).keystore()).await, None);
+        node.logged("listener SSL uses its new certificates");
+        assert_eq!(node.metric(DAYS_LEFT).round(), 300.0, "{way}");
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
+    let golden =
+        |name: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/tls").join(name)).expect("read");
+    let golden: serde_json::Value = serde_json::from_str(&golden("paths.json")).expect("JSON");
+    let [root, both, server_only] = ["root", "forBoth", "forServers"].map(|key| golden[key].as_str().expect("text").replace('\n', " "));
+    let dir = tempfile::tempdir().expect("a directory");
+    let (key, file) = (golden["key"].as_str().expect("a key").replace('\n', " "), dir.path().join("chain.pem"));
+    std::fs::write(&file, both).expect("written");
+    let node = Secured::start(&format!(
+        "{BETWEEN_NODES}\nssl.keystore.location=\nssl.key.pem={key}\nssl.certificate.location={}\nssl.truststore.location=\nssl.ca.pem={root}",
+        file.display()
+    ));
+    std::fs::write(&file, server_only).expect("written");
+    look(&node).await;
+    assert!(node.logged("listener SSL keeps its certificates: other brokers could no longer connect").contains("lacks clientAuth"));
+    node.logged("listener SASL_SSL uses its new certificates");
+}
+
+#[tokio::test]
+async fn a_new_authority_comes_in_steps() {
+    let (node, next) = (Secured::start(BETWEEN_NODES), new_authority("CN=next ca"));
+    replace(&node, "ca.pem", next.certificate());
+    look(&node).await;
+    node.logged("listener SSL keeps its certificates: other brokers could no longer connect");
+    replace(&node, "server.pem", &server_certificate(&next, Validity::days(300)).keystore());
+    replace(&node, "ca.pem", &[node.authority.certificate(), next.certificate()].concat());
+    let end = Instant::now() + PATIENCE;
+    while node.metric(DAYS_LEFT).round() != 300.0 {
+        assert!(Instant::now() < end, "the node does not take the new key");
+        look(&node).await;
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
+    let node = Secured::start("ssl.client.auth=required");
+    let [kept, left] = ["CN=kept", "CN=left"].map(|subject| node.authority.issue(subject, &[], Validity::days(1)).expect("issued"));
+    let list = |revoked: &[&str], validity| node.authority.revoke(revoked, validity).expect("a list");
+    node.write("crl.pem", &list(&[], Validity::days(9)));
+    node.configs("--alter --broker 1 --add-config listener.name.ssl.ssl.crl.location=crl.pem").await.expect("set");
+    node.logged("listener SSL uses its new certificates");
+    node.connect("SSL", &holder(&node, &left)).await.expect("not revoked yet");
+
+    // A keystore that is broken at the same time does not hold the list up.
+    replace(&node, "server.pem", "");
+    replace(&node, "crl.pem", &list(&[&left.certificate], Validity::days(9)));
+    let end = Instant::now() + PATIENCE;
+    while node.connect("SSL", &holder(&node, &left)).await.is_ok() {
+        assert!(Instant::now() < end, "the revoked certificate still gets in");
+        look(&node).await;
+    }
+    node.logged("the certificate \"CN=left\" is revoked");
+    replace(&node, "server.pem", &server_certificate(&node.authority, Validity::days(90)).keystore());
+    let forged = new_authority("CN=test ca").revoke(&[], Validity::days(9)).expect("a list");
+    for (bad, reason) in
+        [(String::new(), "is not a revocation list"), (list(&[], PAST), "the list expired"), (forged, "is not signed by that")]
+    {
+        replace(&node, "crl.pem", &bad);
+        look(&node).await;
+        node.logged(reason);
+        node.connect("SSL", &holder(&node, &left)).await.map(drop).expect_err("still revoked");
+        node.connect("SSL", &holder(&node, &kept)).await.expect("still valid");
+    }
+}
+
+#[tokio::test]
+async fn a_tool_refuses_a_revoked_broker() {
+    let node = Secured::start("");
+    let keystore = std::fs::read_to_string(node.dir.path().join("server.pem")).expect("read");
+    let lists = node.write("crl.pem", &node.authority.revoke(&[&keystore], Validity::days(1)).expect("a list"));
+    node.refuses("SSL", &format!("ssl.crl.location={lists}"), "\"CN=broker\" is revoked", "the TLS handshake failed").await;
+}
+
+#[test]
+fn a_node_that_the_others_must_refuse_does_not_start() {
+    let (dir, authority) = (tempfile::tempdir().expect("a directory"), new_authority("CN=test ca"));
+    let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
+    write("ca.pem", authority.certificate());
+    for (listener, protocols) in [("BROKER", "BROKER:SSL,CONTROLLER:PLAINTEXT"), ("CONTROLLER", "BROKER:PLAINTEXT,CONTROLLER:SSL")] {
+        let file = dir.path().join("server.properties").display().to_string();
+        let properties = format!(
+            "process.roles=broker,controller\nnode.id=1\nlog.dirs={}/{listener}\ncontroller.listener.names=CONTROLLER\n\
+             listeners=BROKER://127.0.0.1:0,CONTROLLER://127.0.0.1:0\ninter.broker.listener.name=BROKER\n\
+             listener.security.protocol.map={protocols}\ncontroller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:0\n\
+             ssl.keystore.location=node.pem\nssl.truststore.location=ca.pem\nssl.client.auth=required",
+            dir.path().display()
+        );
+        write("server.properties", &properties);
+        crate::cluster::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
+        // A node may start under a new name.
+        for (keystore, reason) in
+            bad_keystores(&authority).into_iter().filter(|(_, reason)| !reason.contains("is for") && !reason.contains("lacks"))
+        {
+            write("node.pem", &keystore);
+            let output = command(&[&file, "--until-stdin-ends"]).current_dir(&dir).output().expect("runs");
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert!(
+                output.status.code() == Some(1) && error.contains(&format!("listener {listener}: ")) && error.contains(reason),
+                "{error}"
+            );
+        }
+    }
+}
