@@ -6,11 +6,12 @@
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::principal::Principal;
 use crate::tls::{self, ClientTls, ServerTls};
@@ -68,7 +69,18 @@ impl TlsStream {
     /// Does the server's half of the handshake. An error returns the socket, so that the caller
     /// decides when it closes.
     pub async fn accept(stream: TcpStream, tls: &ServerTls) -> Result<TlsStream, (io::Error, TcpStream)> {
-        let accepted = TlsAcceptor::from(tls.config()).accept(ReadAhead::new(stream)).into_fallible().await;
+        TlsStream::accept_within(stream, tls, Duration::MAX).await
+    }
+
+    /// As [`TlsStream::accept`]. The error is `TimedOut` if the client's first message takes longer
+    /// than `limit`.
+    #[doc(hidden)]
+    pub async fn accept_within(stream: TcpStream, tls: &ServerTls, limit: Duration) -> Result<TlsStream, (io::Error, TcpStream)> {
+        let mut acceptor = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), ReadAhead::new(stream));
+        let hello = tokio::time::timeout(limit, &mut acceptor).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
+        let begun = hello.map_err(|error| (error, acceptor.take_io().expect("only a success takes the socket").stream))?;
+        let config = tls.config_for(begun.client_hello().named_groups());
+        let accepted = begun.into_stream(config).into_fallible().await;
         accepted.map(|stream| TlsStream::new(stream.into())).map_err(|(error, socket)| (error, socket.stream))
     }
 

@@ -198,3 +198,29 @@ async fn no_secret_is_described() {
     assert!(described.contains("listener.name.later.ssl.key.password=null") && !described.contains(SECRET), "{described}");
     node.logged("ssl.keystore.pasword");
 }
+
+#[test]
+fn only_the_first_message_of_a_login_has_a_short_time_limit() {
+    let node = Secured::start("connection.first.message.timeout.ms=2000");
+    let mut slow = Connection::to(node.address("SASL_PLAINTEXT"));
+    assert_eq!(handshake(&mut slow, "PLAIN", 1), ErrorCode::None);
+    // This connection is younger, so the limit has passed for the other when it is closed.
+    assert!(Connection::to(node.address("SASL_PLAINTEXT")).is_closed());
+    let auth_bytes = Bytes::from_static(b"\0alice\0s3cret-a");
+    assert_eq!(slow.call(&SaslAuthenticateRequest { auth_bytes, ..Default::default() }, 2).error_code, 0);
+    assert!(is_served(&mut slow));
+}
+
+#[test]
+fn scram_takes_the_flag_y_and_wants_the_header_repeated() {
+    let node = Secured::start("");
+    for (header, binding, reason) in [("y,,", "eSws", "unknown user \"eve\""), ("n,,", "eSws", "did not repeat the header")] {
+        let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
+        assert_eq!(handshake(&mut connection, "SCRAM-SHA-256", 1), ErrorCode::None);
+        let mut say =
+            |text: String| connection.call(&SaslAuthenticateRequest { auth_bytes: text.into(), ..Default::default() }, 2).auth_bytes;
+        let challenge = say(format!("{header}n=eve,r=1"));
+        say(format!("c={binding},{},p=AA==", String::from_utf8_lossy(&challenge).split(',').next().expect("a nonce")));
+        node.logged(reason);
+    }
+}

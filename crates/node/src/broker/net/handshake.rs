@@ -1,13 +1,14 @@
 //! Leads a new connection through the gate of its listener: first the TLS handshake, then the
 //! login. Sources: `KafkaChannel.prepare`, `Selector.maybeDelayCloseOnAuthenticationFailure`.
 //!
-//! Invariant: all of this runs in the connection's own task and ends within the gate's time limit,
-//! so a slow or silent client delays nobody else.
+//! Invariant: all of this runs in the connection's own task and each step has a time limit, so a
+//! slow or silent client delays nobody else.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::login::{Failure, Login, Session};
 use super::socket::Socket;
@@ -33,7 +34,7 @@ pub(super) async fn authenticate(
         gate.count(Outcome::Authenticated, "");
         return Ok((socket, None));
     }
-    let (login, session) = Login::new(role, gate, &mut socket, peer).first(deadline).await?;
+    let (login, session) = Login::new(role, gate, &mut socket, peer).first(gate.tls.is_none().then_some(deadline)).await?;
     (peer.principal, peer.token_authenticated) = (Arc::new(login.principal), login.token_authenticated);
     Ok((socket, session.map(Box::new)))
 }
@@ -43,10 +44,13 @@ async fn encrypt(gate: &Gate, stream: TcpStream, peer: &mut Peer, deadline: Inst
     let mut first = [0];
     // A health check connects and says nothing, which is not worth a warning.
     let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(Failure::Left) };
+    let time_left = deadline.saturating_duration_since(Instant::now());
     gate.wait_for_turn().await;
-    let accepted = timeout_at(deadline, Box::pin(TlsStream::accept(stream, tls))).await;
-    let stream = match accepted.map_err(|_| Failure::late("TLS handshake", gate))? {
+    let accepted = timeout(gate.step_limit, Box::pin(TlsStream::accept_within(stream, tls, time_left))).await;
+    let late = |limit| Failure::refused(format!("the client has not finished its TLS handshake within {limit:?}"));
+    let stream = match accepted.map_err(|_| late(gate.step_limit))? {
         Ok(stream) => stream,
+        Err((error, _)) if error.kind() == ErrorKind::TimedOut => return Err(late(gate.time_limit)),
         Err((error, _still_open)) => {
             let reason = match transport::tls_error(&error) {
                 _ if first != [HANDSHAKE_RECORD] => {

@@ -50,10 +50,6 @@ impl Failure {
         Failure::Refused { reason: reason.to_string(), response: None }
     }
 
-    pub(super) fn late(step: &str, gate: &Gate) -> Failure {
-        Failure::refused(format!("the client has not finished its {step} within {:?}", gate.time_limit))
-    }
-
     pub(super) fn count(&self, gate: &Gate, outcome: Outcome, mechanism: &'static str) {
         if matches!(self, Failure::Refused { .. }) {
             gate.count(outcome, mechanism);
@@ -108,21 +104,23 @@ impl<'a> Login<'a> {
         Login { role, gate, socket, peer, mechanism: "", renews: None }
     }
 
-    /// Serves a new connection until it has logged in.
-    pub(super) async fn first(mut self, deadline: Instant) -> Result<(sasl::Login, Option<Session>), Failure> {
+    /// Serves a new connection until it has logged in. `deadline` is for the first request. Only
+    /// `connections.max.idle.ms` limits the others, because a consumer may send one in each poll.
+    pub(super) async fn first(mut self, deadline: Option<Instant>) -> Result<(sasl::Login, Option<Session>), Failure> {
         let gate = self.gate;
-        let request = timeout_at(deadline, self.read()).await.unwrap_or(Err(Failure::Left));
+        let request = match deadline {
+            Some(deadline) => timeout_at(deadline, self.read()).await.unwrap_or(Err(Failure::Left)),
+            None => self.read().await,
+        };
         let login = async {
             let handshake = self.answer_api_versions(request?).await?;
             self.run(handshake).await
         };
-        let result = timeout_at(deadline, login).await.unwrap_or_else(|_| Err(Failure::late("login", gate)));
+        let result = login.await;
         let (login, ends_at) = self.conclude(result, Outcome::Authenticated, Outcome::Refused).await?;
         Ok((login, ends_at.map(|_| Session { gate: Arc::clone(gate), mechanism: self.mechanism, ends_at, renewed_at: None })))
     }
 
-    /// Only `connections.max.idle.ms` limits a renewal, because a consumer may continue it as late
-    /// as at its next poll.
     async fn renew(mut self, mechanism: &'static str, handshake: Bytes) -> Result<Option<Instant>, Failure> {
         self.renews = Some(mechanism);
         let result = self.run(handshake).await;
