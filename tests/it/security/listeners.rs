@@ -62,3 +62,13 @@ async fn the_properties_secure_a_listener_whatever_an_old_dynamic_map_says() {
     node.connect("SSL", "").await.expect("TLS");
     node.configs(&format!("--alter --broker 1 --delete-config {map}")).await.expect("deleted");
 }
+
+#[test]
+fn the_log_does_not_call_a_setting_ignored_that_counts() {
+    let node = Secured::start(
+        "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.expected.issuer=ours\nssl.keystore.location=\nssl.key.location=server.pem\n\
+         listener.name.ssl.ssl.certificate.location=server.pem\nconnection.first.message.timeout.ms=9000\n\
+         listener.name.sasl_ssl.oauthbearer.ssl.client.auth=required",
+    );
+    assert!(node.logged("unknown configuration").starts_with(" 'listener.name.sasl_ssl.oauthbearer.ssl.client.auth' is ignored"));
+}

@@ -1,8 +1,12 @@
 //! TLS and logins over the wire: a real broker with secured listeners, and our client core and tools.
 
+mod java_options;
 mod listeners;
 mod logins;
 mod oauth;
+mod paths;
+mod references;
+mod renewals;
 mod tls;
 mod tokens;
 

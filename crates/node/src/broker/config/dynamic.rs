@@ -11,13 +11,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio::sync::watch;
 
+use super::references::{self, resolved};
 use super::{BrokerConfig, Endpoint};
 use crate::broker::access::settings::OF_AUTHORIZER;
-use crate::common::config_providers;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::metadata::publisher::Publisher;
+use crate::security::settings::BEYOND_KAFKA;
 use crate::storage::config::LogConfig;
 
 type Properties = BTreeMap<String, String>;
@@ -108,9 +109,9 @@ impl DynamicConfig {
     pub fn update(&self, image: &MetadataImage) -> bool {
         let set_on = |resource: &ConfigResource| image.configs.resource(resource).map(|set| (**set).clone()).unwrap_or_default();
         let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
-        let defaults = applicable(set_on(&ConfigResource::broker_default()), false);
-        let broker = applicable(set_on(&own), true);
         let old = self.snapshot();
+        let defaults = applicable(set_on(&ConfigResource::broker_default()), &old.defaults, false, &self.static_config);
+        let broker = applicable(set_on(&own), &old.broker, true, &self.static_config);
         if (&defaults, &broker) == (&old.defaults, &old.broker) {
             return false;
         }
@@ -139,7 +140,7 @@ impl DynamicConfig {
         let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect::<BTreeSet<_>>();
         none(named(is_static), "Cannot update these configs dynamically")?;
         none(named(is_security), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
-        validate_values(&resolved(configs)?)?;
+        validate_values(&resolved(configs, &self.static_config)?)?;
         if !per_broker {
             none(named(is_per_broker), "Cannot update these configs at default cluster level, broker id must be specified")?;
         }
@@ -157,7 +158,7 @@ impl DynamicConfig {
     fn merged(&self, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
         let mut merged = self.static_config.originals().clone();
         for layer in layers {
-            for (name, value) in resolved(layer)? {
+            for (name, value) in resolved(layer, &self.static_config)? {
                 if synonyms::without_listener_prefix(&name).is_none() {
                     for synonym in synonyms::of_broker_config(&name) {
                         merged.remove(synonym);
@@ -166,7 +167,9 @@ impl DynamicConfig {
                 merged.insert(name, value);
             }
         }
-        BrokerConfig::reparsed(merged, &self.static_config)
+        let mut config = BrokerConfig::reparsed(merged, &self.static_config)?;
+        config.references = references::renewable(layers, &self.static_config);
+        Ok(config)
     }
 
     /// Refuses valid configs to which a node cannot change while it runs.
@@ -286,7 +289,7 @@ fn is_security(name: &str) -> bool {
         "ssl.truststore.password",
         "ssl.truststore.certificates",
     ];
-    CONFIGS.contains(&name)
+    CONFIGS.contains(&name) || (name.starts_with("ssl.") && BEYOND_KAFKA.iter().any(|(known, _)| *known == name))
 }
 
 /// Returns whether an open listener follows a change of this config, given without its prefix.
@@ -300,16 +303,6 @@ fn is_per_broker(name: &str) -> bool {
         Some(base) => !CLUSTER_WIDE_LISTENER_CONFIGS.contains(&base),
         None => config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::PerBroker),
     }
-}
-
-/// Resolves the references in the configs, with the providers that the configs themselves name.
-fn resolved(configs: &Properties) -> Result<Properties, ConfigError> {
-    let mut configs = configs.clone();
-    if configs.contains_key("config.providers") {
-        config_providers::resolve(&mut configs).map_err(|error| ConfigError::Config(error.to_string()))?;
-        configs.retain(|name, _| !name.starts_with("config.providers"));
-    }
-    Ok(configs)
 }
 
 /// Checks that every value has the type and the bounds of its config, and needs nothing that this
@@ -327,12 +320,14 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
 }
 
 /// Removes the configs that cannot be applied: static configs, invalid values, and per-broker
-/// configs that are set for all brokers.
-fn applicable(mut configs: Properties, per_broker: bool) -> Properties {
-    let resolved = resolved(&configs).unwrap_or_else(|_| configs.clone());
+/// configs that are set for all brokers. What is in `applied` stays, even if the file behind its
+/// reference is missing for a moment.
+fn applicable(mut configs: Properties, applied: &Properties, per_broker: bool, node: &BrokerConfig) -> Properties {
     configs.retain(|name, text| {
-        let text = resolved.get(name).unwrap_or(text);
-        let checked = validate_values(&BTreeMap::from([(name.clone(), text.clone())]));
+        if applied.get(name) == Some(&*text) {
+            return true;
+        }
+        let checked = resolved(&BTreeMap::from([(name.clone(), text.clone())]), node).and_then(|config| validate_values(&config));
         let applies = checked.is_ok() && !is_static(name) && !is_security(name) && (per_broker || !is_per_broker(name));
         if !applies {
             let reason = checked.err().map_or_else(|| "it cannot be set there".to_owned(), |error| error.to_string());

@@ -12,6 +12,7 @@ pub(crate) mod endpoint;
 mod group_bounds;
 mod listeners;
 mod log_config;
+mod references;
 mod schema;
 
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ use crate::broker::access::settings as access_settings;
 use crate::common::config_providers;
 use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, synonyms};
 use crate::security::acl::Authorizer;
-use crate::security::settings::Settings;
+use crate::security::settings::{BEYOND_KAFKA, Settings};
 use crate::storage::config::LogConfig;
 
 /// The config that enables the endpoint for metrics, as `HOST:PORT`. Kafka does not have this
@@ -41,6 +42,9 @@ const TRUST_COMPRESSED_BATCHES: &str = "log.trust.compressed.batches";
 /// The config with which a controller stops connecting to brokers to notice their death early. Kafka
 /// does not have this config either.
 pub(crate) const DEATH_WATCH_ENABLE: &str = "controller.death.watch.enable";
+/// The time that a new client of a secured listener has for its first message. Kafka does not have
+/// this config either.
+pub(crate) const FIRST_MESSAGE_TIMEOUT: &str = "connection.first.message.timeout.ms";
 
 /// The role of a node in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +159,8 @@ pub struct BrokerConfig {
     /// The configs that were set, by name: those of the properties file and those that the node has
     /// added (see [`BrokerConfig::from_properties`]).
     originals: BTreeMap<String, String>,
+    /// Those of `originals` behind which certificates may be renewed, as they were written.
+    references: BTreeMap<String, String>,
     /// Whether the properties set the roles. Otherwise this program has chosen them.
     roles_are_given: bool,
     protocols: listeners::Protocols,
@@ -205,6 +211,7 @@ impl BrokerConfig {
         originals.entry("controller.listener.names".to_owned()).or_insert_with(|| "CONTROLLER".to_owned());
 
         let mut config = BrokerConfig::parse(originals, roles_are_given)?;
+        config.references = config_providers::renewable(properties);
         if !unresolved.is_empty() {
             config.warnings.push(unresolved.join("; "));
         }
@@ -344,6 +351,7 @@ impl BrokerConfig {
             protocols,
             topic_values: ConfigValues::new(),
             log_defaults: Arc::default(),
+            references: BTreeMap::new(),
             originals,
             values,
         })
@@ -361,7 +369,7 @@ impl BrokerConfig {
 
     /// Returns the configs that were set, in the form that TLS, SASL and the authorizer read.
     pub(crate) fn settings(&self) -> Settings {
-        self.originals.iter().collect()
+        self.originals.iter().collect::<Settings>().with_references(self.references.clone())
     }
 
     /// Returns the names of the configs that `other` does not set in the same way.
@@ -554,13 +562,19 @@ fn definition(name: &str) -> Option<&'static Definition> {
     let known = |name: &str| config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
     known(name).or_else(|| {
         synonyms::without_listener_prefix(name)?;
-        known(synonyms::of_broker_config(name).last()?)
+        known(synonyms::of_broker_config(name).last()?).or_else(|| known(without_prefixes(name)))
     })
+}
+
+/// Removes the prefix of a listener, and that of OAUTHBEARER from the settings that it reads.
+fn without_prefixes(name: &str) -> &str {
+    let Some(base) = synonyms::without_listener_prefix(name) else { return name };
+    base.strip_prefix("oauthbearer.").filter(|key| key.starts_with("sasl.oauthbearer.") || key.starts_with("sasl.login.")).unwrap_or(base)
 }
 
 /// Returns whether the value of a config is a password or a key.
 pub(crate) fn is_secret(name: &str) -> bool {
-    definition(name).is_some_and(Definition::is_sensitive)
+    definition(name).is_some_and(Definition::is_sensitive) || BEYOND_KAFKA.contains(&(without_prefixes(name), true))
 }
 
 /// Returns whether this program knows a config, or whether it belongs to a plug-in that is refused
@@ -570,6 +584,7 @@ fn is_known(name: &str) -> bool {
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, DEATH_WATCH_ENABLE].contains(&name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()
+        || BEYOND_KAFKA.iter().map(|(known, _)| *known).chain([FIRST_MESSAGE_TIMEOUT]).any(|known| known == without_prefixes(name))
         || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
