@@ -27,6 +27,11 @@ pub(super) fn command() -> Command {
             value("host", "NAME", "A name or IP address of a node, besides localhost and this machine's name; may be repeated")
                 .value_hint(ValueHint::Hostname),
             value("user", "NAME", "A user who gets a password and a certificate, besides admin; may be repeated"),
+            value(
+                "revoke",
+                "NAME",
+                "Revoke all certificates of this user, and remove the user; with --user NAME, make new ones; may be repeated",
+            ),
             value("days", "DAYS", "How long the certificates of nodes and users are valid [default: 730]"),
         ]),
     )
@@ -53,17 +58,22 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     };
     let machine = rustix::system::uname();
     let aliases = machine.nodename().to_str().into_iter().collect();
-    let directory = Directory::update(path, &Request { hosts: options.values("host"), aliases, users: options.values("user"), validity })?;
+    let (request, revoked) =
+        (Request { hosts: options.values("host"), aliases, users: options.values("user"), validity }, options.values("revoke"));
+    let directory = Directory::revoke_and_update(path, &revoked, &request)?;
+    for gap in directory.gaps_in_revocation(&revoked) {
+        session.warn(gap);
+    }
     if session.format() == Format::Json {
-        print_json(session, &to_json(&directory, validity))?;
+        print_json(session, &to_json(&directory, validity, &revoked))?;
     } else {
         print_files(&mut session.out, &directory, validity)?;
-        print_next_steps(&mut session.out, &directory)?;
+        print_next_steps(&mut session.out, &directory, &revoked)?;
     }
     Ok(Exit::SUCCESS)
 }
 
-fn to_json(directory: &Directory, validity: Validity) -> Value {
+fn to_json(directory: &Directory, validity: Validity, revoked: &[&str]) -> Value {
     let user = |name: &str| json!({"name": name, "directory": directory.user_folder(name), "superUser": name == ADMIN});
     json!({
         "created": directory.is_new,
@@ -73,6 +83,7 @@ fn to_json(directory: &Directory, validity: Validity) -> Value {
         "serverDirectory": directory.server_folder(),
         "serverPropertiesEdited": directory.has_edited_properties,
         "users": directory.users().into_iter().map(user).collect::<Vec<_>>(),
+        "revoked": revoked,
     })
 }
 
@@ -86,10 +97,14 @@ fn print_files(out: &mut impl Write, directory: &Directory, validity: Validity) 
     writeln!(out, "Keep to yourself:   {}\n", directory.authority_file().display())
 }
 
-fn print_next_steps(out: &mut impl Write, directory: &Directory) -> io::Result<()> {
+fn print_next_steps(out: &mut impl Write, directory: &Directory, revoked: &[&str]) -> io::Result<()> {
     if directory.is_new {
         writeln!(out, "Start a node:\n  {}", directory.serve_command())?;
         return writeln!(out, "Connect to it:\n  {}", directory.connect_command(&format!("{}:9092", directory.advertised_host())));
+    }
+    if !revoked.is_empty() {
+        writeln!(out, "Revoked the earlier certificates of {}. Running ottla nodes pick up crl.pem.", revoked.join(", "))?;
+        return writeln!(out, "Restart the nodes: until then the old passwords and the open connections still work.");
     }
     let kept = if directory.has_edited_properties { ", the passwords and your server.properties" } else { " and the passwords" };
     writeln!(out, "The authority{kept} are unchanged.")?;

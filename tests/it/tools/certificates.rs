@@ -36,7 +36,7 @@ async fn it_says_what_to_copy_and_keeps_secrets_to_the_owner() {
          Connect to it:\n  ottla topics --list --bootstrap-server kafka-1:9092 --command-config /c/users/admin/client.properties\n"
     );
     let modes: Vec<u32> = contents(dir.path()).keys().map(|file| file.metadata().expect("a file").permissions().mode() & 0o777).collect();
-    assert_eq!(modes, [0o600; 15]);
+    assert_eq!(modes, [0o600; 16]);
 }
 
 #[tokio::test]
@@ -94,6 +94,7 @@ async fn a_mistake_changes_no_file() {
         ("c --host kafka:9092", "without a port"),
         ("c --host 0.0.0.0", "clients cannot connect to 0.0.0.0"),
         ("c --days 0", "between 1 and 3650"),
+        ("c --revoke a", "nothing to revoke"),
         ("a:b", "choose a path without ':'"),
         (".", "is not empty"),
         ("damaged", "authority.json is malformed"),
@@ -103,4 +104,34 @@ async fn a_mistake_changes_no_file() {
         assert!(said.contains(cause) && said.contains("exit code"), "{said}");
     }
     assert_eq!(contents(dir.path()), before);
+}
+
+#[tokio::test]
+async fn revoking_a_user_ends_the_certificates_of_all_runs() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let of = |user: &str| settings(&dir.path().join(format!("users/{user}/client-mtls.properties")));
+    certificates(dir.path(), ". --user alice --user bob").await;
+    // Former releases kept no ledger.
+    let state = dir.path().join("authority.json");
+    let mut json: Value = serde_json::from_slice(&fs::read(&state).expect("readable")).expect("JSON");
+    json.as_object_mut().expect("an object").remove("issued").expect("a ledger");
+    fs::write(state, json.to_string()).expect("written");
+    let (first, bob, password) = (of("alice"), of("bob"), fs::read(dir.path().join("users/admin/client.properties")).expect("readable"));
+    certificates(dir.path(), ".").await;
+    let (second, admin, node) = (of("alice"), of("admin"), settings(&dir.path().join("server/server.properties")).of_listener("SSL"));
+    let listener = ServerTls::new(&node, SecurityProtocol::Ssl).expect("usable");
+
+    let before = contents(dir.path());
+    assert!(certificates(dir.path(), ". --revoke alice --revoke alcie").await.contains("'alcie' has no certificate"));
+    assert_eq!(contents(dir.path()), before);
+    assert!(certificates(dir.path(), ". --revoke alice --revoke admin").await.contains("a former release made certificates for alice"));
+    certificates(dir.path(), ".").await;
+    assert_eq!(listener.reload(&node), Ok(true));
+    let verdict = |settings| handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener).map(|principal| principal.name);
+    for revoked in [first, second, admin] {
+        assert!(verdict(revoked).expect_err("refused").ends_with("is revoked"));
+    }
+    assert_eq!([verdict(bob), verdict(of("admin"))], [Ok("bob".to_owned()), Ok("admin".to_owned())]);
+    assert_ne!(fs::read(dir.path().join("users/admin/client.properties")).expect("readable"), password);
+    assert!(!dir.path().join("users/alice").exists());
 }

@@ -4,9 +4,14 @@
 use std::time::Duration;
 
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
+    KeyUsagePurpose, RevokedCertParams,
+};
 
 use crate::secret::Secret;
+use crate::stores::Store;
+use crate::x509::certificate::Certificate;
 use crate::x509::name::oid_of;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -77,10 +82,45 @@ impl Authority {
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = if hosts.is_empty() { vec![ClientAuth] } else { vec![ServerAuth, ClientAuth] };
         parameters.use_authority_key_identifier_extension = true;
-        let issuer = Issuer::from_ca_cert_pem(&self.0.certificate, KeyPair::from_pem(self.0.key.expose())?)?;
         let key = new_key()?;
-        Ok(Issued { certificate: parameters.signed_by(&key, &issuer)?.pem(), key: Secret::new(key.serialize_pem()) })
+        Ok(Issued { certificate: parameters.signed_by(&key, &self.issuer()?)?.pem(), key: Secret::new(key.serialize_pem()) })
     }
+
+    /// Returns a revocation list as PEM, for `ssl.crl.location`. It names the certificates that are
+    /// given as PEM.
+    #[doc(hidden)]
+    pub fn revoke(&self, certificates: &[&str], validity: Validity) -> Result<String, CertificatesError> {
+        let serial = |pem: &&str| first_certificate(pem.as_bytes()).map(|certificate| certificate.serial);
+        let serials = certificates.iter().map(serial).collect::<Option<Vec<_>>>();
+        self.revocation_list(serials.ok_or_else(|| CertificatesError("a certificate to revoke is malformed".to_owned()))?, validity)
+    }
+
+    pub(super) fn revocation_list(&self, serials: Vec<Vec<u8>>, validity: Validity) -> Result<String, CertificatesError> {
+        let CertificateParams { not_before, not_after, .. } = parameters("CN=list", &[], validity)?;
+        let entry = |serial: Vec<u8>| RevokedCertParams {
+            serial_number: serial.into(),
+            revocation_time: not_before,
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = CertificateRevocationListParams {
+            this_update: not_before,
+            next_update: not_after,
+            crl_number: jiff::Timestamp::now().as_millisecond().unsigned_abs().into(),
+            issuing_distribution_point: None,
+            revoked_certs: serials.into_iter().map(entry).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        Ok(list.signed_by(&self.issuer()?)?.pem()?)
+    }
+
+    fn issuer(&self) -> Result<Issuer<'static, KeyPair>, rcgen::Error> {
+        Issuer::from_ca_cert_pem(&self.0.certificate, KeyPair::from_pem(self.0.key.expose())?)
+    }
+}
+
+pub(super) fn first_certificate(pem: &[u8]) -> Option<Certificate> {
+    Store::read(pem, None).and_then(Store::certificates).ok()?.into_iter().next()
 }
 
 pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {

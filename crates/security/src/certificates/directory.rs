@@ -1,8 +1,8 @@
 //! The directory that `ottla certificates` and `ottla serve --secure` make and renew.
 //!
 //! Invariant: only the owner can read a file, from the moment it exists. Invariant: a file is
-//! replaced in one step, because running nodes and clients read it. Invariant: the authority and
-//! the passwords are on disk before any file that depends on them.
+//! replaced in one step, because running nodes and clients read it. Invariant: the authority, the
+//! passwords and the ledger are on disk before any file that depends on them.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -17,7 +17,7 @@ use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Validity};
 use super::files::{self, Files};
-use super::state::{ADMIN, NODE, State, host_name, user_name};
+use super::state::{ADMIN, AUTHORITY_DAYS, NODE, State, host_name, is_word, user_name};
 
 const STATE_FILE: &str = "authority.json";
 /// The name of a file until it is complete.
@@ -56,9 +56,19 @@ impl Directory {
     /// Makes the directory, or renews all its certificates. It keeps the authority, the passwords,
     /// and the hosts and users of earlier runs.
     pub fn update(path: &Path, request: &Request<'_>) -> Result<Directory, CertificatesError> {
+        Directory::revoke_and_update(path, &[], request)
+    }
+
+    /// As [`Directory::update`], but first revokes all certificates of the users in `revoked`, and
+    /// removes those users. `admin` and the users of `request` get a new password and certificate.
+    #[doc(hidden)]
+    pub fn revoke_and_update(path: &Path, revoked: &[&str], request: &Request<'_>) -> Result<Directory, CertificatesError> {
         let hosts = request.hosts.iter().copied().map(host_name).collect::<Result<Vec<_>, _>>()?;
         let users = [ADMIN].iter().chain(&request.users).copied().map(user_name).collect::<Result<Vec<_>, _>>()?;
         let path = usable_path(path)?;
+        if !revoked.is_empty() && !path.join(STATE_FILE).exists() {
+            return Err(CertificatesError(format!("{} has no {STATE_FILE}, so there is nothing to revoke", path.display())));
+        }
         create_folder(&path).map_err(cannot("create", &path))?;
         let _lock = File::open(&path).and_then(|folder| folder.lock().map(|()| folder)).map_err(cannot("lock", &path))?;
 
@@ -67,11 +77,53 @@ impl Directory {
         let mut state = found.map_or_else(State::new, Ok)?;
         state.advertised_host = state.advertised_host.or_else(|| hosts.iter().find(|host| !host.starts_with('*')).cloned());
         request.aliases.iter().copied().flat_map(host_name).chain(hosts).for_each(|host| state.add_host(host));
-        users.into_iter().try_for_each(|user| state.add_user(user))?;
 
         let mut directory = Directory { path, state, is_new, has_edited_properties: false };
+        directory.note_present_certificates();
+        revoked.iter().try_for_each(|holder| directory.revoke(holder))?;
+        users.into_iter().try_for_each(|user| directory.state.add_user(user))?;
         directory.write(request.validity)?;
+        for user in revoked.iter().filter(|user| is_word(user) && !directory.state.passwords.contains_key(**user)) {
+            // The files are useless now, and anything else in the folder is the user's own.
+            let folder = directory.user_folder(user);
+            files::OF_USER.iter().for_each(|name| drop(fs::remove_file(folder.join(name))));
+            let _ = fs::remove_dir(folder);
+        }
         Ok(directory)
+    }
+
+    /// A former release may have made them, which kept no ledger.
+    fn note_present_certificates(&mut self) {
+        let of_users = self.state.passwords.keys().map(|user| (user.clone(), self.user_folder(user).join("client.pem")));
+        let all: Vec<_> = of_users.chain([(NODE.to_owned(), self.server_folder().join("server.pem"))]).collect();
+        for (holder, file) in all {
+            self.state.ledger.note(&holder, &fs::read(file).unwrap_or_default());
+        }
+    }
+
+    fn revoke(&mut self, holder: &str) -> Result<(), CertificatesError> {
+        let (has_certificate, is_user) = (self.state.ledger.revoke(holder), self.state.passwords.remove(holder).is_some());
+        if has_certificate || is_user {
+            return Ok(());
+        }
+        let known = self.users().join(", ");
+        Err(CertificatesError(format!("'{}' has no certificate from this directory: choose from {known}, {NODE}", holder.escape_debug())))
+    }
+
+    /// Returns warnings about what revoking these holders does not achieve.
+    #[doc(hidden)]
+    pub fn gaps_in_revocation(&self, revoked: &[&str]) -> Vec<String> {
+        let unknown = revoked.iter().filter(|holder| self.state.ledger.incomplete.iter().any(|name| name == **holder)).map(|holder| {
+            format!(
+                "a former release made certificates for {holder} and noted only the last: if an earlier one has leaked, start over with \
+                 a new directory"
+            )
+        });
+        let folder = self.server_folder();
+        let properties = fs::read(folder.join("server.properties")).unwrap_or_default();
+        let unread = (!revoked.is_empty() && !text::decode(&properties).contains("ssl.crl.location"))
+            .then(|| format!("your server.properties lacks ssl.crl.location={0}/crl.pem: add it, and restart the nodes", folder.display()));
+        unknown.chain(unread).collect()
     }
 
     /// Returns the names and addresses in the nodes' certificate.
@@ -119,7 +171,16 @@ impl Directory {
     }
 
     fn write(&mut self, validity: Validity) -> Result<(), CertificatesError> {
-        let mut of_nodes = files::of_nodes(&self.state, &self.state.authority.issue(&format!("CN={NODE}"), &self.hosts(), validity)?);
+        let authority = &self.state.authority;
+        let of_node = authority.issue(&format!("CN={NODE}"), &self.hosts(), validity)?;
+        let of_users = self.state.passwords.keys().map(|user| authority.issue(&format!("CN={user}"), &[], validity));
+        let of_users = of_users.collect::<Result<Vec<_>, _>>()?;
+        let list = authority.revocation_list(self.state.ledger.revoked_serials(), Validity::days(AUTHORITY_DAYS))?;
+        self.state.ledger.forget_expired(jiff::Timestamp::now().as_second());
+        for (holder, issued) in self.state.passwords.keys().map(String::as_str).zip(&of_users).chain([(NODE, &of_node)]) {
+            self.state.ledger.note(holder, issued.certificate.as_bytes());
+        }
+        let mut of_nodes = files::of_nodes(&self.state, &of_node, list);
         let found = fs::read(self.server_folder().join("server.properties"));
         self.has_edited_properties = found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
         if !self.has_edited_properties {
@@ -129,8 +190,8 @@ impl Directory {
         }
         write_folder(&self.path, vec![(STATE_FILE, self.state.to_json())])?;
         write_folder(&self.server_folder(), of_nodes)?;
-        for (user, password) in &self.state.passwords {
-            let (folder, issued) = (self.user_folder(user), self.state.authority.issue(&format!("CN={user}"), &[], validity)?);
+        for ((user, password), issued) in self.state.passwords.iter().zip(of_users) {
+            let folder = self.user_folder(user);
             write_folder(&folder, files::of_user(&folder, user, password, &issued, self.state.authority.certificate()))?;
         }
         Ok(())

@@ -7,18 +7,23 @@ use super::state::{ADMIN, NODE, State};
 use crate::secret::Secret;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const REWRITTEN: &str = "# `ottla certificates` overwrites this file.";
+
+/// The files that [`of_user`] makes.
+pub(super) const OF_USER: [&str; 5] = ["ca.pem", "client.pem", "client.properties", "client-mtls.properties", "librdkafka.conf"];
 
 /// The names of files, each with its content.
 pub(super) type Files = Vec<(&'static str, String)>;
 
 /// Returns what [`node_security`] refers to.
-pub(super) fn of_nodes(state: &State, issued: &Issued) -> Files {
+pub(super) fn of_nodes(state: &State, issued: &Issued, revocation_list: String) -> Files {
     let own = state.node_password.expose();
     let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
     let logins =
         format!("{REWRITTEN}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE}\" password=\"{own}\" \\\n  user_{NODE}=\"{own}\"{users};\n");
-    vec![("ca.pem", state.authority.certificate().to_owned()), ("server.pem", issued.keystore()), ("logins.properties", logins)]
+    let authority = state.authority.certificate().to_owned();
+    vec![("ca.pem", authority), ("server.pem", issued.keystore()), ("crl.pem", revocation_list), ("logins.properties", logins)]
 }
 
 /// Returns the properties that secure the listeners SASL_SSL, SSL and CONTROLLER with the files in
@@ -34,14 +39,18 @@ listener.name.controller.ssl.client.auth=required
 ssl.principal.mapping.rules=RULE:^CN=([^,]+)$/$1/
 ssl.keystore.type=PEM
 ssl.truststore.type=PEM
-sasl.enabled.mechanisms=PLAIN
+# PLAIN has the users of `ottla certificates`, and SCRAM those that kafka-configs adds.
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,SCRAM-SHA-256
+listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={SCRAM_MODULE};
+listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config={SCRAM_MODULE};
 sasl.mechanism.inter.broker.protocol=PLAIN
 config.providers=file
 config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
 
-# Change these three paths if you move the folder.
+# Change these four paths if you move the folder. Apache Kafka ignores the revocation list.
 ssl.keystore.location={folder}/server.pem
 ssl.truststore.location={folder}/ca.pem
+ssl.crl.location={folder}/crl.pem
 listener.name.sasl_ssl.plain.sasl.jaas.config=${{file:{folder}/logins.properties:plain}}
 
 # All other users may do only what kafka-acls allows them.
@@ -112,13 +121,7 @@ ssl.endpoint.identification.algorithm=https
 ssl.ca.location={folder}/ca.pem
 "
     );
-    vec![
-        ("ca.pem", authority.to_owned()),
-        ("client.pem", issued.keystore()),
-        ("client.properties", with_password),
-        ("client-mtls.properties", with_certificate),
-        ("librdkafka.conf", librdkafka),
-    ]
+    OF_USER.into_iter().zip([authority.to_owned(), issued.keystore(), with_password, with_certificate, librdkafka]).collect()
 }
 
 /// Escapes a value for a properties file, which Java reads as Latin-1.

@@ -18,6 +18,7 @@
 pub(crate) mod authority;
 mod directory;
 mod files;
+mod ledger;
 mod state;
 
 pub use self::authority::{Authority, CertificatesError, Issued, Validity};

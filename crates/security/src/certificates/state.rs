@@ -7,6 +7,7 @@ use ring::rand::{self, SystemRandom};
 use serde_json::{Value, json};
 
 use super::authority::{Authority, CertificatesError, Issued, Validity};
+use super::ledger::Ledger;
 use crate::secret::Secret;
 use crate::tls::server_name;
 
@@ -16,7 +17,7 @@ pub const ADMIN: &str = "admin";
 pub(super) const NODE: &str = "ottla-node";
 
 /// A new authority would have to reach all clients, so it should outlast the cluster.
-const AUTHORITY_DAYS: u32 = 30 * 365;
+pub(super) const AUTHORITY_DAYS: u32 = 30 * 365;
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -29,6 +30,7 @@ pub(super) struct State {
     pub(super) passwords: BTreeMap<String, Secret>,
     /// The hash of `server.properties` as it was written, which shows whether the user has edited it.
     pub(super) properties_hash: Option<String>,
+    pub(super) ledger: Ledger,
 }
 
 impl State {
@@ -41,6 +43,7 @@ impl State {
             node_password: Secret::new(random_hex()?),
             passwords: BTreeMap::new(),
             properties_hash: None,
+            ledger: Ledger::default(),
         })
     }
 
@@ -50,12 +53,19 @@ impl State {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let password = |value: &Value| text(value).filter(|password| is_word(password)).map(Secret::new);
         let user = |(name, value): (&String, &Value)| Some((user_name(name).ok()?, password(value)?));
+        let passwords: BTreeMap<String, Secret> = json["passwords"].as_object()?.iter().map(user).collect::<Option<_>>()?;
+        let mut ledger = Ledger::default();
+        match json.get("issued") {
+            Some(issued) => ledger = Ledger::from_json(issued)?,
+            None => ledger.incomplete = passwords.keys().cloned().chain([NODE.to_owned()]).collect(),
+        }
         Some(State {
             authority: Authority(Issued { certificate: text(&json["certificate"])?, key: Secret::new(text(&json["key"])?) }),
             hosts: json["hosts"].as_array()?.iter().map(|host| host_name(host.as_str()?).ok()).collect::<Option<_>>()?,
             advertised_host: text(&json["advertisedHost"]),
             node_password: password(&json["nodePassword"])?,
-            passwords: json["passwords"].as_object()?.iter().map(user).collect::<Option<_>>()?,
+            passwords,
+            ledger,
             properties_hash: text(&json["propertiesHash"]),
         })
     }
@@ -69,6 +79,7 @@ impl State {
             "certificate": self.authority.certificate(),
             "key": self.authority.0.key.expose(),
             "propertiesHash": self.properties_hash,
+            "issued": self.ledger.to_json(),
         });
         format!("{json:#}\n")
     }
@@ -113,7 +124,7 @@ pub(super) fn user_name(user: &str) -> Result<String, CertificatesError> {
 }
 
 /// Returns whether `text` needs no escapes in a path, a subject, a properties file or a JAAS text.
-fn is_word(text: &str) -> bool {
+pub(super) fn is_word(text: &str) -> bool {
     text.len() <= 64
         && !text.is_empty()
         && text.bytes().enumerate().all(|(at, byte)| byte.is_ascii_alphanumeric() || (at > 0 && b"._-".contains(&byte)))

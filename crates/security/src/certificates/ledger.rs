@@ -1,0 +1,69 @@
+//! The certificates that a directory has issued. Each run makes new ones while copies of the old
+//! ones stay valid, so revoking a user takes the serial numbers of all runs.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::authority::first_certificate;
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    entries: Vec<Entry>,
+    /// The holders from before there was a ledger. It lacks all but their last certificate.
+    pub(super) incomplete: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    holder: String,
+    serial: Vec<u8>,
+    /// Seconds since 1970.
+    not_after: i64,
+    is_revoked: bool,
+}
+
+impl Ledger {
+    pub(super) fn from_json(json: &Value) -> Option<Ledger> {
+        let entry = |json: &Value| {
+            Some(Entry {
+                holder: json["holder"].as_str()?.to_owned(),
+                serial: STANDARD.decode(json["serial"].as_str()?).ok()?,
+                not_after: json["notAfter"].as_i64()?,
+                is_revoked: json["revoked"].as_bool()?,
+            })
+        };
+        Some(Ledger {
+            entries: json["certificates"].as_array()?.iter().map(entry).collect::<Option<_>>()?,
+            incomplete: json["incomplete"].as_array()?.iter().map(|name| name.as_str().map(str::to_owned)).collect::<Option<_>>()?,
+        })
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let entry = |it: &Entry| json!({"holder": it.holder, "serial": STANDARD.encode(&it.serial), "notAfter": it.not_after, "revoked": it.is_revoked});
+        json!({"certificates": self.entries.iter().map(entry).collect::<Vec<_>>(), "incomplete": self.incomplete})
+    }
+
+    /// Notes the first certificate in `pem`, if there is one.
+    pub(super) fn note(&mut self, holder: &str, pem: &[u8]) {
+        if let Some(own) = first_certificate(pem).filter(|own| self.entries.iter().all(|known| known.serial != own.serial)) {
+            self.entries.push(Entry { holder: holder.to_owned(), serial: own.serial, not_after: own.not_after, is_revoked: false });
+        }
+    }
+
+    /// Returns whether `holder` has ever had a certificate that the ledger knows.
+    pub(super) fn revoke(&mut self, holder: &str) -> bool {
+        self.entries.iter_mut().filter(|entry| entry.holder == holder).for_each(|entry| entry.is_revoked = true);
+        self.entries.iter().any(|entry| entry.holder == holder)
+    }
+
+    /// Keeps the revoked ones, because a clock that is wrong once must not bring them back.
+    pub(super) fn forget_expired(&mut self, now: i64) {
+        const YEAR: i64 = 365 * 24 * 3600;
+        self.entries.retain(|entry| entry.is_revoked || entry.not_after > now - YEAR);
+    }
+
+    pub(super) fn revoked_serials(&self) -> Vec<Vec<u8>> {
+        self.entries.iter().filter(|entry| entry.is_revoked).map(|entry| entry.serial.clone()).collect()
+    }
+}
