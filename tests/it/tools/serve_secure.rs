@@ -74,3 +74,57 @@ async fn certificates_stay_out_of_the_data_directory() {
     let said = call("ottla serve --listen 127.0.0.1:0 --data d --secure d/c").within(dir.path()).transcript().await;
     assert!(said.contains("is in the data directory") && !dir.path().join("d").exists(), "{said}");
 }
+
+#[tokio::test]
+async fn a_user_is_added_while_the_node_runs() {
+    let (_node, list) = serve(&["--ephemeral"]).await;
+    for mechanism in ["SCRAM-SHA-512", "SCRAM-SHA-256"] {
+        succeeds(&list.replace("topics --list", &format!("configs --alter --user alice --add-config {mechanism}=[password=p]"))).await;
+        let (line, admin) = list.rsplit_once(' ').expect("a file");
+        let login = format!("sasl.mechanism={mechanism}\nsasl.jaas.config=\nsasl.username=alice\nsasl.password=p");
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, std::fs::read_to_string(admin).expect("read") + &login).expect("written");
+        succeeds(&format!("{line} {}", file.path().display())).await;
+    }
+}
+
+#[tokio::test]
+async fn data_that_was_secured_opens_only_on_request() {
+    for (nodes, elsewhere) in [(false, false), (false, true), (true, false), (true, true)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [data, certificates, file] = ["data", "keys", "open.properties"].map(|name| dir.path().join(name).display().to_string());
+        let place = if nodes { vec!["--data", &data, "--nodes", "2"] } else { vec!["--data", &data] };
+        let mut secured = Command::from(command(&[&place[..], &["--listen", "127.0.0.1:0", "--secure"]].concat()));
+        secured.args(elsewhere.then_some(&certificates));
+        run_until_ready(secured).await;
+
+        let open = |more: &[&str]| Command::from(command(&[&place[..], &["--listen", "127.0.0.1:0"], more].concat()));
+        let refuses = async |mut command: Command| {
+            let mut node = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
+            assert_eq!(BufReader::new(node.stdout.take().expect("a pipe")).lines().next_line().await.expect("text"), None);
+            let error = String::from_utf8(node.wait_with_output().await.expect("it ends").stderr).expect("text");
+            assert!(error.contains("start it with --secure"), "{error}");
+        };
+        refuses(open(&[])).await;
+        if !nodes {
+            std::fs::write(&file, "").expect("written");
+            refuses(open(&["--config", &file])).await;
+        }
+        // Former releases left no mark.
+        let marks: Vec<_> = super::check::contents(dir.path()).into_keys().filter(|file| file.ends_with("served-with-secure")).collect();
+        assert_eq!(marks.len(), if nodes { 2 } else { 1 });
+        let hidden: Vec<_> =
+            marks.iter().map(|mark| std::fs::read(mark).and_then(|text| std::fs::remove_file(mark).map(|()| text))).collect();
+        refuses(open(&[])).await;
+        marks.iter().zip(hidden).for_each(|(mark, text)| std::fs::write(mark, text.expect("removed")).expect("written"));
+        run_until_ready(open(&["--insecure"])).await;
+        run_until_ready(open(&[])).await;
+    }
+}
+
+async fn run_until_ready(mut command: Command) {
+    let mut node = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
+    let line = BufReader::new(node.stdout.take().expect("a pipe")).lines().next_line().await.expect("text");
+    assert!(line.expect("a line").starts_with("ottla ready on "));
+    stop(node).await;
+}

@@ -9,6 +9,7 @@ mod command_line;
 mod environment;
 mod nodes;
 mod secure;
+mod stays_secure;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -29,6 +30,7 @@ use super::server::Server;
 use crate::broker::config::BrokerConfig;
 use crate::common::clock::SystemClock;
 use crate::common::errors::one_line;
+use crate::metadata::image::MetadataImage;
 use crate::storage::load_progress::LoadProgress;
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
@@ -66,16 +68,16 @@ fn run(options: Options) -> anyhow::Result<()> {
         None => error.into(),
     })?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)).chain(&secure::forgotten(&config))
-    {
+    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
         warn!("{warning}");
     }
     if let Some(advice) = advice::for_data_below_reference(&file.properties, &config.log_dirs) {
         bail!(advice);
     }
+    stays_secure::check_node(&options, &config)?;
     raise_open_files_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(config, secured.as_ref(), !options.json_log, options.until_stdin_ends));
+    let result = runtime.block_on(serve(config, secured.as_ref(), &options));
     // Work that still runs on the pool must end before its directory is deleted.
     drop(runtime);
     drop(temporary);
@@ -146,12 +148,16 @@ fn stdin_end() -> oneshot::Receiver<()> {
 
 /// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
 /// ready, and waits for the signal to stop.
-async fn serve(config: BrokerConfig, secured: Option<&Secured>, shows_bar: bool, until_stdin_ends: bool) -> anyhow::Result<()> {
-    let mut stop = StopSignals::new(until_stdin_ends)?;
+async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Options) -> anyhow::Result<()> {
+    let mut stop = StopSignals::new(options.until_stdin_ends)?;
     let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     let progress = Arc::new(LoadProgress::default());
-    let bar = shows_bar.then(|| LoadBar::on_terminal(&progress));
-    let started = Server::start_until(Arc::new(config), SystemClock::shared(), progress, stop.received()).await;
+    let bar = (!options.json_log).then(|| LoadBar::on_terminal(&progress));
+    let certificates = secured.map(Secured::path);
+    let before_ports = |config: &BrokerConfig, image: &MetadataImage| {
+        stays_secure::note_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
+    };
+    let started = Server::start_until(Arc::new(config), SystemClock::shared(), progress, before_ports, stop.received()).await;
     let Ok(server) = started.map_err(advice::explained)? else {
         info!("stopped before the node was ready");
         return Ok(());

@@ -34,6 +34,7 @@ use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::format::format_if_new;
+use crate::metadata::image::MetadataImage;
 use crate::storage::load_progress::LoadProgress;
 use crate::storage::log_dirs::{LogDirs, LogDirsOptions};
 use crate::storage::meta_properties::META_PROPERTIES;
@@ -64,16 +65,18 @@ impl Server {
     /// Starts a node, and returns when it serves clients. `progress` shows how many logs are
     /// loaded.
     pub async fn start(config: Arc<BrokerConfig>, clock: Arc<dyn Clock>, progress: Arc<LoadProgress>) -> Result<Server, StartError> {
-        let Ok(server) = Server::start_until(config, clock, progress, std::future::pending::<Infallible>()).await?;
+        let Ok(server) = Server::start_until(config, clock, progress, |_, _| Ok(()), std::future::pending::<Infallible>()).await?;
         Ok(server)
     }
 
     /// As [`Server::start`]. If `stop` ends while the broker waits for its cluster, the node stops in
     /// order, and the function returns the output of `stop` in place of a server.
+    /// `before_ports` sees the stored metadata, and can refuse the start.
     pub(super) async fn start_until<T>(
         config: Arc<BrokerConfig>,
         clock: Arc<dyn Clock>,
         progress: Arc<LoadProgress>,
+        before_ports: impl FnOnce(&BrokerConfig, &MetadataImage) -> Result<(), String>,
         stop: impl Future<Output = T>,
     ) -> Result<Result<Server, T>, StartError> {
         check_config(&config)?;
@@ -103,6 +106,7 @@ impl Server {
         let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
         let mut quorum = Quorum::open_beside(quorum, &config.log_dirs)?;
         let image = quorum.image();
+        before_ports(&config, image).map_err(StartError::Config)?;
         dynamic_config.update(image);
         log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));
         log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));

@@ -27,6 +27,7 @@ pub(super) struct Options {
     overrides: Vec<(String, String)>,
     pub(super) ephemeral: bool,
     pub(super) secure: bool,
+    pub(super) insecure: bool,
     /// The directory of `--secure DIR`.
     pub(super) certificates: Option<PathBuf>,
     pub(super) json_log: bool,
@@ -102,6 +103,13 @@ pub fn command() -> Command {
                 .conflicts_with_all(["config", "file"]),
         )
         .arg(
+            Arg::new("insecure")
+                .long("insecure")
+                .help("Let everybody use data that was served with --secure before; needed only once")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("secure"),
+        )
+        .arg(
             Arg::new("until-stdin-ends")
                 .long("until-stdin-ends")
                 .help("Stop when standard input ends: then the node does not outlive the program that started it")
@@ -160,11 +168,16 @@ impl Options {
             overrides: matches.get_many("override").into_iter().flatten().cloned().collect(),
             ephemeral: matches.get_flag("ephemeral"),
             secure: matches.contains_id("secure"),
+            insecure: matches.get_flag("insecure"),
             certificates: path("secure"),
             until_stdin_ends: matches.get_flag("until-stdin-ends"),
             nodes: matches.get_one("nodes").copied(),
             json_log: matches.get_one::<String>("log-format").is_some_and(|format| format == "json"),
         }
+    }
+
+    pub(super) fn has_file(&self) -> bool {
+        self.config.is_some()
     }
 
     /// Makes a temporary directory if `--ephemeral` is set.

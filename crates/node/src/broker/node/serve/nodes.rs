@@ -22,6 +22,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use super::command_line::Options;
 use super::secure::Secured;
 use crate::common::inert::shell_word;
+use super::stays_secure;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::format::{Formatting, NewDirectory, bootstrap_records};
@@ -86,9 +87,11 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
             folder: dir.join(format!("node-{id}")),
         })
         .collect();
+    nodes.iter().try_for_each(|node| stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file()))?;
     let secured = options.secure.then(|| Secured::cluster(options, &dir, &host)).transpose()?;
     format(&nodes)?;
     for node in &nodes {
+        stays_secure::note(options, &node.data(), secured.as_ref().map(Secured::path).as_deref())?;
         let lines = node_properties(node, &nodes, options.listener_name(), &host)
             .into_iter()
             .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));

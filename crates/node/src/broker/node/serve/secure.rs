@@ -10,7 +10,7 @@ use ottla_security::certificates::{Directory, Request};
 use tempfile::TempDir;
 
 use super::command_line::Options;
-use crate::broker::config::{BrokerConfig, endpoint};
+use crate::broker::config::endpoint;
 use crate::broker::net::host_name;
 use crate::broker::net::ports::is_wildcard;
 use crate::common::properties;
@@ -53,20 +53,18 @@ impl Secured {
         Ok(Secured { directory: update(options, &path, vec![host])?, _temporary: None })
     }
 
+    pub(super) fn path(&self) -> PathBuf {
+        let file = self.directory.authority_file();
+        file.parent().unwrap_or(&file).to_owned()
+    }
+
     pub(super) fn print_how_to_connect(&self, address: &str) {
         let _ = writeln!(std::io::stdout(), "connect with: {}", self.directory.connect_command(address));
     }
 }
 
-/// Returns a warning if data that was served with `--secure` before is now open to all.
-pub(super) fn forgotten(config: &BrokerConfig) -> Option<String> {
-    let certificates = beside(&std::path::absolute(config.log_dirs.first()?).ok()?);
-    (!config.has_secured_listener() && certificates.exists())
-        .then(|| format!("{} exists, but without --secure this node lets everybody in", certificates.display()))
-}
-
 /// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
-fn beside(data: &Path) -> PathBuf {
+pub(super) fn beside(data: &Path) -> PathBuf {
     data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
 }
 
