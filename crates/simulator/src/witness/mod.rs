@@ -182,6 +182,8 @@ impl Witness {
             match claim {
                 Claim::WantsSnapshot => wants_snapshot = true,
                 Claim::IsReplica { id, epoch } => {
+                    // From here on a leader may have it cut records that were retried at the same offsets.
+                    self.at_start.retain(|(of, _), _| *of != id);
                     let first = *self.fetchers.entry((id, epoch)).or_insert(node.process);
                     require!(first == node.process, "one_process_an_epoch", "two processes fetch as broker {id} in epoch {epoch}");
                 }
