@@ -133,4 +133,6 @@ async fn what_a_share_group_does_not_have_is_refused() {
     assert_eq!(error.to_string(), "You must provide a valid group.id in the consumer configuration.");
     let error = builder.property("group.protocol", "consumer").property("enable.auto.commit", "true").build().expect_err("not of shares");
     assert_eq!(error.to_string(), "enable.auto.commit, group.protocol cannot be set when using a share group.");
+    let plain = ClientConfig::builder(ClientKind::Consumer).flag("bootstrap.servers", "a:1").flag("share.acknowledgement.mode", "explicit");
+    assert!(plain.build().expect_err("refused").to_string().ends_with("built with of_share_group()"));
 }

@@ -169,8 +169,12 @@ impl ClientConfig {
             _ => ("group.protocol=CLASSIC", OF_OTHERS_THAN_CLASSIC),
         };
         let unsupported: Vec<&str> = others.iter().copied().filter(|key| self.is_set(key)).collect();
+        let advice = match unsupported.iter().any(|key| key.starts_with("share.")) {
+            true => "; it is a property of share consumers, whose configuration is built with of_share_group()",
+            false => "",
+        };
         match unsupported.first() {
-            Some(key) => Err(ConfigError::rule(key, format!("{} cannot be set when {circumstance}", unsupported.join(", ")))),
+            Some(key) => Err(ConfigError::rule(key, format!("{} cannot be set when {circumstance}{advice}", unsupported.join(", ")))),
             None => Ok(()),
         }
     }
