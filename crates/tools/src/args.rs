@@ -25,6 +25,7 @@ mod rewrite;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::str::FromStr;
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
@@ -75,9 +76,17 @@ pub(crate) fn command(name: &'static str, about: &'static str) -> Command {
 /// Adds the flags that every tool has. They come last in the help.
 pub(crate) fn with_general_args(mut command: Command) -> Command {
     // A tool that takes the addresses of brokers also takes the name of a profile.
-    if command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list")) {
+    let connects = command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list"));
+    if connects {
         let help = "The cluster of this name (see 'ottla profile') [default: KAFKA_PROFILE, or the one in use]";
         command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
+    }
+    // In some of Kafka's tools `--timeout` has a meaning already, or is short for `--timeout-ms`.
+    if !command.get_arguments().any(|arg| arg.get_long().is_some_and(|long| long.starts_with("timeout"))) {
+        command = command.arg(match connects {
+            true => wait_limit("The most time to wait for a broker, and for each call [default: as in Kafka]").help_heading("Connection"),
+            false => wait_limit("Changes nothing here, because this tool waits for no cluster").help_heading("General"),
+        });
     }
     command.next_help_heading("General").args([
         Arg::new("output")
@@ -101,6 +110,14 @@ pub(crate) fn with_general_args(mut command: Command) -> Command {
         flag("help", "Print this help"),
         flag("version", "Print the version of Kafka that this tool is compatible with"),
     ])
+}
+
+/// The id of `--timeout` in the tools that do not have this flag in Kafka.
+const WAIT_LIMIT: &str = "wait-limit";
+
+/// Defines `--timeout` for a tool that does not have it in Kafka. The session keeps its value.
+pub(crate) fn wait_limit(help: &'static str) -> Arg {
+    value(WAIT_LIMIT, "MS", help).long("timeout")
 }
 
 /// Defines the flags that say which cluster to connect to, and as which user.
@@ -288,6 +305,13 @@ impl Options {
     /// Returns the value of `--profile`, which only tools that connect to a cluster have.
     pub(crate) fn profile(&self) -> Option<&str> {
         self.matches.try_get_many::<String>("profile").ok().flatten()?.next_back().map(String::as_str)
+    }
+
+    /// Returns the value of the flag that [`wait_limit`] defines.
+    pub(crate) fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
+        let Some(text) = self.matches.try_get_many::<String>(WAIT_LIMIT).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
+        let millis: u64 = text.parse().map_err(|_| Usage(format!("--timeout takes milliseconds, as in --timeout 5000, not '{text}'")))?;
+        Ok(Some(Duration::from_millis(millis)))
     }
 
     /// Returns the last value of a flag that may be repeated and has a fixed choice of values

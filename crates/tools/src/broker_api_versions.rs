@@ -11,6 +11,7 @@ use clap::Command;
 use serde::Serialize;
 
 use super::args::{self, Options, connection_args};
+use super::brokers::Registered;
 use super::exit::{Exit, Failure};
 use super::output::{Format, Table, TableCell, Tone, number, paint, print_json, text};
 use super::session::Session;
@@ -22,6 +23,9 @@ use crate::protocol::codec::VersionRange;
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-broker-api-versions", parser: Parser::Jopt, command, run };
 
+/// Health checks run this tool, and count on it to give up as soon as Kafka's tool does.
+const TIMEOUT_MS: &str = "5000";
+
 fn command() -> Command {
     let command = args::command("kafka-broker-api-versions", "Show which requests the brokers take, and at which versions")
         .args(connection_args())
@@ -31,7 +35,12 @@ fn command() -> Command {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     connect::require_servers(session, options)?;
-    connect::with_admin(session, options, "listNodes", async |session, admin| show(session, admin).await)
+    let result = connect::admin_config(session, options, None).and_then(|config| {
+        let has_limits = ["request.timeout.ms", "socket.connection.setup.timeout.ms"].iter().any(|key| config.is_set(key));
+        let config = if has_limits { config } else { config.or_default("default.api.timeout.ms", TIMEOUT_MS)? };
+        connect::with_client(session, &config, async |session, admin| show(session, admin).await)
+    });
+    result.map_err(|error| connect::in_words_of_an_exception(session, error, "listNodes"))
 }
 
 /// One kind of request: the versions that a broker accepts, and the one that these tools can use.
@@ -116,6 +125,12 @@ async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
             }
         }
     }
+    // Health checks run this tool, so a failure of this extra request must not fail it.
+    if !session.compat()
+        && let Ok(registered) = Registered::of(admin).await
+    {
+        registered.warn_of_left_out(session);
+    }
     match session.format() {
         Format::Plain => {
             for (broker, apis) in &answers {
@@ -124,7 +139,8 @@ async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
             }
         }
         Format::Json => {
-            let brokers: Vec<_> = answers.iter().map(|(it, apis)| Answer { id: it.id, host: &it.host, port: it.port, apis }).collect();
+            let brokers: Vec<_> =
+                answers.iter().map(|(it, apis)| Answer { id: it.id, node_id: it.id, host: &it.host, port: it.port, apis }).collect();
             print_json(session, &brokers)?;
         }
         Format::Table => tables(session, answers)?,
@@ -134,8 +150,10 @@ async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
 
 /// One broker in JSON.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Answer<'a> {
     id: i32,
+    node_id: i32,
     host: &'a str,
     port: i32,
     apis: &'a [Api],

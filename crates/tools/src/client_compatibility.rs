@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Command;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::args::{self, Options, connection_args, value};
 use super::connect::{self, ConnectError};
 use super::exit::{Exit, Failure, Usage};
+use super::output::{Format, print_json};
 use super::session::{Session, runtime};
 use super::{Parser, Tool};
 use crate::client::admin::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
@@ -32,7 +34,7 @@ pub(crate) const TOOL: Tool = Tool { name: "kafka-client-compatibility", parser:
 const NEW_TOPIC: &str = "newtopic";
 /// The size of a record that is larger than a fetch.
 const LARGE: usize = 4096;
-/// The time limit for reading both records, counted from the beginning of the test.
+/// The time limit for reading both records, counted from the moment before they are sent.
 const PATIENCE: Duration = Duration::from_secs(10);
 const AGAIN: Duration = Duration::from_millis(10);
 
@@ -120,15 +122,14 @@ impl Request {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let tried = runtime()?.block_on(session.with_progress("Trying what clients do", request.test()));
-    match tried {
-        Ok(()) => writeln!(session.out, "SUCCESS.")?,
-        Err(error) => {
-            writeln!(session.out, "FAILED: Caught exception {}\n", crate::exit::one_line(&error))?;
-            return Ok(Exit::FAILURE);
-        }
+    let tried = runtime()?.block_on(request.test(session));
+    let failure = tried.err().map(|error| crate::exit::one_line(&error));
+    match &failure {
+        _ if session.format() == Format::Json => print_json(session, &json!({"success": failure.is_none(), "error": failure}))?,
+        None => writeln!(session.out, "SUCCESS.")?,
+        Some(failure) => writeln!(session.out, "FAILED: Caught exception {failure}\n")?,
     }
-    Ok(Exit::SUCCESS)
+    Ok(if failure.is_none() { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
 /// Compares the outcome of a call with whether the brokers are expected to support it.
@@ -145,21 +146,22 @@ fn compare<T>(feature: &str, supported: bool, outcome: Result<T, ClientError>) -
 }
 
 impl Request {
-    async fn test(&self) -> anyhow::Result<()> {
+    async fn test(&self, session: &Session) -> anyhow::Result<()> {
+        let admin = connect::reach::<Admin>(session, &self.admin).await?;
+        session.with_progress("Trying what clients do", self.administer(&admin, session.wait_limit())).await?;
         let (began, began_ms) = (Instant::now(), SystemClock::new().now_ms());
-        self.administer().await?;
         let small = began_ms.to_be_bytes().to_vec();
         let large: Vec<u8> = (0..LARGE as i64).step_by(8).flat_map(|at| (began_ms + at).to_be_bytes()).collect();
-        self.produce([&small, &large]).await?;
-        self.consume([&small, &large], began, began_ms).await
+        self.produce(session, [&small, &large]).await?;
+        self.consume(session, [&small, &large], began, began_ms).await
     }
 
-    async fn administer(&self) -> anyhow::Result<()> {
-        let admin = Admin::connect(&self.admin).await?;
+    async fn administer(&self, admin: &Admin, limit: Option<Duration>) -> anyhow::Result<()> {
+        let began = Instant::now();
         let cluster = loop {
             let cluster = admin.describe_cluster(false).await?;
             let (seen, wanted) = (cluster.brokers.len(), self.nodes.unwrap_or(cluster.brokers.len()));
-            if seen > wanted {
+            if seen > wanted || (seen < wanted && limit.is_some_and(|limit| began.elapsed() >= limit)) {
                 return Err(Failure::new(format!("Expected to see {wanted} nodes, but saw {seen}")).into());
             }
             if seen == wanted {
@@ -205,8 +207,8 @@ impl Request {
         compare("describeAclsSupported", self.describe_acls, acls)
     }
 
-    async fn produce(&self, values: [&[u8]; 2]) -> anyhow::Result<()> {
-        let producer = Producer::connect(&self.producer).await?;
+    async fn produce(&self, session: &Session, values: [&[u8]; 2]) -> anyhow::Result<()> {
+        let producer = connect::reach::<Producer>(session, &self.producer).await?;
         for value in values {
             let record = ProducerRecord { topic: &self.topic, value: Some(value), ..Default::default() };
             producer.send(record).await?.wait().await?;
@@ -215,8 +217,8 @@ impl Request {
         Ok(())
     }
 
-    async fn consume(&self, values: [&[u8]; 2], began: Instant, began_ms: i64) -> anyhow::Result<()> {
-        let consumer = Consumer::new(&self.consumer).await.map_err(connect::unwrapped)?;
+    async fn consume(&self, session: &Session, values: [&[u8]; 2], began: Instant, began_ms: i64) -> anyhow::Result<()> {
+        let consumer = connect::reach::<Consumer>(session, &self.consumer).await.map_err(connect::unwrapped)?;
         let topic = consumer.partitions_for(&self.topic).await.map_err(connect::unwrapped)?;
         let partitions: Vec<TopicPartition> =
             topic.partitions.iter().map(|partition| TopicPartition::new(self.topic.clone(), partition.partition)).collect();

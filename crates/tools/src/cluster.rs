@@ -135,7 +135,7 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
         }
     }
     match session.format() {
-        Format::Json => print_json(session, &json!({"id": id, "change": "unregistered", "dryRun": false}))?,
+        Format::Json => print_json(session, &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": false}))?,
         _ => writeln!(session.out, "Broker {id} is no longer registered.")?,
     }
     Ok(Exit::SUCCESS)
@@ -147,7 +147,7 @@ fn preview(session: &mut Session, id: i32, is_known: bool, broker: Option<&Descr
         return Err(Failure::new(format!("broker {id} is not registered")).into());
     }
     match session.format() {
-        Format::Json => print_json(session, &json!({"id": id, "change": "unregistered", "dryRun": true}))?,
+        Format::Json => print_json(session, &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": true}))?,
         _ => writeln!(session.out, "Broker {id}{state} would be unregistered.")?,
     }
     Ok(Exit::SUCCESS)
@@ -158,6 +158,7 @@ fn preview(session: &mut Session, id: i32, is_known: bool, broker: Option<&Descr
 #[serde(rename_all = "camelCase")]
 struct Endpoint<'a> {
     id: i32,
+    node_id: i32,
     host: &'a str,
     port: i32,
     rack: Option<&'a str>,
@@ -187,6 +188,7 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
     let of_controllers = admin.cluster().is_of_controllers();
     let endpoints = cluster.brokers.iter().map(|it| Endpoint {
         id: it.id,
+        node_id: it.id,
         host: &it.host,
         port: it.port,
         rack: it.rack.as_deref(),
@@ -244,14 +246,15 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_the_longest_host() {
-        let broker = |id, host, rack| Endpoint { id, host, port: 9092, rack, state: Some("unfenced"), endpoint_type: "broker" };
+        let broker =
+            |id, host, rack| Endpoint { id, node_id: id, host, port: 9092, rack, state: Some("unfenced"), endpoint_type: "broker" };
         assert_eq!(
             plain(&[broker(1, "a", None), broker(2, "bcdef", Some("r1"))]),
             "ID         HOST  PORT       RACK STATE      ENDPOINT_TYPE  \n\
              1          a     9092       null unfenced   broker         \n\
              2          bcdef 9092       r1 unfenced   broker         \n"
         );
-        let controller = Endpoint { id: 3, host: "c", port: 9093, rack: None, state: None, endpoint_type: "controller" };
+        let controller = Endpoint { id: 3, node_id: 3, host: "c", port: 9093, rack: None, state: None, endpoint_type: "controller" };
         assert_eq!(
             plain(&[controller]),
             "ID         HOST PORT       RACK       ENDPOINT_TYPE  \n3          c 9093       null       controller     \n"

@@ -3,6 +3,8 @@
 //! Precedence: flag, `--command-property`, `--command-config` file, environment, profile, default
 //! (KIP-1147).
 
+mod waiting;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -15,10 +17,12 @@ use super::session::{Session, runtime};
 use crate::client::admin::Admin;
 use crate::client::conn::{self, RequestError};
 use crate::client::consumer::ConsumerError;
-use crate::client::{ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ConfigError, Profile};
+use crate::client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ConfigError, Profile};
 use crate::common::properties::{self, PropertiesFile};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::error_code::ErrorCode;
+
+pub(crate) use waiting::{call_limit, reach, reach_or_begin, reach_within};
 
 /// Why no configuration could be built.
 #[derive(Debug, thiserror::Error)]
@@ -92,9 +96,7 @@ pub(crate) fn in_kafkas_words(error: anyhow::Error) -> anyhow::Error {
 /// client.
 pub(crate) fn is_unresolvable(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<ClientError>() {
-        Some(ClientError::Connect(failures)) => {
-            failures.failures.iter().all(|failure| matches!(failure.error, conn::ConnectError::Resolve(_)))
-        }
+        Some(ClientError::Connect(failures)) => waiting::has_no_address(failures),
         _ => false,
     }
 }
@@ -316,6 +318,27 @@ pub(crate) fn admin_builder(
     Ok(builder)
 }
 
+/// Connects an admin client as [`reach`] does. With `KAFKA_CLI_COMPAT` a cluster that cannot be
+/// reached is the timeout that Kafka's tool gets for `call`, its first call.
+pub(crate) async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
+    let connected = reach(session, config).await;
+    connected.map_err(|error| if session.compat() && is_unreached(&error) { no_node_assignment(call) } else { error })
+}
+
+/// Returns whether Kafka's client would have tried again until the time limit of its call was over.
+fn is_unreached(error: &ClientError) -> bool {
+    match error {
+        ClientError::Connect(failures) => failures.authentication().is_none() && !waiting::has_no_address(failures),
+        ClientError::TimedOut { call, .. } => *call == "connect",
+        _ => false,
+    }
+}
+
+/// Returns the error of Kafka's admin client for a call that has found no broker.
+fn no_node_assignment(call: &str) -> ClientError {
+    ApiError::new(ErrorCode::RequestTimedOut, Some(format!("Timed out waiting for a node assignment. Call: {call}"))).into()
+}
+
 /// Connects an admin client to the cluster that the arguments name, and runs `work` with it. With
 /// `KAFKA_CLI_COMPAT` an error has the words of the exception that Kafka's tool would have caught;
 /// `call` is the first call that Kafka's tool makes.
@@ -326,7 +349,7 @@ pub(crate) fn with_admin(
     work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
 ) -> anyhow::Result<Exit> {
     let result = admin_config(session, options, None).and_then(|config| with_client(session, &config, work));
-    result.map_err(|error| if session.compat() && !is_broken_pipe(&error) { in_words_of_an_exception(&error, call) } else { error })
+    result.map_err(|error| in_words_of_an_exception(session, error, call))
 }
 
 /// Does the same as [`with_admin`] with a complete configuration.
@@ -335,10 +358,9 @@ pub(crate) fn with_client(
     config: &ClientConfig,
     work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
 ) -> anyhow::Result<Exit> {
-    let connecting = format!("Connecting to {}", describe_servers(config));
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin = session.with_progress(&connecting, Admin::connect(config)).await?;
+        let admin = reach::<Admin>(session, config).await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         work(session, &admin).await
     });
@@ -354,14 +376,12 @@ pub(crate) fn timeout_message(error: &anyhow::Error) -> Option<String> {
     error.to_string().strip_prefix(TIMEOUT_EXCEPTION).map(str::to_owned)
 }
 
-/// Returns the error in the words of the exception that Kafka's tool would have caught. `call` is
-/// the call that it was waiting for.
-fn in_words_of_an_exception(error: &anyhow::Error, call: &str) -> anyhow::Error {
+/// In the compatible mode, returns the error in the words of the exception that Kafka's tool would
+/// have caught. `call` is the call that it was waiting for.
+pub(crate) fn in_words_of_an_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
-        // Kafka's clients try again until the call's time limit is over.
-        Some(ClientError::Connect(failures)) if failures.authentication().is_none() && !is_unresolvable(error) => {
-            Failure::new(format!("{TIMEOUT_EXCEPTION}Timed out waiting for a node assignment. Call: {call}")).into()
-        }
-        _ => Failure::new(java_exception::message(error)).into(),
+        _ if !session.compat() || is_broken_pipe(&error) => error,
+        Some(cause) if is_unreached(cause) => Failure::new(java_exception::exception(&no_node_assignment(call))).into(),
+        _ => Failure::new(java_exception::message(&error)).into(),
     }
 }

@@ -148,6 +148,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
     if let Some(id) = node.filter(|id| *id < 0) {
         return Err(Failure::new(format!("Invalid node id {id}: must be non-negative.")).into());
     }
+    crate::brokers::require(session, admin, node).await?;
     let FeatureMetadata { finalized, finalized_epoch, supported } = admin.describe_features(node).await?;
     let features = supported.iter().map(|(feature, range)| Described {
         feature,

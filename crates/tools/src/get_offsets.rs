@@ -87,9 +87,8 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let spec = offset_spec(session, options)?;
     let filters = filters(options)?;
     let config = connect::admin_config(session, options, None)?;
-    let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
-        let admin = session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
+        let admin = connect::admin(session, &config, "listTopics").await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         let (partitions, mut exit) = matching(session, options, &admin, &filters).await?;
         let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition, spec)).collect();

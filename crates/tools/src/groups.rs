@@ -144,10 +144,9 @@ fn in_kafkas_words(error: &anyhow::Error) -> String {
 
 fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Result<Exit> {
     let config = connect::admin_config(session, options, Some(TIMEOUT_MS))?;
-    let connecting = format!("Connecting to {}", connect::describe_servers(&config));
     let runtime = runtime()?;
     let listed = runtime.block_on(async {
-        let admin = session.with_progress(&connecting, Admin::connect(&config)).await?;
+        let admin = connect::reach::<Admin>(session, &config).await?;
         // Brokers before Kafka 3.8 do not know types, so the filter is applied here.
         session.with_progress("Listing groups", admin.list_groups(&ListGroupsFilter::default())).await
     });

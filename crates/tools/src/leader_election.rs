@@ -274,10 +274,13 @@ async fn elect(
     if failed.is_empty() {
         return Ok(Exit::SUCCESS);
     }
+    let down = if session.compat() { Vec::new() } else { down_preferred(admin, failed.iter().map(|(partition, _)| partition)).await };
     for (partition, error) in &failed {
         if session.compat() {
             let exception = java_exception::exception(error);
             writeln!(session.out, "Error completing leader election ({election}) for partition: {partition}: {exception}")?;
+        } else if let Some((_, id)) = down.iter().find(|(it, _)| it == partition && error.is(ErrorCode::PreferredLeaderNotAvailable)) {
+            session.report(&Failure::new(format!("{partition}: {error}")).advise(crate::brokers::down(*id).message).into());
         } else {
             session.report(&explained(partition, error).into());
         }
@@ -286,6 +289,20 @@ async fn elect(
         true => Err(Failure::new(format!("{} replica(s) could not be elected", failed.len())).into()),
         false => Ok(Exit::FAILURE),
     }
+}
+
+/// Returns those partitions whose first replica is on a broker that is down, each with that broker.
+async fn down_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPartition>) -> Vec<(TopicPartition, i32)> {
+    let down = crate::brokers::Registered::of(admin).await.map(|registered| registered.down()).unwrap_or_default();
+    let topics: BTreeSet<String> = partitions.filter(|_| !down.is_empty()).map(|partition| partition.topic.clone()).collect();
+    let mut found = Vec::new();
+    for (topic, described) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await {
+        for info in described.map(|it| it.partitions).unwrap_or_default() {
+            let first = info.replicas.first().filter(|id| down.contains(id));
+            found.extend(first.map(|id| (TopicPartition::new(topic.clone(), info.partition), *id)));
+        }
+    }
+    found
 }
 
 fn explained(partition: &TopicPartition, error: &ClientError) -> Failure {

@@ -18,6 +18,7 @@
 mod acls;
 mod args;
 mod broker_api_versions;
+mod brokers;
 mod certificates;
 mod check;
 mod client_compatibility;
@@ -69,6 +70,7 @@ mod quickstart;
 mod reassign_partitions;
 mod record_json;
 mod replica_verification;
+mod run_class;
 mod secret;
 mod secret_text;
 mod select;
@@ -174,6 +176,7 @@ pub(crate) const TOOLS: &[Tool] = &[
     producer_perf_test::TOOL,
     reassign_partitions::TOOL,
     replica_verification::TOOL,
+    run_class::TOOL,
     server::START,
     server::STOP,
     share_consumer_perf_test::TOOL,
@@ -207,6 +210,16 @@ fn by_program_name(called: &OsString) -> Option<&'static Tool> {
 /// Runs one call of a tool, from its arguments to its exit code.
 fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>) -> Exit {
     let mut session = Session::of_process(program, usage_exit);
+    if tool.name == run_class::TOOL.name {
+        match run_class::resolve(&mut session, &args) {
+            Ok(Some((name, args))) => {
+                let meant = TOOLS.iter().find(|tool| tool.name == name).expect("every class has a tool");
+                return run(meant, name.to_owned(), usage_exit, args);
+            }
+            Ok(None) => {}
+            Err(error) => return session.report(&error),
+        }
+    }
     session.log_to_stderr();
     let result = parse_and_run(tool, &mut session, args).and_then(|exit| {
         session.out.flush()?;
@@ -269,6 +282,7 @@ fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> an
         session.warn(notice);
     }
     session.warn_of_secrets(&options);
+    session.limit_waits(options.wait_limit()?);
     (tool.run)(session, &options)
 }
 

@@ -1,7 +1,7 @@
 //! `kafka-log-dirs` shows how much data the brokers store in each of their directories.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: `--describe` is optional, the call
-//! fails if no directory has a requested topic, and if a broker does not answer, the others are
+//! fails if no directory has a requested topic, and if a broker is down or silent, the others are
 //! still shown. On a terminal there are tables with totals. `--output json` prints Kafka's document
 //! without the lines before it, and adds the size of each directory's volume. Source:
 //! `org.apache.kafka.tools.LogDirsCommand`.
@@ -14,7 +14,8 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use crate::args::{self, Options, connection_args, flag, value};
-use crate::client::admin::{Admin, LogDirDescription, Results};
+use crate::brokers::Registered;
+use crate::client::admin::{LogDirDescription, Results};
 use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
 use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
 use crate::session::{Session, runtime};
@@ -66,30 +67,35 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
     let wanted: BTreeSet<i32> = parts(options.value("broker-list")?).map(id).collect::<Result<_, Usage>>()?;
     let config = connect::admin_config(session, options, None)?;
-    let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
-        let admin = session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
+        let admin = connect::admin(session, &config, "listNodes").await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
-        let known: BTreeSet<i32> = admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect();
-        let unknown: BTreeSet<i32> = wanted.difference(&known).copied().collect();
-        if !unknown.is_empty() {
-            let (unknown, known) = (joined(&unknown), joined(&known));
-            return Err(match session.compat() {
-                true => {
-                    let text = format!("The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}");
-                    Failure::new(format!("ERROR: {text}"))
-                }
-                false => Failure::new(format!("the cluster has no broker {unknown}")).advise(format!("it has {known}")),
-            }
-            .into());
+        let registered = Registered::of(&admin).await?;
+        let running = registered.running();
+        let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect();
+        if !unknown.is_empty() && session.compat() {
+            let (unknown, known) = (joined(&unknown), joined(&running));
+            let text = format!("The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}");
+            return Err(Failure::new(format!("ERROR: {text}")).into());
         }
-        let asked = if wanted.is_empty() { known } else { wanted };
+        // A broker that is down ends the call only if no other one was asked for.
+        unknown.iter().filter(|id| !registered.is_down(**id) || wanted.len() == 1).try_for_each(|id| registered.check(*id))?;
+        for failure in unknown.iter().filter_map(|id| registered.check(*id).err()) {
+            session.report(&failure.into());
+        }
+        if wanted.is_empty() && !session.compat() {
+            registered.warn_of_left_out(session);
+        }
+        let asked = if wanted.is_empty() { running } else { &wanted & &running };
         if session.format() == Format::Plain {
             writeln!(session.out, "Querying brokers for log directories information")?;
         }
         let ids: Vec<i32> = asked.iter().copied().collect();
         let results = session.with_progress("Reading log directories", admin.describe_log_dirs(&ids, None)).await;
         let (brokers, mut exit) = answered(session, results)?;
+        if !unknown.is_empty() {
+            exit = Exit::FAILURE;
+        }
         if !session.compat() {
             for topic in topics.iter().filter(|topic| !has_topic(&brokers, topic)) {
                 exit = session.report(&anyhow::anyhow!("no log directory has topic '{topic}'"));
@@ -133,8 +139,9 @@ fn answered(session: &mut Session, results: Results<i32, BTreeMap<String, LogDir
     Ok((brokers, exit))
 }
 
-/// Returns Kafka's document. Its fields have the order of Java's hash map.
-fn document(brokers: &Brokers, topics: &BTreeSet<&str>, with_volumes: bool) -> Value {
+/// Returns Kafka's document. Its fields have the order of Java's hash map. `is_extended` adds our
+/// own fields.
+fn document(brokers: &Brokers, topics: &BTreeSet<&str>, is_extended: bool) -> Value {
     let directory = |(path, directory): (&String, &LogDirDescription)| {
         let shown = directory.replicas.iter().filter(|(partition, _)| topics.is_empty() || topics.contains(partition.topic.as_str()));
         let partitions: Vec<Value> = shown
@@ -145,7 +152,7 @@ fn document(brokers: &Brokers, topics: &BTreeSet<&str>, with_volumes: bool) -> V
             .collect();
         let error = directory.error.as_ref().map(|error| format!("org.apache.kafka.common.errors.{}", error.code.exception()));
         let mut document = json!({"partitions": partitions, "error": error, "logDir": path});
-        if with_volumes {
+        if is_extended {
             document["totalBytes"] = directory.total_bytes.into();
             document["usableBytes"] = directory.usable_bytes.into();
         }
@@ -153,7 +160,11 @@ fn document(brokers: &Brokers, topics: &BTreeSet<&str>, with_volumes: bool) -> V
     };
     let broker = |(id, directories): (&i32, &BTreeMap<String, LogDirDescription>)| {
         let directories: Vec<Value> = directories.iter().map(directory).collect();
-        json!({"broker": id, "logDirs": directories})
+        let mut document = json!({"broker": id, "logDirs": directories});
+        if is_extended {
+            document["nodeId"] = (*id).into();
+        }
+        document
     };
     json!({"brokers": brokers.iter().map(broker).collect::<Vec<Value>>(), "version": 1})
 }

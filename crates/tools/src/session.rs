@@ -28,7 +28,7 @@ use crate::common::{inert, loggers};
 const PROGRESS_AFTER: Duration = Duration::from_millis(400);
 /// The time after which the user gets a notice if a cluster does not answer, or a topic does not
 /// exist.
-const NOTICE_AFTER: Duration = Duration::from_secs(4);
+pub(crate) const NOTICE_AFTER: Duration = Duration::from_secs(4);
 
 /// Which of the standard streams are terminals.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,6 +55,8 @@ pub(crate) struct Session {
     color: bool,
     quiet: bool,
     yes: bool,
+    /// The longest wait for the cluster, if `--timeout` sets it.
+    wait_limit: Option<Duration>,
     asked_profile: Option<String>,
     /// The user's name for the current cluster.
     cluster: Option<String>,
@@ -104,6 +106,7 @@ impl Session {
             color,
             quiet: false,
             yes: false,
+            wait_limit: None,
             asked_profile: None,
             cluster: None,
             consent: Arc::new(Consent::new(terminals)),
@@ -130,6 +133,15 @@ impl Session {
             self.consent.give();
         }
         self.asked_profile = options.profile().map(str::to_owned);
+    }
+
+    /// Limits the wait for the first connection, and each call after it.
+    pub(crate) fn limit_waits(&mut self, limit: Option<Duration>) {
+        self.wait_limit = limit;
+    }
+
+    pub(crate) fn wait_limit(&self) -> Option<Duration> {
+        self.wait_limit
     }
 
     /// Returns the profile that the command line names.

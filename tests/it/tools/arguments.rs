@@ -66,10 +66,10 @@ async fn mistakes_are_one_line_and_a_pointer_to_the_help() {
 async fn old_tutorials_lead_on() {
     let old = call("kafka-topics --list --zookeeper localhost:2181").transcript().await;
     assert!(old.contains("in place of --zookeeper, name a broker: --bootstrap-server localhost:9092\n"), "{old}");
-    let renamed = call("kafka-console-producer --broker-list localhost:1 --topic t").transcript().await;
+    let renamed = call("kafka-console-producer --broker-list localhost:1 --topic t --max-block-ms 300").transcript().await;
     assert!(renamed.contains("! kafka-console-producer: --broker-list is now called --bootstrap-server\n"), "{renamed}");
     assert!(renamed.contains("could not connect to localhost:1"), "{renamed}");
-    let pasted = call("kafka-topics —-list —-bootstrap-server localhost:1").transcript().await;
+    let pasted = call("kafka-topics —-list —-bootstrap-server localhost:1 --timeout 300").transcript().await;
     assert!(pasted.contains("could not connect to localhost:1"), "{pasted}");
     let kafkas = call("kafka-console-producer --broker-list localhost:1 --topic t").variable("KAFKA_CLI_COMPAT", "4.3").transcript().await;
     assert!(kafkas.contains("\n! broker-list is not a recognized option\n"), "{kafkas}");

@@ -10,11 +10,13 @@ async fn what_clients_do_works_or_is_named() {
         "kafka-client-compatibility --topic a --num-cluster-nodes 1",
         "kafka-client-compatibility --topic b --num-cluster-nodes 0",
         "kafka-client-compatibility --topic b --describe-configs-supported false",
+        "kafka-client-compatibility --topic b --num-cluster-nodes 0 --output json",
     ];
     let expected = [
         "SUCCESS.\n",
         "FAILED: Caught exception Expected to see 0 nodes, but saw 1\n\nexit code 1\n",
         "FAILED: Caught exception Did not expect describeConfigsSupported to be supported, but it was.\n\nexit code 1\n",
+        "{\"success\":false,\"error\":\"Expected to see 0 nodes, but saw 1\"}\nexit code 1\n",
     ];
     let expected: String = lines.iter().zip(expected).map(|(line, printed)| format!("$ {line}\n{printed}")).collect();
     assert_eq!(session(&broker, &lines).await, expected);

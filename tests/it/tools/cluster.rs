@@ -15,8 +15,10 @@ async fn brokers_and_controllers_are_listed() {
     );
     assert!(listed.ends_with(&lines), "{listed}");
     let listed = call(&format!("kafka-cluster list-endpoints -C {controller} --output json")).transcript().await;
-    let json =
-        format!("[{{\"id\":1,\"host\":\"127.0.0.1\",\"port\":{},\"rack\":null,\"endpointType\":\"controller\"}}]\n", controller.port());
+    let json = format!(
+        "[{{\"id\":1,\"nodeId\":1,\"host\":\"127.0.0.1\",\"port\":{},\"rack\":null,\"endpointType\":\"controller\"}}]\n",
+        controller.port()
+    );
     assert!(listed.ends_with(&json), "{listed}");
     let mistaken = call(&format!("kafka-cluster cluster-id --bootstrap-controller {}", broker.address)).transcript().await;
     assert!(mistaken.contains("; a broker listens there: use --bootstrap-server for it\n"), "{mistaken}");

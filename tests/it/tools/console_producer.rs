@@ -289,7 +289,7 @@ async fn mistakes_in_the_arguments_are_named_in_kafkas_words() {
         of("--topic t --bootstrap-server x:1 --reader-property pars.key=true --compression-codec rar").await,
         "! kafka-console-producer: the line reader has no property pars.key; did you mean parse.key?"
     );
-    assert!(of("--topic t --bootstrap-server 127.0.0.1:1").await.contains("is a broker running there?"));
+    assert!(of("--topic t --bootstrap-server 127.0.0.1:1 --max-block-ms 300").await.contains("is a broker running there?"));
 }
 
 /// On a terminal, where a line editor reads them.

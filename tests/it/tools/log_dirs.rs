@@ -41,7 +41,7 @@ async fn json_follows_kafkas_lines_and_stands_alone_on_request() {
              {{\"brokers\":[{{\"broker\":1,\"logDirs\":[{{\"partitions\":[{partition}],\"error\":null,\"logDir\":\"DIR\"}}]}}],\"version\":1}}\n\
              $ kafka-log-dirs --topic-list t, --broker-list 1 --output json\n\
              {{\"brokers\":[{{\"broker\":1,\"logDirs\":[{{\"partitions\":[{partition}],\"error\":null,\"logDir\":\"DIR\",\"totalBytes\":N,\
-             \"usableBytes\":N}}]}}],\"version\":1}}\n\
+             \"usableBytes\":N}}],\"nodeId\":1}}],\"version\":1}}\n\
              $ kafka-log-dirs --describe --topic-list none\n\
              Querying brokers for log directories information\n\
              Received log directory information from brokers 1\n\

@@ -22,6 +22,18 @@ async fn the_tree_is_kafkas() {
 }
 
 #[tokio::test]
+async fn commands_answer_in_json() {
+    for (words, expected) in [
+        ("ls", r#"[{"path":"/","isDirectory":true,"names":["image","local"]}]"#),
+        ("cat image/features/metadataVersion", r#"[{"path":"/image/features/metadataVersion","content":"Optional[4.3-IV0]"}]"#),
+        ("find image/features/metadataVersion", r#"[{"path":"/image/features/metadataVersion","isDirectory":false}]"#),
+        ("tree none", "! kafka-metadata-shell: none: no such file or directory\nexit code 1"),
+    ] {
+        assert_eq!(shell(&format!("--output json {words}")).await, format!("{expected}\n"));
+    }
+}
+
+#[tokio::test]
 async fn commands_answer_as_kafkas() {
     for (words, expected) in [
         ("ls", "image\nlocal\n"),

@@ -34,6 +34,7 @@ mod perf;
 mod profile;
 mod reassign_partitions;
 mod replica_verification;
+mod run_class;
 mod secrets;
 mod serve_secure;
 mod server;
@@ -46,6 +47,7 @@ mod terminal;
 mod topics;
 mod transactions;
 mod verifiable;
+mod waiting;
 
 use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};

@@ -30,7 +30,7 @@ async fn a_cluster_has_a_name() {
     assert_eq!(run(home, &broker, "kafka-topics --list").await, "t\n");
     assert_eq!(run(home, &broker, "kafka-console-consumer --topic t --exit-at-end --quiet").await, "");
     // Flags win.
-    assert!(run(home, &broker, "kafka-topics --list --bootstrap-server 127.0.0.1:1").await.contains("127.0.0.1:1"));
+    assert!(run(home, &broker, "kafka-topics --list --bootstrap-server 127.0.0.1:1 --timeout 300").await.contains("127.0.0.1:1"));
 
     let secret = "ottla profile create other --bootstrap-server h:1 --command-property sasl.jaas.config=x";
     run(home, &broker, secret).await;
@@ -56,7 +56,7 @@ async fn a_properties_file_may_be_a_profile() {
     run(home, &broker, &format!("ottla profile create dev --command-config {}", file.display())).await;
     assert_eq!(run(home, &broker, "kafka-topics --create --topic t --profile dev").await, "Created topic t.\n");
     std::fs::write(&file, "bootstrap.servers=127.0.0.1:1\n").expect("a file");
-    assert!(run(home, &broker, "kafka-topics --list --profile dev").await.contains("127.0.0.1:1"), "read anew");
+    assert!(run(home, &broker, "kafka-topics --list --profile dev --timeout 300").await.contains("127.0.0.1:1"), "read anew");
 }
 
 #[tokio::test]

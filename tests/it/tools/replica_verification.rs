@@ -1,6 +1,7 @@
 //! `kafka-replica-verification` against a broker.
 
 use regex::Regex;
+use serde_json::{Value, json};
 
 use super::{call, produce, session};
 use crate::broker::Broker;
@@ -20,6 +21,9 @@ async fn it_ends_when_all_records_are_compared() {
          TIME: max lag is 0 for partition t-0 at offset 3 among 1 partitions\n\
          ! kafka-replica-verification: This tool is deprecated and may be removed in a future major release.\n"
     );
+    let output = call(&format!("{line} --output json")).output().await;
+    let events: Vec<Value> = serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(|event| event.expect("JSON")).collect();
+    assert_eq!((&events[0]["event"], &events[1]["maxLag"], &events[1]["offset"]), (&json!("started"), &json!(0), &json!(3)));
     let none = call(&format!("kafka-replica-verification --broker-list {} --topics-include u", broker.address)).transcript().await;
     assert!(none.contains("! kafka-replica-verification: no topic matches 'u'\nexit code 1\n"), "{none}");
 }

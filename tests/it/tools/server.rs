@@ -36,8 +36,14 @@ async fn a_broker_is_left_running_and_stopped_by_its_id() {
     while !stop(&line).await.ends_with(none) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let again = call(&format!("kafka-topics --list --bootstrap-server {address}")).transcript().await;
+    let again = call(&format!("kafka-topics --list --timeout 300 --bootstrap-server {address}")).transcript().await;
     assert!(again.contains("exit code 1"), "{again}");
+
+    let started = start(&format!(" --override log.dirs={path}/other --output json")).transcript().await;
+    assert!(started.contains(&format!("{{\"nodeId\":{id},")) && started.contains("\"ready\":true}"), "{started}");
+    let stopped = stop(&format!("{line} --timeout 60000 --output json")).await;
+    assert!(stopped.contains(&format!("[{{\"nodeId\":{id},")) && !stopped.contains("exit code"), "{stopped}");
+    assert!(stop(&line).await.ends_with(none));
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ async fn a_tls_server_is_recognised() {
 async fn a_closed_port_is_named_with_every_other_address() {
     let free = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port").local_addr().expect("bound");
     assert_eq!(
-        listing(&format!("{free},127.0.0.1:1")).await,
+        listing(&format!("{free},127.0.0.1:1 --timeout 1000")).await,
         format!(
             "! kafka-topics: could not connect to {free}: connection refused; 127.0.0.1:1: connection refused; is a broker running there?\n\
              exit code 1\n"

@@ -99,7 +99,11 @@ impl Cluster {
         }
         match broker {
             Some(broker) => Ok(self.connection_to(&broker, use_).await?),
-            None => Err(ClientError::Api(ApiError::new(ErrorCode::BrokerNotAvailable, Some(format!("broker {broker_id} is not known"))))),
+            None => {
+                // Metadata leaves out a broker that is down, so this cannot say whether it exists.
+                let message = format!("broker {broker_id} is not among the running brokers");
+                Err(ApiError::new(ErrorCode::BrokerNotAvailable, Some(message)).into())
+            }
         }
     }
 

@@ -141,6 +141,7 @@ impl Cluster {
             deadline: None,
         };
         match config.kind() {
+            _ if config.connects_later() => {}
             // Users of an admin client wait for one call, and connecting is part of it.
             ClientKind::Admin => cluster.until(Instant::now() + call_timeout).make_contact().await?,
             ClientKind::Producer | ClientKind::Consumer => cluster.make_contact().await?,

@@ -122,6 +122,7 @@ pub struct ClientConfig {
     /// The name of the profile that was used.
     profile: Option<String>,
     guard: Option<ChangeGuard>,
+    connects_later: bool,
 }
 
 // Values may be secrets, so the debug output does not contain them.
@@ -294,6 +295,7 @@ impl ClientConfig {
             warnings: Vec::new(),
             profile: None,
             guard: None,
+            connects_later: false,
         };
         config.warnings.extend(unknown_keys(merged.keys().map(String::as_str)));
         config.warnings.extend(config.without_effect()?);
@@ -367,6 +369,28 @@ impl ClientConfig {
             self.values.insert(setup.to_owned(), (Value::Integer(millis.into()), Source::Flag));
         }
         self
+    }
+
+    /// Does the same as [`ClientConfig::with_call_timeout`], and for a producer replaces
+    /// `max.block.ms`.
+    #[doc(hidden)]
+    pub fn with_wait_limit(mut self, limit: Duration) -> ClientConfig {
+        if self.kind == ClientKind::Producer {
+            self.put("max.block.ms", Value::Integer(i32::try_from(limit.as_millis()).unwrap_or(i32::MAX).into()));
+        }
+        self.with_call_timeout(limit)
+    }
+
+    /// Lets a client begin without a connection, as Kafka's clients do. It connects when a call
+    /// needs a broker.
+    #[doc(hidden)]
+    pub fn connecting_later(mut self) -> ClientConfig {
+        self.connects_later = true;
+        self
+    }
+
+    pub(crate) fn connects_later(&self) -> bool {
+        self.connects_later
     }
 
     /// Returns `client.id`, or `fallback` if it is not set.

@@ -39,6 +39,19 @@ pub enum Disconnect {
     Authentication(#[from] AuthenticationError),
 }
 
+impl Disconnect {
+    /// Returns whether the connection merely broke, so that the next one may work. The texts of
+    /// [`Disconnect::Io`] also tell of a token that cannot be had, and of a port without TLS.
+    #[doc(hidden)]
+    pub fn is_broken_off(&self) -> bool {
+        const OF_SOCKETS: [&str; 6] = ["broken pipe", "closed the", "connection ", "host unreachable", "network unreachable", "timed out"];
+        match self {
+            Disconnect::Io(reason) => OF_SOCKETS.iter().any(|start| reason.to_lowercase().starts_with(start)),
+            other => matches!(other, Disconnect::ClosedAtOnce | Disconnect::ClosedByPeer | Disconnect::RequestTimedOut),
+        }
+    }
+}
+
 /// Why one side has not accepted the other. Another attempt would fail in the same way.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use clap::{Arg, Command};
 
 use super::former::{self, Read};
-use super::{Takes, misplaced, pasted, takes};
+use super::{Takes, WAIT_LIMIT, misplaced, pasted, takes};
 use crate::exit::Usage;
 use crate::suggest;
 
@@ -39,7 +39,11 @@ fn abbreviated<'a>(command: &'a Command, name: &str) -> Result<&'a Arg, Usage> {
     if name.is_empty() {
         return Err(Usage::new("'--=' names no option"));
     }
-    let candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
+    let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
+    if candidates.len() > 1 {
+        // A tool's own flag goes first, so that `--t` stays short for `--topic`.
+        candidates.retain(|arg| arg.get_id() != WAIT_LIMIT);
+    }
     match candidates[..] {
         [arg] => Ok(arg),
         // `-h` asks for help even if another flag begins with this letter.

@@ -18,7 +18,7 @@ use crate::exit::{Exit, Failure};
 use crate::outcome::Outcome;
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
-use crate::{java_exception, suggest};
+use crate::{brokers, java_exception, suggest};
 
 const TOO_OLD: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the cluster. The API is supported starting from version 2.3.0. \
      You may want to use an older version of this tool to interact with your cluster, or upgrade your brokers to version 2.3.0 or newer to \
@@ -46,6 +46,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
     let Some(resource_type) = type_.resource_type() else { return Ok(Exit::SUCCESS) };
     let mut changes = changes.clone();
     let names: Vec<&String> = request.targets.iter().flatten().collect();
+    brokers::require(session, admin, names.iter().filter_map(|name| type_.node_id(name))).await?;
     for name in &names {
         if type_ == EntityType::BrokerLoggers {
             check_loggers(session, &ConfigResource::new(resource_type, *name), &mut changes, admin).await?;
@@ -73,7 +74,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
             Some(before) => format!("{}{}", can_be_updated(type_, &shown), differences(type_, &changes, &before.unwrap_or_default())),
             None => completed(type_, &shown),
         };
-        let entity = json!({type_.key(): Some(name).filter(|name| !name.is_empty())});
+        let entity = type_.document(name);
         let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": document(type_, &changes)});
         outcome.done(session, Some(&text), document)?;
     }

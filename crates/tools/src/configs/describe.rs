@@ -10,6 +10,7 @@ use super::entity::EntityType;
 use super::known;
 use super::meaning::{Meanings, Row};
 use super::options::Request;
+use crate::brokers::Registered;
 use crate::client::ClientError;
 use crate::client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ListGroupsFilter};
 use crate::common::topic_name;
@@ -93,13 +94,18 @@ fn missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSe
 async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<String>, Exit)> {
     let type_ = request.type_();
     let wanted: Vec<&String> = request.targets.iter().flatten().collect();
+    let is_of_brokers = matches!(type_, EntityType::Brokers | EntityType::BrokerLoggers);
+    let registered = if is_of_brokers && !session.compat() { Some(Registered::of(admin).await?) } else { None };
     if wanted.is_empty() {
+        if let Some(registered) = &registered {
+            registered.warn_of_left_out(session);
+        }
         let listing = session.with_progress("Listing", names(admin, type_)).await?;
         let mut chosen: Vec<String> = match listing {
             Some(names) => names.into_iter().collect(),
             None => admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect(),
         };
-        if matches!(type_, EntityType::Brokers | EntityType::BrokerLoggers) {
+        if is_of_brokers {
             chosen.sort_by_key(|id| id.parse::<i32>().ok());
             chosen.push(String::new());
         }
@@ -118,7 +124,13 @@ async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyh
         let may_be_hidden = type_ == EntityType::Topics && !session.compat();
         if name.is_empty() || known.contains(*name) || may_be_hidden && select::is_hidden(admin, name).await {
             chosen.push((*name).clone());
-        } else if let Err(error) = missing(session, type_, name, &known) {
+            continue;
+        }
+        let absence = match (&registered, type_.node_id(name)) {
+            (Some(registered), Some(id)) if registered.is_down(id) => registered.check(id).map_err(Into::into),
+            _ => missing(session, type_, name, &known),
+        };
+        if let Err(error) = absence {
             if wanted.len() == 1 {
                 return Err(error);
             }
@@ -225,7 +237,7 @@ fn document(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value {
             (entry.name.clone(), details)
         })
         .collect();
-    json!({"entity": {type_.key(): Some(name).filter(|name| !name.is_empty())}, "configs": configs})
+    json!({"entity": type_.document(name), "configs": configs})
 }
 
 /// Returns the description of a config, ours if there is one and otherwise the broker's.

@@ -48,6 +48,20 @@ pub(super) const DEFAULTS_FLAGS: [(&str, EntityType); 4] = [
 ];
 
 impl EntityType {
+    /// Returns the number of the broker that an entity of this type and name stands for.
+    pub(super) fn node_id(self, name: &str) -> Option<i32> {
+        name.parse().ok().filter(|_| matches!(self, EntityType::Brokers | EntityType::BrokerLoggers))
+    }
+
+    /// Returns an entity as JSON. An empty name means the defaults of all entities.
+    pub(super) fn document(self, name: &str) -> serde_json::Value {
+        let mut entity = serde_json::json!({self.key(): Some(name).filter(|name| !name.is_empty())});
+        if let Some(id) = self.node_id(name) {
+            entity["nodeId"] = id.into();
+        }
+        entity
+    }
+
     /// Returns the name as `--entity-type` takes it.
     pub(super) const fn name(self) -> &'static str {
         match self {

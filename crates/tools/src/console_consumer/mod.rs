@@ -2,9 +2,9 @@
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if a broker cannot be reached, or
 //! after any other error, the tool prints one line and exits with code 1. It also prints the leader
-//! epoch. In both modes reading never creates a topic; the tool waits for a topic that does not
-//! exist yet. In both modes the tool joins a group only if the user names one; otherwise it reads
-//! the partitions directly.
+//! epoch. Reading never creates a topic; the tool waits for a topic that does not exist yet. In
+//! both modes the tool joins a group only if the user names one; otherwise it reads the partitions
+//! directly.
 //!
 //! Invariant: the tool commits only offsets of records that it has written to standard output; the
 //! group reads all other records again. Source: `ConsoleConsumer`.
@@ -26,9 +26,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::time::Instant;
 
-use options::{Request, Start};
+use options::{Request, Source, Start};
 use partitions::Finder;
 use reading::{End, Reading};
 use stop::{Ending, Stop};
@@ -39,7 +38,8 @@ use super::connect::{self, ConnectError};
 use super::exit::Exit;
 use super::session::Session;
 use super::{Parser, Tool};
-use crate::client::consumer::{Consumer, ConsumerError};
+use crate::client::ClientConfig;
+use crate::client::consumer::Consumer;
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-console-consumer", parser: Parser::Jopt, command: options::command, run };
 
@@ -64,27 +64,24 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let stop = Stop::listen()?;
-    let started = Instant::now();
-    let servers = connect::describe_servers(&request.config);
-    let connecting = format!("Connecting to {servers}");
+    // A call that is meant to end by itself must not wait for a broker without end.
+    let patience = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
     let connected = tokio::select! {
-        consumer = session.with_progress(&connecting, Consumer::new(&request.config)) => consumer,
+        consumer = connect::reach_within::<Consumer>(session, &request.config, patience) => consumer,
         ending = stop.wait() => return conclude(session, request.systest_events, 0, End::Stopped(ending)),
     };
-    let consumer = match (connected, request.timeout) {
-        (Ok(consumer), _) => consumer,
-        // Kafka's tool tries again until its timeout, and then exits with success.
-        (Err(ConsumerError::Client(error)), Some(timeout)) if session.compat() => {
-            session.warn(error);
-            let end = tokio::select! {
-                () = tokio::time::sleep(timeout.saturating_sub(started.elapsed())) => End::Idle,
-                ending = stop.wait() => End::Stopped(ending),
-            };
-            return conclude(session, request.systest_events, 0, end);
-        }
-        (Err(error), _) => return Err(connect::unwrapped(error)),
+    let consumer = match connected.map_err(connect::unwrapped) {
+        Ok(consumer) => consumer,
+        Err(error) => return unreached(session, request.systest_events, error),
     };
-    let finder = Finder::new(&request.source, request.partition, request.config.boolean("exclude.internal.topics"))?;
+    let finder = match Finder::new(&request.source, request.partition, request.config.boolean("exclude.internal.topics")) {
+        Ok(finder) => finder.creating(creates_topic(session, &request.config)),
+        // Kafka's tool learns of an illegal name only when it reads.
+        Err(error) if session.compat() && matches!(&request.source, Source::Topic(topic) if !topic.trim().is_empty()) => {
+            return conclude(session, request.systest_events, 0, End::Failed(error));
+        }
+        Err(error) => return Err(error),
+    };
     let (mut consumer, mut start) = (consumer, request.start);
     // Kafka's tool joins a group before the topic exists.
     if !(request.by_group && session.compat()) {
@@ -95,7 +92,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         match created {
             Ok(false) => {}
             // The topic was created after the call, so all its records are new.
-            Ok(true) if request.by_group => consumer = from_the_first_record(request).await?,
+            Ok(true) if request.by_group => consumer = from_the_first_record(session, request).await?,
             Ok(true) if matches!(start, Start::Configured | Start::Latest) => start = Start::Earliest,
             Ok(true) => {}
             Err(end) => return conclude(session, request.systest_events, 0, end),
@@ -146,9 +143,23 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
 
 /// Returns a member of the group that starts with a topic's first record, unless the user has set
 /// `auto.offset.reset`.
-async fn from_the_first_record(request: &Request) -> anyhow::Result<Consumer> {
+async fn from_the_first_record(session: &Session, request: &Request) -> anyhow::Result<Consumer> {
     let config = request.config.clone().or_default("auto.offset.reset", "earliest").map_err(ConnectError::from)?;
-    Consumer::new(&config).await.map_err(connect::unwrapped)
+    connect::reach::<Consumer>(session, &config).await.map_err(connect::unwrapped)
+}
+
+/// Returns whether reading may create a missing topic, as it does in Kafka. A cluster that has a
+/// profile is exempt, because the profile may forbid changes.
+pub(crate) fn creates_topic(session: &Session, config: &ClientConfig) -> bool {
+    session.compat() && config.profile().is_none() && config.boolean("allow.auto.create.topics")
+}
+
+/// Ends a call that has reached no broker. Kafka's tool fails only if it cannot create its client.
+pub(crate) fn unreached(session: &mut Session, systest_events: bool, error: anyhow::Error) -> anyhow::Result<Exit> {
+    if !session.compat() || connect::is_unresolvable(&error) {
+        return Err(error);
+    }
+    conclude(session, systest_events, 0, End::Failed(error))
 }
 
 /// Prints the closing messages and returns the exit code.

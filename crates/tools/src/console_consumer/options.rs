@@ -321,8 +321,9 @@ fn config(
         builder = builder.flag("bootstrap.servers", servers);
     }
     let mut config = builder.build().map_err(ConnectError::from)?;
-    // Reading must not create a topic, and larger polls make formatting faster.
-    for (key, value) in [("client.id", "console-consumer"), ("allow.auto.create.topics", "false"), ("max.poll.records", "2000")] {
+    let creates = if super::creates_topic(session, &config) { "true" } else { "false" };
+    // Larger polls make formatting faster.
+    for (key, value) in [("client.id", "console-consumer"), ("allow.auto.create.topics", creates), ("max.poll.records", "2000")] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
     for warning in config.warnings() {

@@ -32,6 +32,7 @@ pub(super) struct Finder {
     pattern: Option<Pattern>,
     partition: Option<i32>,
     exclude_internal: bool,
+    auto_create: AutoCreate,
 }
 
 impl Finder {
@@ -55,14 +56,19 @@ impl Finder {
                 (None, Some(Pattern::whole(pattern).map_err(invalid)?))
             }
         };
-        Ok(Finder { topic, pattern, partition, exclude_internal })
+        Ok(Finder { topic, pattern, partition, exclude_internal, auto_create: AutoCreate::Never })
+    }
+
+    /// Says whether the search may create a missing topic, if the broker allows that.
+    pub(super) fn creating(self, creates: bool) -> Finder {
+        Finder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
     }
 
     /// Returns the current partitions, or `None` if the topic does not exist.
     pub(super) async fn find(&self, consumer: &Consumer) -> Result<Option<Found>, ClientError> {
         let names: Vec<String> = self.topic.iter().cloned().collect();
         let asked = if names.is_empty() { Topics::All } else { Topics::Named(&names) };
-        let response = consumer.cluster().refresh(asked, AutoCreate::Never).await?;
+        let response = consumer.cluster().refresh(asked, self.auto_create).await?;
         let mut found = Found::default();
         for topic in response.topics {
             let Some(name) = topic.name else { continue };

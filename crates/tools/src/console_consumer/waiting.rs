@@ -18,8 +18,8 @@ const AGAIN: Duration = Duration::from_millis(200);
 /// distributed its partitions.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
-/// Waits until the topic exists; reading never creates one. Returns whether it was created during
-/// the wait, which means that all its records are new.
+/// Waits until the topic exists. Returns whether it was created during the wait, which means that
+/// all its records are new.
 pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer: &Consumer, finder: &Finder) -> Result<bool, End> {
     let Source::Topic(topic) = &request.source else { return Ok(false) };
     let (began, mut was_missing, mut is_told) = (Instant::now(), false, false);

@@ -43,6 +43,7 @@ use prompt::{Prompt, Typed};
 use super::args::Options;
 use super::exit::{Exit, Failure};
 use super::lost_brokers::Notices;
+use super::output::{Format, print_json};
 use super::record_json::{self, RecordRead};
 use super::session::Session;
 use super::signals::Signals;
@@ -77,10 +78,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 async fn produce(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Exit> {
-    let servers = connect::describe_servers(config);
     let mut signals = Signals::listen().context("cannot listen for signals")?;
-    let (message, notice) = (format!("Connecting to {servers}"), format!("no answer from {servers} yet"));
-    let connecting = session.patiently(&message, &notice, Producer::connect(config));
+    let connecting = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config)));
     let producer = tokio::select! {
         producer = connecting => producer?,
         exit = signals.next() => return Ok(exit),
@@ -117,6 +116,9 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     let failed = outcomes.summary(accepted);
     if let Some(failure) = &failed {
         session.report(&anyhow::anyhow!("{failure}"));
+    }
+    if session.format() == Format::Json {
+        print_json(session, &serde_json::json!({"records": accepted, "failed": outcomes.failed()}))?;
     }
     match ended? {
         Some(interrupted) => Ok(interrupted),

@@ -2,7 +2,7 @@
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if the cluster has no share groups,
 //! the topic does not exist, or there is any other error, the tool prints one line and exits with
-//! code 1. In both modes reading never creates a topic.
+//! code 1. Reading never creates a topic.
 //!
 //! Invariant: the tool acknowledges a record only after it has written it to standard output; other
 //! records are delivered again. Source: `ConsoleShareConsumer`.
@@ -68,24 +68,13 @@ pub(crate) fn unwrapped(error: ShareConsumerError) -> anyhow::Error {
 
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let stop = Stop::listen()?;
-    let started = Instant::now();
-    let connecting = format!("Connecting to {}", connect::describe_servers(&request.config));
     let connected = tokio::select! {
-        consumer = session.with_progress(&connecting, ShareConsumer::new(&request.config)) => consumer,
+        consumer = connect::reach_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
         ending = stop.wait() => return conclude(session, request.systest_events, 0, End::Stopped(ending)),
     };
-    let consumer = match (connected, request.timeout) {
-        (Ok(consumer), _) => consumer,
-        // Kafka's tool tries again until its timeout, and then exits with success.
-        (Err(ShareConsumerError::Client(error)), Some(timeout)) if session.compat() => {
-            session.warn(error);
-            let end = tokio::select! {
-                () = tokio::time::sleep(timeout.saturating_sub(started.elapsed())) => End::Idle,
-                ending = stop.wait() => End::Stopped(ending),
-            };
-            return conclude(session, request.systest_events, 0, end);
-        }
-        (Err(error), _) => return Err(unwrapped(error)),
+    let consumer = match connected.map_err(unwrapped) {
+        Ok(consumer) => consumer,
+        Err(error) => return crate::console_consumer::unreached(session, request.systest_events, error),
     };
     let _printing = session.tell_of_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));

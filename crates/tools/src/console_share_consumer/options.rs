@@ -160,8 +160,8 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
         builder = builder.flag("bootstrap.servers", servers);
     }
     let mut config = builder.build().map_err(ConnectError::from)?;
-    // Reading must not create a topic.
-    for (key, value) in [("client.id", "console-share-consumer"), ("allow.auto.create.topics", "false")] {
+    let creates = if crate::console_consumer::creates_topic(session, &config) { "true" } else { "false" };
+    for (key, value) in [("client.id", "console-share-consumer"), ("allow.auto.create.topics", creates)] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
     for warning in config.warnings() {

@@ -25,7 +25,7 @@ use super::group_tools::target::Target;
 use super::group_tools::{self, Kind, TIMEOUT_MS, list};
 use super::output::{Format, print_json};
 use super::session::{Session, runtime};
-use super::{Parser, Tool, connect, java_exception};
+use super::{Parser, Tool, connect};
 use crate::client::admin::{Admin, GroupType, ListGroupsFilter};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-consumer-groups", parser: Parser::Jopt, command: options::command, run };
@@ -47,8 +47,7 @@ fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Res
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin =
-            session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await.map_err(java_exception::thrown)?;
+        let admin = group_tools::connection::connect(session, options, &config, Kind::Consumer).await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         match action {
             Action::List => list(session, options, &admin, filter.unwrap_or_default()).await,

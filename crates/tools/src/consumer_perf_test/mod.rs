@@ -236,9 +236,8 @@ fn conclude(session: &mut Session, request: &Request, all: Stretch, started_at: 
 
 /// Connects, and checks that the topic exists.
 async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Consumer> {
-    let servers = connect::describe_servers(&request.config);
-    let (message, notice) = (format!("Connecting to {servers}"), format!("no answer from {servers} yet"));
-    let consumer = session.patiently(&message, &notice, Consumer::new(&request.config)).await.map_err(connect::unwrapped)?;
+    let consumer =
+        connect::reach_or_begin::<Consumer>(session, &request.config, Some(request.timeout)).await.map_err(connect::unwrapped)?;
     if let (Topics::One(topic), false) = (&request.topics, session.compat()) {
         match consumer.partitions_for(topic).await.map_err(connect::unwrapped) {
             Ok(_) => {}

@@ -19,6 +19,7 @@ use crate::client::admin::{Admin, Results};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
 use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use crate::protocol::error_code::ErrorCode;
 use crate::session::{Session, runtime};
 use crate::{Parser, Tool, connect, java_exception};
 use plan::Row;
@@ -76,7 +77,15 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let config = connect::admin_config(session, options, None)?;
     let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
-        let admin = session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
+        let admin = match connect::admin(session, &config, "deleteRecords(api=METADATA)").await {
+            // Kafka's tool reports the timeout for each partition, and succeeds.
+            Err(error) if session.compat() && error.is(ErrorCode::RequestTimedOut) => {
+                writeln!(session.out, "Executing records delete operation")?;
+                print_lines(session, &request.offsets().into_keys().map(|partition| (partition, Err(error.clone()))).collect())?;
+                return Ok(Exit::SUCCESS);
+            }
+            connected => connected?,
+        };
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         if session.compat() {
             return delete_as_kafka(session, &admin, &request).await;

@@ -62,10 +62,8 @@ async fn test(session: &mut Session, request: &Request) -> anyhow::Result<Exit> 
     for warning in warnings {
         session.warn(warning);
     }
-    let servers = connect::describe_servers(&request.consumer);
-    let (message, notice) = (format!("Connecting to {servers}"), format!("no answer from {servers} yet"));
-    let consumer = session.patiently(&message, &notice, Consumer::new(&request.consumer)).await.map_err(connect::unwrapped)?;
-    let producer = session.patiently(&message, &notice, Producer::connect(&request.producer)).await?;
+    let consumer = connect::reach::<Consumer>(session, &request.consumer).await.map_err(connect::unwrapped)?;
+    let producer = connect::reach::<Producer>(session, &request.producer).await?;
     let _printing = session.tell_of_lost_brokers(producer.cluster());
     if !consumer.list_topics().await.map_err(connect::unwrapped)?.contains(&request.topic) {
         create_topic(session, request).await?;
@@ -114,7 +112,7 @@ async fn create_topic(session: &mut Session, request: &Request) -> anyhow::Resul
         writeln!(session.out, "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1")?;
         session.out.flush()?;
     }
-    let admin = Admin::connect(&request.admin).await?;
+    let admin = connect::reach::<Admin>(session, &request.admin).await?;
     let new = NewTopic { name: topic.clone(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
     let created = admin.create_topics(&[new], false).await.remove(topic);
     if let Some(Err(error)) = created {

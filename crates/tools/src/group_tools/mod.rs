@@ -3,6 +3,7 @@
 
 pub(crate) mod arguments;
 pub(crate) mod assignment;
+pub(crate) mod connection;
 pub(crate) mod delete_offsets;
 pub(crate) mod deletion;
 pub(crate) mod internal_topics;
@@ -27,6 +28,11 @@ use crate::{java_exception, suggest};
 
 /// The time limit of a call if `--timeout` is not given.
 pub(crate) const TIMEOUT_MS: u64 = 30_000;
+
+/// A failure for which Kafka's tool has a report of its own.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NotDeleted(String);
 
 /// The kind of groups that a tool manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,6 +104,10 @@ fn counted<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> R
 /// code is `exit`, as in Kafka's tools; otherwise the error is returned.
 pub(crate) fn conclude(session: &mut Session, kind: Kind, exit: Exit, result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
     match result {
+        Err(error) if error.is::<NotDeleted>() => {
+            writeln!(session.out, "\nError: {error}")?;
+            Ok(exit)
+        }
         Err(error) if session.compat() && !is_usage_for_kafka(kind, &error) && !is_broken_pipe(&error) => {
             let words = in_kafkas_words(&error);
             writeln!(session.out, "\nError: Executing {} group command failed due to {words}", kind.noun())?;

@@ -157,6 +157,7 @@ struct Status {
 #[serde(rename_all = "camelCase")]
 struct Node {
     id: i32,
+    node_id: i32,
     /// `None` for voters that the configuration names.
     #[serde(skip_serializing_if = "Option::is_none")]
     directory_id: Option<String>,
@@ -191,6 +192,7 @@ impl Status {
         };
         let node = |replica: &QuorumReplica| Node {
             id: replica.replica_id,
+            node_id: replica.replica_id,
             directory_id: (!replica.replica_directory_id.is_zero()).then(|| replica.replica_directory_id.to_string()),
             endpoints: quorum.nodes.get(&replica.replica_id).into_iter().flatten().map(ToString::to_string).collect(),
         };

@@ -129,7 +129,10 @@ fn said(session: &mut Session, controller: &Controller, dry_run: bool) -> anyhow
     if session.format() == Format::Json {
         let addresses: Vec<String> = controller.listeners.iter().map(ToString::to_string).collect();
         let directory_id = directory_id.to_string();
-        print_json(session, &json!({"id": id, "directoryId": directory_id, "endpoints": addresses, "change": "added", "dryRun": dry_run}))?;
+        print_json(
+            session,
+            &json!({"id": id, "nodeId": id, "directoryId": directory_id, "endpoints": addresses, "change": "added", "dryRun": dry_run}),
+        )?;
         return Ok(Exit::SUCCESS);
     }
     let begin = if dry_run { "DRY RUN of adding" } else { "Added" };
@@ -177,7 +180,10 @@ async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: U
 
 fn removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bool) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
-        print_json(session, &json!({"id": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run}))?;
+        print_json(
+            session,
+            &json!({"id": id, "nodeId": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run}),
+        )?;
         return Ok(Exit::SUCCESS);
     }
     // Kafka's tool prints two blanks here too.

@@ -7,6 +7,7 @@
 
 mod commands;
 mod glob;
+mod json;
 mod load;
 mod prompt;
 mod tree;
@@ -19,6 +20,7 @@ use commands::Shell;
 
 use super::args::{self, Options, value};
 use super::exit::Exit;
+use super::output::{Format, print_json};
 use super::session::Session;
 use super::{Parser, Tool};
 
@@ -47,6 +49,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     let path = options.value("snapshot")?.unwrap_or_default();
     let image = load::image(session, Path::new(path))?;
+    // A preference in the environment does not take the interactive shell away.
+    if session.format() == Format::Json && (options.has("output") || !options.stray().is_empty()) {
+        print_json(session, &json::result(&tree::Tree::new(image), options.stray())?)?;
+        return Ok(Exit::SUCCESS);
+    }
     let mut shell = Shell::new(image, session.terminals.stdout);
     if options.stray().is_empty() {
         return prompt::run(session, shell);

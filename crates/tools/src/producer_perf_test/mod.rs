@@ -154,9 +154,7 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
 
 /// Connects, and checks that the topic exists.
 async fn start(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Producer> {
-    let servers = connect::describe_servers(config);
-    let (message, notice) = (format!("Connecting to {servers}"), format!("no answer from {servers} yet"));
-    let producer = session.patiently(&message, &notice, Producer::connect(config)).await?;
+    let producer = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config))).await?;
     if request.transaction.is_some() {
         producer.init_transactions().await.context("cannot begin to use the transactional id")?;
     }

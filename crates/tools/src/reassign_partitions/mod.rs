@@ -103,6 +103,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
+    // Only these two actions have the flag in Kafka.
+    if !matches!(action, Action::Execute | Action::Cancel) {
+        session.limit_waits(options.parsed("timeout")?.map(Duration::from_millis));
+    }
     let preserve_throttles = options.has("preserve-throttles");
     let execution = Execution {
         is_additional: options.has("additional"),
@@ -120,9 +124,9 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
     };
     let request = generate::Request::read(session, options, action)?;
     let config = connect::admin_config(session, options, None)?;
-    let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
-        let admin = session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
+        let call = if action == Action::Generate { "listNodes" } else { "listPartitionReassignments" };
+        let admin = connect::admin(session, &config, call).await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         if action == Action::List {
             return list(session, &admin).await;

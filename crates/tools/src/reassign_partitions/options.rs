@@ -49,7 +49,7 @@ pub(super) fn command() -> Command {
             flag("additional", "Start although other moves are under way, or change the throttles of these"),
             flag("preserve-throttles", "With --verify and --cancel: leave the throttles as they are"),
             flag("disallow-replication-factor-change", "Refuse a plan that changes how many replicas a partition has"),
-            value("timeout", "MS", "The most time until moves between directories have to begin [default: 10000]"),
+            value("timeout", "MS", "With --execute and --cancel: the most time until moves between directories begin [default: 10000]; else: to wait for a broker"),
             optional_value("watch", "SECONDS", "With --execute and --verify: follow the moves to their end [default: every 2]"),
             flag("dry-run", "With --execute and --cancel: show what would be done, and do nothing"),
         ])
@@ -123,11 +123,11 @@ impl Action {
     /// Returns the options beyond Kafka's that work with this action.
     fn ours(self) -> &'static [&'static str] {
         match self {
-            Action::Generate => &PLANNING,
+            Action::Generate => &["topic", "to-brokers", "remove-broker", "replication-factor", "timeout"],
             Action::Execute => &["topic", "to-brokers", "remove-broker", "replication-factor", "watch", "dry-run", "disable-rack-aware"],
-            Action::Verify => &["topic", "watch"],
+            Action::Verify => &["topic", "watch", "timeout"],
             Action::Cancel => &["topic", "dry-run"],
-            Action::List => &[],
+            Action::List => &["timeout"],
         }
     }
 }

@@ -2,8 +2,9 @@
 //! they differ.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: with `--exit-at-end` it ends, and
-//! fails if replicas differ. It names replicas that cannot be read, and `--time` accepts dates and
-//! times. Source: `org.apache.kafka.tools.ReplicaVerificationTool`.
+//! fails if replicas differ. It names replicas that cannot be read, compares the others if a broker
+//! is down, and `--time` accepts dates and times. Source:
+//! `org.apache.kafka.tools.ReplicaVerificationTool`.
 
 mod compare;
 
@@ -14,15 +15,18 @@ use std::time::Duration;
 use clap::Command;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::args::{self, Options, file, flag, value};
+use crate::brokers::{self, Registered};
 use crate::client::admin::{Admin, IsolationLevel, OffsetSpec, ReplicaFetch, ReplicaRecords, Results};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
+use crate::output::Format;
 use crate::select::{self, Candidate};
 use crate::session::{Session, runtime};
 use crate::signals::Signals;
@@ -122,10 +126,9 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
 fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let config = config(session, options)?;
-    let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
+        let admin = connect::admin(session, &config, "listTopics").await?;
         let mut signals = Signals::listen()?;
-        let admin = session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         let replicas = replicas(session, &admin, &request).await?;
         if replicas.is_empty() {
@@ -201,24 +204,69 @@ fn now() -> String {
     now.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S,%3f").to_string()
 }
 
-async fn verify(
-    session: &mut Session,
-    admin: &Admin,
-    request: &Request,
-    replicas: &BTreeMap<TopicPartition, Vec<i32>>,
-) -> anyhow::Result<Exit> {
-    let mut positions = offsets(admin, replicas, request.since).await?;
-    let ends = if request.exit_at_end { offsets(admin, replicas, OffsetSpec::Latest).await? } else { BTreeMap::new() };
-    writeln!(session.out, "{}: verification process is started", now())?;
-    session.out.flush()?;
+/// Prints one line of the result: the text after the time, or the event as JSON.
+fn tell(session: &mut Session, text: &str, mut event: Value) -> std::io::Result<()> {
+    if session.format() == Format::Json {
+        event["timestamp"] = SystemClock::new().now_ms().into();
+        writeln!(session.out, "{event}")?;
+    } else {
+        writeln!(session.out, "{}: {text}", now())?;
+    }
+    session.out.flush()
+}
+
+/// The brokers whose replicas are left out because they are down.
+#[derive(Default)]
+struct Absent {
+    brokers: BTreeSet<i32>,
+    was_any: bool,
+}
+
+impl Absent {
+    /// Asks the cluster, and reports each broker that has gone down since the last time.
+    async fn update(&mut self, session: &mut Session, admin: &Admin, replicas: &BTreeMap<TopicPartition, Vec<i32>>) {
+        if session.compat() {
+            return;
+        }
+        let Ok(registered) = Registered::of(admin).await else { return };
+        let down: BTreeSet<i32> = replicas.values().flatten().copied().filter(|id| registered.is_down(*id)).collect();
+        for id in down.difference(&self.brokers) {
+            session.report(&brokers::down(*id).advise("its replicas are not compared").into());
+        }
+        self.was_any |= !down.is_empty();
+        self.brokers = down;
+    }
+
+    /// Returns the other replicas, without the partitions that have none.
+    fn without(&self, replicas: &BTreeMap<TopicPartition, Vec<i32>>) -> BTreeMap<TopicPartition, Vec<i32>> {
+        let mut left = replicas.clone();
+        left.retain(|_, brokers| {
+            brokers.retain(|id| !self.brokers.contains(id));
+            !brokers.is_empty()
+        });
+        left
+    }
+}
+
+async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &BTreeMap<TopicPartition, Vec<i32>>) -> anyhow::Result<Exit> {
+    let mut absent = Absent::default();
+    absent.update(session, admin, all).await;
+    let mut replicas = absent.without(all);
+    if replicas.is_empty() {
+        return Ok(Exit::FAILURE);
+    }
+    let mut positions = offsets(admin, &replicas, request.since).await?;
+    let ends = if request.exit_at_end { offsets(admin, &replicas, OffsetSpec::Latest).await? } else { BTreeMap::new() };
+    tell(session, "verification process is started", json!({"event": "started", "partitions": replicas.len()}))?;
     let mut exit = Exit::SUCCESS;
     let mut reported = Instant::now();
     let mut told = BTreeSet::new();
     loop {
-        let mut answers = fetch(admin, request, replicas, &positions, &ends).await;
-        let mut lag = (-1, String::new(), -1);
+        let mut answers = fetch(admin, request, &replicas, &positions, &ends).await;
+        let has_failures = answers.values().flat_map(BTreeMap::values).any(Result::is_err);
+        let mut lag = (-1, None, -1);
         let mut has_news = false;
-        for (partition, brokers) in replicas {
+        for (partition, brokers) in &replicas {
             let mut replies: BTreeMap<i32, ReplicaRecords> = BTreeMap::new();
             for broker in brokers {
                 match answers.get_mut(broker).and_then(|results| results.remove(partition)) {
@@ -239,8 +287,12 @@ async fn verify(
                 has_news |= next.is_some_and(|next| next > *position);
                 *position = next.unwrap_or(*position);
                 for finding in findings {
-                    writeln!(session.out, "{}: {finding}", now())?;
-                    session.out.flush()?;
+                    let (text, topic) = (finding.to_string(), &partition.topic);
+                    tell(
+                        session,
+                        &text,
+                        json!({"event": "difference", "topic": topic, "partition": partition.partition, "message": text}),
+                    )?;
                     match finding {
                         Finding::Offset(_) => return Ok(Exit::FAILURE),
                         Finding::Checksum(_) if !session.compat() => exit = Exit::FAILURE,
@@ -249,19 +301,31 @@ async fn verify(
                 }
             }
             if high_watermark - *position > lag.0 {
-                lag = (high_watermark - *position, partition.to_string(), *position);
+                lag = (high_watermark - *position, Some(partition), *position);
             }
         }
         let is_at_end = request.exit_at_end && ends.iter().all(|(partition, end)| positions.get(partition) >= Some(end));
-        if reported.elapsed() > request.report_interval || is_at_end {
-            let (behind, partition, offset) = &lag;
+        let is_due = reported.elapsed() > request.report_interval;
+        if is_due || is_at_end {
+            let (behind, partition, offset) = lag;
             let count = replicas.len();
-            writeln!(session.out, "{}: max lag is {behind} for partition {partition} at offset {offset} among {count} partitions", now())?;
-            session.out.flush()?;
+            let name = partition.map(ToString::to_string).unwrap_or_default();
+            let (topic, number) = (partition.map(|it| &it.topic), partition.map(|it| it.partition));
+            let event =
+                json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
+            tell(session, &format!("max lag is {behind} for partition {name} at offset {offset} among {count} partitions"), event)?;
             reported = Instant::now();
         }
         if is_at_end || (request.exit_at_end && !told.is_empty() && !has_news) {
-            return Ok(exit);
+            return Ok(if absent.was_any { Exit::FAILURE } else { exit });
+        }
+        if !request.exit_at_end && (has_failures || is_due) {
+            absent.update(session, admin, all).await;
+            replicas = absent.without(all);
+            // A partition that had no running replica at the start has no position yet.
+            let mut returned = replicas.clone();
+            returned.retain(|partition, _| !positions.contains_key(partition));
+            positions.extend(offsets(admin, &returned, request.since).await?);
         }
         if !has_news {
             tokio::time::sleep(PAUSE).await;

@@ -13,11 +13,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Arg, Command};
+use serde_json::json;
 
 use super::{MARK, Mark};
 use crate::args::{self, Options, flag, value};
 use crate::connect;
 use crate::exit::{Exit, Failure};
+use crate::output::{Format, print_json};
 use crate::session::Session;
 use crate::{Parser, Tool};
 
@@ -38,6 +40,7 @@ fn command() -> Command {
                 "Leave the node running, apart from this terminal, and come back when it is ready. What it prints goes to kafkaServer.out in \
                  $LOG_DIR, else in $XDG_STATE_HOME/ottla (most often ~/.local/state/ottla)",
             ),
+            args::wait_limit("With -daemon: the most time to wait until the node is ready [default: 60000]"),
         ])
         .after_help(
             "Examples:\n  \
@@ -79,6 +82,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
     if options.has("daemon") {
         return leave_running(session, &program, &words, &mark);
+    }
+    if options.has("output") && session.format() == Format::Json {
+        words.extend(["--log-format", "json"]);
     }
     let error = process::Command::new(&program).arg0("ottla").args(words).env(MARK, mark.text()).exec();
     Err(error).context("cannot run the broker")
@@ -123,19 +129,28 @@ fn leave_running(session: &mut Session, program: &Path, words: &[&str], mark: &M
             if !session.quiet() {
                 session.warn(format_args!("{}; process {}, its log is {}", ready.trim_start_matches("ottla "), child.id(), path.display()));
             }
-            return Ok(Exit::SUCCESS);
+            return started(session, mark, child.id(), &path, true);
         }
         if child.try_wait().context("cannot wait for the broker")?.is_some() {
             let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it printed nothing");
             let reason = last.trim_start_matches("ottla serve: ");
             return Err(Failure::new(format!("the broker has ended: {reason}")).advise(format!("see {}", path.display())).into());
         }
-        if began.elapsed() >= PATIENCE {
+        if began.elapsed() >= session.wait_limit().unwrap_or(PATIENCE) {
             session.warn(format_args!("the broker, process {}, is still starting; its log is {}", child.id(), path.display()));
-            return Ok(Exit::SUCCESS);
+            return started(session, mark, child.id(), &path, false);
         }
         std::thread::sleep(LOOK);
     }
+}
+
+/// Ends a call that leaves a node running.
+fn started(session: &mut Session, mark: &Mark, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
+    if session.format() == Format::Json {
+        let (node_id, log) = (mark.node_id.parse::<i32>().ok(), log.display().to_string());
+        print_json(session, &json!({"nodeId": node_id, "process": process, "log": log, "ready": is_ready}))?;
+    }
+    Ok(if is_ready || session.wait_limit().is_none() { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
 fn printed_since(output: &mut File, start: u64) -> std::io::Result<String> {

@@ -3,17 +3,22 @@
 
 use std::fs;
 use std::io::Write;
+use std::time::{Duration, Instant};
 
 use clap::Command;
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
 
 use super::{MARK, Mark};
 use crate::args::{self, Options, value};
 use crate::exit::{Exit, Failure, Usage};
+use crate::output::{Format, print_json};
 use crate::session::Session;
 use crate::{Parser, Tool};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-server-stop", parser: Parser::Jopt, command, run };
+
+const LOOK: Duration = Duration::from_millis(50);
 
 static SIGNALS: [(&str, Signal); 5] =
     [("TERM", Signal::TERM), ("INT", Signal::INT), ("HUP", Signal::HUP), ("QUIT", Signal::QUIT), ("KILL", Signal::KILL)];
@@ -23,6 +28,7 @@ fn command() -> Command {
         .args([
             value("node-id", "ID", "Only the node with this id (node.id); goes before --process-role"),
             value("process-role", "ROLE", "Only nodes with this role (process.roles): broker or controller"),
+            args::wait_limit("Wait this long at most until the nodes have ended [default: do not wait]"),
         ])
         .after_help("The variable SIGNAL names another signal than TERM, which lets a node end in good order.");
     args::with_general_args(command)
@@ -43,14 +49,21 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
     let mut running = running()?;
     running.retain(|(_, mark)| is_meant(mark));
+    if session.format() == Format::Json {
+        let node = |(process, mark): &(Pid, Mark)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
+        print_json(session, &running.iter().map(node).collect::<Vec<Value>>())?;
+        if running.is_empty() {
+            return Err(Failure::new("No kafka server to stop").into());
+        }
+    }
     if running.is_empty() {
         // Scripts look for this text on standard output.
         writeln!(session.out, "No kafka server to stop")?;
         return Ok(Exit::FAILURE);
     }
     let mut exit = Exit::SUCCESS;
-    for (process, mark) in running {
-        match kill_process(process, *signal) {
+    for (process, mark) in &running {
+        match kill_process(*process, *signal) {
             Ok(()) if session.terminals.stdout && !session.quiet() => {
                 session.warn(format_args!("node {} (process {}) is stopping", mark.node_id, process.as_raw_nonzero()));
             }
@@ -62,7 +75,23 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             }
         }
     }
+    if let Some(limit) = session.wait_limit() {
+        wait_for_the_end(&running, limit)?;
+    }
     Ok(exit)
+}
+
+/// Returns an error if one of these nodes still runs after the time limit.
+fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result<()> {
+    let began = Instant::now();
+    while let Some((process, mark)) = running()?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
+        if began.elapsed() >= limit {
+            let failure = Failure::new(format!("node {} (process {}) has not ended yet", mark.node_id, process.as_raw_nonzero()));
+            return Err(failure.advise("its log says what it waits for").into());
+        }
+        std::thread::sleep(LOOK);
+    }
+    Ok(())
 }
 
 /// Returns the marked brokers that this user may see.

@@ -223,11 +223,9 @@ fn conclude(session: &mut Session, request: &Request, counts: &[Count], time: &S
 
 /// Connects all consumers, and checks that the topic exists.
 async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
-    let servers = connect::describe_servers(&request.configs[0]);
-    let (message, notice) = (format!("Connecting to {servers}"), format!("no answer from {servers} yet"));
     let mut consumers = Vec::new();
     for config in &request.configs {
-        let consumer = session.patiently(&message, &notice, ShareConsumer::new(config)).await.map_err(unwrapped)?;
+        let consumer = connect::reach_or_begin::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrapped)?;
         consumers.push(Arc::new(consumer));
     }
     if !session.compat() {

@@ -100,7 +100,8 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
     let exit = if problems.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     let metadata = first.as_ref().map(Meta::properties);
     if session.format() == Format::Json {
-        print_json(session, &json!({"directories": found, "metadata": metadata, "problems": problems}))?;
+        let node_id = first.as_ref().and_then(|meta| meta.node_id);
+        print_json(session, &json!({"directories": found, "metadata": metadata, "problems": problems, "nodeId": node_id}))?;
         return Ok(exit);
     }
     let out = &mut session.out;

@@ -50,7 +50,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin = &session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
+        let admin = &connect::admin(session, &config, "describeConsumerGroups(api=FIND_COORDINATOR)").await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         reset(session, admin, &request, target, &servers).await
     });

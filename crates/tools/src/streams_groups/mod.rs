@@ -23,8 +23,7 @@ use super::exit::Exit;
 use super::group_tools::target::Target;
 use super::group_tools::{self, Kind, TIMEOUT_MS, list};
 use super::session::{Session, runtime};
-use super::{Parser, Tool, connect, java_exception};
-use crate::client::admin::Admin;
+use super::{Parser, Tool, connect};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-streams-groups", parser: Parser::Jopt, command: options::command, run };
 
@@ -41,8 +40,7 @@ fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Res
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin =
-            &session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await.map_err(java_exception::thrown)?;
+        let admin = &group_tools::connection::connect(session, options, &config, Kind::Streams).await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         match action {
             Action::List => list::run(session, options, admin, Kind::Streams).await,

@@ -59,14 +59,14 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         };
     }
     let request = Request::read(action, options, false)?;
-    let config = connect::admin_config(session, options, request.timeout_ms)?;
+    let config = connect::admin_config(session, options, None)?;
     work(session, action, &request, config)
 }
 
 fn work(session: &mut Session, action: Action, request: &Request, config: ClientConfig) -> anyhow::Result<Exit> {
     let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
-        let admin = session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
+        let admin = connect::admin(session, &config, if action == Action::Create { "createTopics" } else { "listTopics" }).await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         match action {
             Action::List => list(session, request, &admin).await,

@@ -105,8 +105,6 @@ pub(crate) fn command() -> Command {
             flag("topics-with-overrides", "Only topics with configs of their own, without their partitions"),
             value("partition-size-limit-per-response", "N", "The most partitions to ask for at once [default: 2000]"),
         ])
-        .next_help_heading("Connection")
-        .args([value("timeout", "MS", "The most time the call may take, in milliseconds [default: default.api.timeout.ms]")])
         .after_help(
             "Examples:\n  \
              kafka-topics --bootstrap-server localhost:9092 --create --topic orders --partitions 3\n  \
@@ -214,7 +212,6 @@ pub(super) struct Request {
     pub(super) dry_run: bool,
     pub(super) partitions_per_response: i32,
     pub(super) filters: Filters,
-    pub(super) timeout_ms: Option<u64>,
 }
 
 /// The partitions that `--describe` shows. If no filter is set, it shows all.
@@ -291,7 +288,6 @@ impl Request {
                 at_min_isr: options.has("at-min-isr-partitions"),
                 overrides: options.has("topics-with-overrides"),
             },
-            timeout_ms: options.parsed("timeout")?,
         })
     }
 }

@@ -44,6 +44,7 @@ const COLUMNS: [Column; 8] = [
 type Open = (TopicPartition, ProducerState);
 
 pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) -> anyhow::Result<Exit> {
+    crate::brokers::require(session, admin, search.broker).await?;
     let partitions = partitions(session, admin, search).await?;
     let candidates = session.with_progress("Reading the open transactions", candidates(session, admin, search, &partitions)).await?;
     let hanging = if candidates.is_empty() { candidates } else { without_live(session, admin, candidates).await? };

@@ -108,9 +108,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         Err(error) if session.compat() => return Err(uncaught(&error)),
         config => config?,
     };
-    let servers = connect::describe_servers(&config);
     let result = runtime()?.block_on(async {
-        let admin = session.with_progress(&format!("Connecting to {servers}"), Admin::connect(&config)).await?;
+        let admin = connect::admin(session, &config, "listTransactions(api=METADATA)").await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         match work {
             Work::List(filter) => list(session, &admin, &filter).await,
@@ -358,6 +357,7 @@ async fn producers(admin: &Admin, partitions: &[TopicPartition], broker: Option<
 }
 
 async fn describe_producers(session: &mut Session, admin: &Admin, partition: &TopicPartition, broker: Option<i32>) -> anyhow::Result<Exit> {
+    crate::brokers::require(session, admin, broker).await?;
     let asking = producers(admin, std::slice::from_ref(partition), broker);
     let mut results = session.with_progress("Asking the broker", asking).await;
     let states = results.remove(partition).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into())).map_err(|error| {

@@ -121,9 +121,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
-    let connecting = format!("Connecting to {}", connect::describe_servers(&request.config));
     let consumer = tokio::select! {
-        consumer = session.with_progress(&connecting, Consumer::new(&request.config)) => {
+        consumer = connect::reach_or_begin::<Consumer>(session, &request.config, None) => {
             super::or_go_on(session, consumer.map_err(connect::unwrapped))?
         }
         exit = signals.next() => return Ok(exit),

@@ -71,8 +71,8 @@ fn tell_record(teller: &Teller, record: &ConsumerRecord) {
     teller.tell("record_data", details);
 }
 
-/// Returns the client. In the compatible mode returns `None` if no broker answers, because Kafka's
-/// tool continues in that case, provided that the addresses can be resolved.
+/// Returns the client. In the compatible mode returns `None` if the client was not let in, because
+/// Kafka's tool continues in that case, provided that the addresses can be resolved.
 fn or_go_on<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
     match connected.map_err(Into::into) {
         Ok(client) => Ok(Some(client)),

@@ -114,9 +114,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 async fn produce(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let started = Instant::now();
-    let connecting = format!("Connecting to {}", connect::describe_servers(config));
     let producer = tokio::select! {
-        producer = session.with_progress(&connecting, Producer::connect(config)) => super::or_go_on(session, producer)?,
+        producer = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config))) => super::or_go_on(session, producer)?,
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
@@ -233,10 +232,11 @@ impl Sending<'_> {
 /// Reports a record that was not delivered, in the words of Kafka's exceptions.
 fn failed(teller: &Teller, (topic, key, value): &(String, Option<String>, String), error: &ClientError, max_block: Duration) {
     const TIMEOUT: &str = "TimeoutException";
+    let not_present = format!("Topic {topic} not present in metadata after {} ms.", max_block.as_millis());
     let (exception, message) = match (error.code(), error) {
         (Some(code @ ErrorCode::InvalidTopicException), _) => (code.exception(), format!("Invalid topics: [{topic}]")),
-        (Some(ErrorCode::UnknownTopicOrPartition), _) => {
-            (TIMEOUT, format!("Topic {topic} not present in metadata after {} ms.", max_block.as_millis()))
+        (code, error) if code == Some(ErrorCode::UnknownTopicOrPartition) || error.to_string().starts_with(&not_present) => {
+            (TIMEOUT, not_present)
         }
         (Some(code), ClientError::Api(error)) => (code.exception(), error.message().to_owned()),
         (code, error) => (code.map_or(TIMEOUT, |code| code.exception()), error.to_string()),

@@ -72,7 +72,6 @@ struct Request {
     /// The value to set for the group's `share.auto.offset.reset`.
     reset: Option<String>,
     verbose: bool,
-    admin: ClientConfig,
     consumer: ClientConfig,
 }
 
@@ -102,7 +101,6 @@ impl Request {
             mode,
             reset,
             verbose: options.has("verbose"),
-            admin: connect::client_builder(session, options, ClientKind::Admin, ["command-config"])?.build().map_err(ConnectError::from)?,
             consumer,
         })
     }
@@ -131,9 +129,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
-    let connecting = format!("Connecting to {}", connect::describe_servers(&request.consumer));
     let consumer = tokio::select! {
-        consumer = session.with_progress(&connecting, ShareConsumer::new(&request.consumer)) => consumer.map_err(unwrapped)?,
+        consumer = connect::reach_or_begin::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrapped)?,
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
@@ -188,7 +185,7 @@ async fn read(
     is_broken: impl Fn() -> bool,
 ) -> Result<(), ShareConsumerError> {
     if let Some(reset) = &request.reset {
-        set_reset(request, reset).await?;
+        set_reset(request, consumer, reset).await?;
         teller.tell("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
     }
     consumer.subscribe([request.topic.as_str()]);
@@ -216,10 +213,10 @@ async fn read(
     Ok(())
 }
 
-async fn set_reset(request: &Request, reset: &str) -> Result<(), ClientError> {
+async fn set_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> Result<(), ClientError> {
     let group = ConfigResource::new(ConfigResourceType::Group, request.group.clone());
     let set = AlterConfigOp { name: "share.auto.offset.reset".to_owned(), type_: AlterConfigOpType::Set, value: Some(reset.to_owned()) };
-    let admin = Admin::connect(&request.admin).await?;
+    let admin = Admin::new(consumer.cluster().clone());
     let altered = admin.incremental_alter_configs(&BTreeMap::from([(group.clone(), vec![set])]), false).await;
     altered.into_values().collect()
 }

@@ -1,0 +1,191 @@
+//! Makes the first connection of every tool, and waits for a cluster that is not there yet.
+//!
+//! Scripts start a tool beside a broker and rely on it to wait, as Kafka's tools do. The library
+//! fails at once, because a program can decide for itself whether to try again.
+//!
+//! Invariant: only this file connects a tool's clients. Completions are the exception, because they
+//! must never wait.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::client::admin::Admin;
+use crate::client::conn::{ConnectError, ConnectFailures, RequestError};
+use crate::client::consumer::{Consumer, ConsumerError};
+use crate::client::producer::Producer;
+use crate::client::share_consumer::{ShareConsumer, ShareConsumerError};
+use crate::client::{ClientConfig, ClientError, ClientKind};
+use crate::session::{NOTICE_AFTER, Session};
+
+/// The pause after the first attempt. It doubles until it reaches [`LONGEST_PAUSE`].
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The first attempt may take this long even if the tool's limit is shorter. A consumer's limit is
+/// about records, and must not keep it from reaching a broker that runs.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
+/// The extra time in which the first attempt can end by itself, with an error that names a cause.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// A client of the library.
+pub(crate) trait Client: Sized {
+    type Error: From<ClientError>;
+
+    /// Makes one attempt.
+    async fn open(config: &ClientConfig) -> Result<Self, Self::Error>;
+
+    /// Returns the error of the connection, unless the attempt failed for another reason.
+    fn cause(error: &Self::Error) -> Option<&ClientError>;
+}
+
+impl Client for Admin {
+    type Error = ClientError;
+
+    async fn open(config: &ClientConfig) -> Result<Admin, ClientError> {
+        Admin::connect(config).await
+    }
+
+    fn cause(error: &ClientError) -> Option<&ClientError> {
+        Some(error)
+    }
+}
+
+impl Client for Producer {
+    type Error = ClientError;
+
+    async fn open(config: &ClientConfig) -> Result<Producer, ClientError> {
+        Producer::connect(config).await
+    }
+
+    fn cause(error: &ClientError) -> Option<&ClientError> {
+        Some(error)
+    }
+}
+
+impl Client for Consumer {
+    type Error = ConsumerError;
+
+    async fn open(config: &ClientConfig) -> Result<Consumer, ConsumerError> {
+        Consumer::new(config).await
+    }
+
+    fn cause(error: &ConsumerError) -> Option<&ClientError> {
+        if let ConsumerError::Client(error) = error { Some(error) } else { None }
+    }
+}
+
+impl Client for ShareConsumer {
+    type Error = ShareConsumerError;
+
+    async fn open(config: &ClientConfig) -> Result<ShareConsumer, ShareConsumerError> {
+        ShareConsumer::new(config).await
+    }
+
+    fn cause(error: &ShareConsumerError) -> Option<&ClientError> {
+        if let ShareConsumerError::Client(error) = error { Some(error) } else { None }
+    }
+}
+
+/// Returns how long one call of this client may take.
+pub(crate) fn call_limit(config: &ClientConfig) -> Duration {
+    config.millis(if config.kind() == ClientKind::Producer { "max.block.ms" } else { "default.api.timeout.ms" })
+}
+
+/// Connects a client. Waits for the cluster as long as one call may take.
+pub(crate) async fn reach<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
+    reach_within(session, config, Some(call_limit(config))).await
+}
+
+/// Connects a client. Waits for the cluster as long as `--timeout` says, or else for `limit`, or
+/// else without end. Returns the error of the last attempt.
+pub(crate) async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+    let config = &limited(session, config);
+    // The upper bound keeps the deadline within the range of the clock.
+    let limit = session.wait_limit().or(limit).map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
+    let began = Instant::now();
+    let first = async {
+        let Some(limit) = limit else { return C::open(config).await };
+        let late = |_| Err(ClientError::TimedOut { call: "connect", timeout: limit, last: None }.into());
+        timeout_at(began + limit.max(FIRST_ATTEMPT) + GRACE, C::open(config)).await.unwrap_or_else(late)
+    };
+    let mut outcome = session.with_progress(&format!("Connecting to {}", super::describe_servers(config)), first).await;
+    let (mut pause, mut is_told) = (FIRST_PAUSE, session.quiet());
+    loop {
+        let Some(cause) = outcome.as_ref().err().and_then(C::cause).filter(|cause| may_pass(session, cause)) else { return outcome };
+        if limit.is_some_and(|limit| began.elapsed() >= limit) {
+            return outcome;
+        }
+        if !is_told && (session.terminals.stderr || began.elapsed() >= NOTICE_AFTER) {
+            is_told = true;
+            let how_long = limit.map_or_else(|| "until it answers".to_owned(), |limit| format!("for up to {} s", limit.as_secs_f64()));
+            // Standard error may be closed, which must not stop the work.
+            let _ = writeln!(io::stderr(), "{}: {cause}; trying again {how_long}", session.program());
+        }
+        let next = async {
+            sleep_until(Instant::now() + pause).await;
+            C::open(config).await
+        };
+        outcome = match limit {
+            None => next.await,
+            Some(limit) => timeout_at(began + limit, next).await.unwrap_or(outcome),
+        };
+        pause = (pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+/// Does the same as [`reach_within`], for a tool that begins its work without a broker in Kafka. In
+/// the compatible mode this returns a client that connects later, so that single records fail and
+/// not the whole call.
+pub(crate) async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+    if !session.compat() {
+        return reach_within(session, config, limit).await;
+    }
+    let config = limited(session, config);
+    match C::open(&config).await {
+        Err(error) if C::cause(&error).is_some_and(|cause| may_pass(session, cause)) => C::open(&config.connecting_later()).await,
+        outcome => outcome,
+    }
+}
+
+/// Returns the configuration with the limit that `--timeout` sets for each call.
+fn limited(session: &Session, config: &ClientConfig) -> ClientConfig {
+    match session.wait_limit() {
+        Some(limit) => config.clone().with_wait_limit(limit),
+        None => config.clone(),
+    }
+}
+
+/// Returns whether a cluster that is still starting can be the reason for this error.
+fn may_pass(session: &Session, error: &ClientError) -> bool {
+    match error {
+        _ if error.authentication().is_some() => false,
+        // Kafka's tools cannot even create a client without an address.
+        ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
+        ClientError::Connect(failures) => {
+            // A name can have several addresses. An answer at one of them counts for all.
+            let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_hopeless(&it.error)).map(|it| &*it.server).collect();
+            failures.failures.iter().any(|failure| !hopeless.contains(&*failure.server))
+        }
+        ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.is_broken_off(),
+        ClientError::Request(RequestError::TimedOut { .. }) | ClientError::TimedOut { .. } => true,
+        _ => false,
+    }
+}
+
+/// Returns whether none of the names could be resolved.
+pub(super) fn has_no_address(failures: &ConnectFailures) -> bool {
+    failures.failures.iter().all(|failure| matches!(failure.error, ConnectError::Resolve(_)))
+}
+
+/// Returns whether something has answered, but cannot be talked to. A port that only closes
+/// connections does not count, because the proxy in front of a container does that until the broker
+/// listens.
+fn is_hopeless(error: &ConnectError) -> bool {
+    match error {
+        ConnectError::Disconnected(reason) => !reason.is_broken_off(),
+        ConnectError::Malformed(_) => true,
+        ConnectError::Resolve(_) | ConnectError::Io(_) | ConnectError::TimedOut(_) | ConnectError::Refused(_) => false,
+    }
+}
