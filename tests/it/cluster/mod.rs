@@ -4,6 +4,7 @@
 mod coordinators;
 mod failover;
 mod flush;
+mod placement;
 mod secured;
 mod start;
 mod tokens;

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::plan::{self, Assignment, LogDirs, Plan};
 use super::{Terse, message, say, throttles};
+use crate::brokers::Registered;
 use crate::client::admin::{Admin, TopicPartitionReplica};
 use crate::client::{ApiError, ClientError};
 use crate::common::topic_partition::TopicPartition;
@@ -103,13 +104,15 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, execu
         let failure = Failure::new(format!("there are moves under way already, of {names}{more}"));
         return Err(failure.advise("--list shows them; --additional starts this plan beside them, or changes their throttle").into());
     }
-    let known: BTreeSet<i32> =
-        admin.describe_cluster(false).await.map_err(java_exception::awaited)?.brokers.iter().map(|it| it.id).collect();
-    if let Some(unknown) = proposed.values().flatten().find(|broker| !known.contains(broker)) {
+    let registered = Registered::of(admin).await.map_err(java_exception::awaited)?;
+    let running = registered.running();
+    let is_known = |id: i32| running.contains(&id) || (registered.is_down(id) && !session.compat());
+    if let Some(unknown) = proposed.values().flatten().find(|broker| !is_known(**broker)) {
         return Err(Failure::new(format!("Unknown broker id {unknown}")).into());
     }
     let current = current(session, admin, proposed.keys().collect()).await?;
     if !session.compat() {
+        check_down(&registered, plan, &proposed, &current)?;
         check(admin, plan, &proposed, &current, execution).await?;
         if execution.is_dry_run {
             print_moves(session, &current, &proposed)?;
@@ -183,6 +186,17 @@ fn half_done(session: &mut Session, started: &[String], failed: Vec<String>, exe
         session.warn("the throttles are set; --verify takes them away when nothing moves any more");
     }
     exit
+}
+
+/// Returns an error if the plan needs a broker that is down. Such a broker may keep its replicas,
+/// as long as a partition does not depend on it alone.
+fn check_down(registered: &Registered, plan: &Plan, proposed: &Assignment, current: &Assignment) -> Result<(), Failure> {
+    for (partition, replicas) in proposed {
+        let now = current.get(partition).map(Vec::as_slice).unwrap_or_default();
+        let are_all_down = replicas != now && replicas.iter().all(|id| registered.is_down(*id));
+        replicas.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))?;
+    }
+    plan.log_dirs.keys().try_for_each(|replica| registered.check(replica.broker_id))
 }
 
 /// Returns an error for mistakes that would otherwise appear only after a part of the plan has

@@ -13,6 +13,7 @@ use super::options::Action;
 use super::plan::{self, Assignment, LogDirs, Plan, read_brokers, read_topics};
 use super::spread::{Brokers, Wish, spread};
 use crate::args::Options;
+use crate::brokers::Registered;
 use crate::client::admin::Admin;
 use crate::common::placement::{UsableBroker, place};
 use crate::common::random::Random;
@@ -106,22 +107,30 @@ impl Request {
         Ok((chosen, others))
     }
 
-    /// Returns the brokers to which the partitions may move.
-    async fn brokers(&self, admin: &Admin) -> anyhow::Result<Brokers> {
-        let cluster = admin.describe_cluster(false).await.map_err(java_exception::awaited)?;
-        let known: BTreeSet<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
-        if let Some(unknown) = self.to.iter().find(|broker| !known.contains(broker)) {
-            let known: Vec<String> = known.iter().map(ToString::to_string).collect();
-            return Err(Failure::new(format!("the cluster has no broker {unknown}")).advise(format!("it has {}", known.join(","))).into());
+    /// Returns the brokers that may have replicas of the partitions.
+    fn brokers(&self, registered: &Registered) -> Result<Brokers, Failure> {
+        for id in &self.to {
+            registered.check(*id).map_err(|failure| match registered.is_down(*id) {
+                true => failure.advise("start it, or leave it out of the list to move its replicas away"),
+                false => failure,
+            })?;
         }
         let is_chosen = |id: i32| (self.to.is_empty() || self.to.contains(&id)) && !self.removed.contains(&id);
-        let chosen = cluster.brokers.into_iter().filter(|broker| is_chosen(broker.id));
-        Ok(chosen.map(|broker| (broker.id, broker.rack.filter(|_| !self.ignores_racks))).collect())
+        let chosen = registered.all().filter(|broker| is_chosen(broker.id));
+        let brokers: Brokers = chosen.map(|broker| (broker.id, broker.rack.clone().filter(|_| !self.ignores_racks))).collect();
+        // A broker without a rack may stand in any rack, so no plan could promise a spread.
+        let without_rack = brokers.iter().find(|(id, rack)| rack.is_none() && !registered.is_down(**id));
+        if let (Some((id, _)), true) = (without_rack, brokers.values().any(Option::is_some)) {
+            let failure = Failure::new(format!("broker {id} has no rack, but other brokers have one"));
+            return Err(failure.advise("set its broker.rack, or add --disable-rack-aware"));
+        }
+        Ok(brokers)
     }
 
     /// Returns the current replicas of the partitions, and the proposed ones.
-    pub(super) async fn proposal(&self, session: &Session, admin: &Admin) -> anyhow::Result<(Assignment, Assignment)> {
-        let brokers = self.brokers(admin).await?;
+    pub(super) async fn proposal(&self, session: &mut Session, admin: &Admin) -> anyhow::Result<(Assignment, Assignment)> {
+        let registered = Registered::of(admin).await?;
+        let brokers = self.brokers(&registered)?;
         let (current, others) = self.partitions(session, admin).await?;
         if current.is_empty() && !self.removed.is_empty() {
             let removed: Vec<String> = self.removed.iter().map(ToString::to_string).collect();
@@ -130,8 +139,9 @@ impl Request {
         // To spread the selected partitions evenly, the load of other partitions does not count.
         let is_even = !self.to.is_empty();
         let others = if is_even { Assignment::new() } else { others };
-        let wish = Wish { replication_factor: self.replication_factor, is_even };
+        let wish = Wish { replication_factor: self.replication_factor, is_even, down: registered.down() };
         let proposed = spread(&current, &others, &brokers, &wish)?;
+        warn_of_lost_racks(session, &registered, &current, &proposed);
         Ok((current, proposed))
     }
 
@@ -171,6 +181,24 @@ impl Request {
             proposed.extend(placed.into_iter().enumerate().map(|(at, replicas)| (TopicPartition::new(topic.clone(), at as i32), replicas)));
         }
         Ok((current, log_dirs, proposed))
+    }
+}
+
+/// Warns if a plan gathers the replicas of partitions in fewer racks, because the brokers that it
+/// may use leave no other choice or because racks are ignored.
+fn warn_of_lost_racks(session: &mut Session, registered: &Registered, current: &Assignment, proposed: &Assignment) {
+    let racks = |replicas: &[i32]| {
+        let holders = registered.all().filter(|broker| replicas.contains(&broker.id));
+        holders.filter_map(|broker| broker.rack.as_deref()).collect::<BTreeSet<_>>().len()
+    };
+    let mut gathered =
+        proposed.iter().filter(|(partition, new)| current.get(*partition).is_some_and(|old| racks(new) < racks(old).min(new.len())));
+    if let Some((first, _)) = gathered.next() {
+        let others = match gathered.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        session.warn(format_args!("this plan leaves {first}{others} in fewer racks than now"));
     }
 }
 

@@ -1,8 +1,11 @@
 //! Finds new brokers for replicas with as few moves as possible.
 //!
-//! A replica stays on its broker if that is allowed. Otherwise its replacement takes the same
-//! position in the list, so that the preferred leader changes only if necessary. Among the possible
-//! brokers, those in another rack are chosen first, and then the one with the lowest load.
+//! A replica stays on its broker if that is allowed, and if the partition is spread evenly over the
+//! racks. Otherwise its replacement takes the same position in the list, so that the preferred
+//! leader changes only if necessary. Among the possible brokers, those in the rack with the fewest
+//! replicas of the partition are chosen first, and then the one with the lowest load.
+//!
+//! Invariant: no rack has two replicas of a partition more than a rack that could take another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +22,8 @@ pub(super) struct Wish {
     pub(super) replication_factor: Option<usize>,
     /// Whether all brokers should have the same load, even if that moves replicas that could stay.
     pub(super) is_even: bool,
+    /// The brokers that are down. They may keep their replicas, but get no new ones.
+    pub(super) down: BTreeSet<i32>,
 }
 
 /// The number of replicas on each broker, and how many of them come first in their partition's
@@ -57,12 +62,16 @@ pub(super) fn spread(partitions: &Assignment, others: &Assignment, brokers: &Bro
     let mut new = Assignment::new();
     for (partition, replicas) in partitions {
         let count = wish.replication_factor.unwrap_or(replicas.len());
-        if count > brokers.len() || count == 0 {
-            let text = format!("{partition} cannot have {count} replicas: there are {} brokers for it", brokers.len());
-            return Err(Failure::new(text));
+        let (usable, down): (Vec<i32>, Vec<i32>) = brokers.keys().copied().partition(|id| !wish.down.contains(id) || replicas.contains(id));
+        if count > usable.len() || count == 0 {
+            let failure = Failure::new(format!("{partition} cannot have {count} replicas: there are {} brokers for it", usable.len()));
+            return Err(match down.first() {
+                Some(id) => failure.advise(crate::brokers::down(*id).message),
+                None => failure,
+            });
         }
         load.remove(replicas);
-        let placed = place(replicas, count, brokers, &load);
+        let placed = place(replicas, count, brokers, &wish.down, &load);
         load.add(&placed);
         new.insert(partition.clone(), placed);
     }
@@ -73,29 +82,44 @@ pub(super) fn spread(partitions: &Assignment, others: &Assignment, brokers: &Bro
     Ok(new)
 }
 
-fn place(replicas: &[i32], count: usize, brokers: &Brokers, load: &Load) -> Vec<i32> {
+/// Returns how many of the other replicas are in the same rack as `broker`.
+fn neighbours(replicas: impl IntoIterator<Item = i32>, broker: i32, brokers: &Brokers) -> usize {
+    let rack = |broker: i32| brokers.get(&broker).and_then(Option::as_ref);
+    replicas.into_iter().filter(|other| *other != broker && rack(broker).is_some() && rack(*other) == rack(broker)).count()
+}
+
+fn place(replicas: &[i32], count: usize, brokers: &Brokers, down: &BTreeSet<i32>, load: &Load) -> Vec<i32> {
+    let crowd = |places: &[Option<i32>], broker: i32| neighbours(places.iter().flatten().copied(), broker, brokers);
+    // This returns the best broker for an empty place.
+    let best = |places: &[Option<i32>], at: usize| {
+        let free = brokers.keys().copied().filter(|id| !places.contains(&Some(*id)) && (!down.contains(id) || replicas.contains(id)));
+        free.min_by_key(|id| (crowd(places, *id), down.contains(id), if at == 0 { load.firsts(*id) } else { 0 }, load.replicas(*id), *id))
+    };
     let mut places: Vec<Option<i32>> = replicas.iter().map(|broker| Some(*broker).filter(|it| brokers.contains_key(it))).collect();
-    // If there are too many replicas, those without a broker are removed first, and then the last
-    // ones.
+    // If there are too many replicas, those that are down are removed first, because they may lack
+    // records. Then come those without a broker, those in the fullest rack, and the last ones.
     while places.len() > count {
-        let gone = places.iter().rposition(Option::is_none).unwrap_or(places.len() - 1);
+        let spare = |at: &usize| places[*at].map_or((false, usize::MAX), |id| (down.contains(&id), crowd(&places, id)));
+        let gone = (0..places.len()).max_by_key(spare).unwrap_or_default();
         places.remove(gone);
     }
     places.resize(count, None);
     for at in 0..count {
         if places[at].is_none() {
-            let taken: BTreeSet<i32> = places.iter().flatten().copied().collect();
-            let racks: BTreeSet<&str> = taken.iter().filter_map(|broker| brokers[broker].as_deref()).collect();
-            let free = brokers.iter().filter(|(id, _)| !taken.contains(*id));
-            places[at] = free
-                .min_by_key(|(id, rack)| {
-                    let shares_rack = rack.as_deref().is_some_and(|rack| racks.contains(rack));
-                    (shares_rack, if at == 0 { load.firsts(**id) } else { 0 }, load.replicas(**id), **id)
-                })
-                .map(|(id, _)| *id);
+            places[at] = best(&places, at);
         }
     }
-    places.into_iter().flatten().collect()
+    // Each round moves one replica to an emptier rack, so the rounds come to an end.
+    loop {
+        let moves = (0..count).filter_map(|at| {
+            let mut others = places.clone();
+            let (from, to) = (others[at].take()?, best(&others, at)?);
+            (crowd(&others, to) < crowd(&others, from) && !down.contains(&to)).then_some((at, from, to))
+        });
+        let chosen = moves.max_by_key(|(at, from, _)| (crowd(&places, *from), down.contains(from), *at != 0, load.replicas(*from)));
+        let Some((at, _, to)) = chosen else { return places.into_iter().flatten().collect() };
+        places[at] = Some(to);
+    }
 }
 
 /// Moves single replicas from the broker with the most to the one with the fewest, until the
@@ -123,13 +147,11 @@ fn even_out(partitions: &mut Assignment, brokers: &Brokers) {
     }
 }
 
-/// Returns whether `to` can replace `from`. It cannot if two replicas in different racks would then
-/// be in the same one.
+/// Returns whether `to` can replace `from`. It cannot if the partition would then be spread less
+/// evenly over the racks.
 fn can_replace(replicas: &[i32], from: i32, to: i32, brokers: &Brokers) -> bool {
-    let rack = |broker: i32| brokers.get(&broker).and_then(Option::as_ref);
-    let shares =
-        |broker: i32| rack(broker).is_some() && replicas.iter().any(|it| *it != from && *it != broker && rack(*it) == rack(broker));
-    replicas.contains(&from) && !replicas.contains(&to) && (!shares(to) || shares(from))
+    let crowd = |broker: i32| neighbours(replicas.iter().copied().filter(|it| *it != from), broker, brokers);
+    replicas.contains(&from) && !replicas.contains(&to) && crowd(to) <= crowd(from)
 }
 
 /// Reorders replicas, which moves no data, until all brokers are the preferred leader of about the
@@ -179,7 +201,7 @@ mod tests {
     #[test]
     fn the_replication_factor_grows_into_other_racks_and_shrinks_from_the_end() {
         let brokers = brokers(&[Some("a"), Some("a"), Some("b")]);
-        let to = |count| Wish { replication_factor: Some(count), is_even: false };
+        let to = |count| Wish { replication_factor: Some(count), ..Wish::default() };
         assert_eq!(spread_out(&[&[1], &[3]], &brokers, &to(2)), [vec![1, 3], vec![3, 2]]);
         assert_eq!(spread_out(&[&[1, 3, 2]], &brokers, &to(2)), [vec![1, 3]]);
         let error = spread(&partitions(&[&[1]]), &Assignment::new(), &brokers, &to(4)).unwrap_err();
@@ -210,11 +232,13 @@ mod tests {
                     (TopicPartition::new("t", partition), ids[..factor].to_vec())
                 })
                 .collect();
-            let new = spread(&old, &Assignment::new(), &brokers, &Wish { replication_factor: None, is_even: true }).unwrap();
+            let new = spread(&old, &Assignment::new(), &brokers, &Wish { is_even: true, ..Wish::default() }).unwrap();
             for replicas in new.values() {
                 let distinct: BTreeSet<i32> = replicas.iter().copied().collect();
                 assert_eq!(distinct.len(), factor, "seed {seed}: {replicas:?}");
                 assert!(distinct.iter().all(|broker| brokers.contains_key(broker)), "seed {seed}: {replicas:?}");
+                let used: BTreeSet<_> = replicas.iter().map(|broker| &brokers[broker]).collect();
+                assert_eq!(used.len(), factor.min(brokers.values().collect::<BTreeSet<_>>().len()), "seed {seed}: {replicas:?}");
             }
         }
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::Assignment;
 use super::say;
+use crate::brokers::{Registered, down};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, PartitionReassignment};
 use crate::common::topic_partition::TopicPartition;
@@ -91,9 +92,17 @@ pub(super) async fn set_between_brokers(
         let followers = set(FOLLOWER_REPLICAS, replicas(moves, |it| &it.destinations));
         (ConfigResource::topic(topic), vec![leaders, followers])
     };
-    alter(admin, moves.iter().map(topic).collect()).await?;
-    let brokers: BTreeSet<i32> =
+    let mut brokers: BTreeSet<i32> =
         moves.values().flat_map(BTreeMap::values).flat_map(|it| it.sources.union(&it.destinations)).copied().collect();
+    if !session.compat() {
+        // A broker takes its configs only while it runs. The move away from a dead one must go on.
+        let running = Registered::of(admin).await?.running();
+        for id in brokers.difference(&running) {
+            session.warn(down(*id).advise("it gets no throttle"));
+        }
+        brokers.retain(|id| running.contains(id));
+    }
+    alter(admin, moves.iter().map(topic).collect()).await?;
     let rates = |id: &i32| (broker(id), vec![set(LEADER_RATE, rate), set(FOLLOWER_RATE, rate)]);
     alter(admin, brokers.iter().map(rates).collect()).await?;
     say(session, &format!("The inter-broker throttle limit was set to {rate} B/s"))
@@ -107,13 +116,14 @@ pub(super) async fn set_between_log_dirs(session: &mut Session, admin: &Admin, b
 
 /// Removes all limits, because it is no longer known which brokers and partitions had some.
 pub(super) async fn clear(session: &mut Session, admin: &Admin, targets: &[(TopicPartition, Vec<i32>)]) -> anyhow::Result<()> {
-    let live: BTreeSet<i32> =
-        admin.describe_cluster(false).await.map_err(java_exception::awaited)?.brokers.iter().map(|it| it.id).collect();
-    let mut brokers = live.clone();
-    brokers.extend(targets.iter().flat_map(|(_, replicas)| replicas));
-    if !session.compat() {
-        // A request to a broker that is down would only wait for its timeout.
-        brokers = live;
+    let registered = Registered::of(admin).await.map_err(java_exception::awaited)?;
+    let mut brokers = registered.running();
+    if session.compat() {
+        brokers.extend(targets.iter().flat_map(|(_, replicas)| replicas));
+    } else {
+        for id in registered.down() {
+            session.warn(down(id).advise("if it has a throttle, run --verify again when it is back"));
+        }
     }
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::plan::{LogDirs, Plan};
 use super::{Terse, say, throttles};
+use crate::brokers::{Registered, down};
 use crate::client::admin::{Admin, TopicPartitionReplica};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Exit;
@@ -158,6 +159,21 @@ pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::
     Ok(states)
 }
 
+/// Returns the plan's directories on brokers that can be asked. Reports the brokers that are down;
+/// the exit code says whether there were any.
+async fn on_running_brokers(session: &mut Session, admin: &Admin, plan: &Plan) -> anyhow::Result<(LogDirs, Exit)> {
+    let (mut log_dirs, mut exit) = (plan.log_dirs.clone(), Exit::SUCCESS);
+    if !log_dirs.is_empty() && !session.compat() {
+        for id in Registered::of(admin).await?.down() {
+            if log_dirs.keys().any(|replica| replica.broker_id == id) {
+                exit = session.report(&down(id).advise("the moves between its directories are left out").into());
+                log_dirs.retain(|replica, _| replica.broker_id != id);
+            }
+        }
+    }
+    Ok((log_dirs, exit))
+}
+
 pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, preserve_throttles: bool) -> anyhow::Result<Exit> {
     let (partitions, is_moving) = states(admin, &plan.partitions, session.compat()).await?;
     if session.format() == Format::Plain {
@@ -165,8 +181,9 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
         let lines: Vec<String> = ["Status of partition reassignment:".to_owned()].into_iter().chain(texts).collect();
         say(session, &lines.join("\n"))?;
     }
-    let log_dirs = log_dir_states(admin, &plan.log_dirs).await?;
-    let is_done = !is_moving && log_dirs.values().all(LogDirState::is_done);
+    let (targets, exit) = on_running_brokers(session, admin, plan).await?;
+    let log_dirs = log_dir_states(admin, &targets).await?;
+    let is_done = !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
     let by_broker = || {
         let mut states: Vec<_> = log_dirs.iter().collect();
         states.sort_by(|(a, _), (b, _)| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
@@ -204,7 +221,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
             let moves = |(replica, state): (&TopicPartitionReplica, &LogDirState)| {
                 let TopicPartitionReplica { topic_partition: partition, broker_id } = replica;
                 let text = state.text(replica);
-                json!({"topic": partition.topic, "partition": partition.partition, "broker": broker_id, "done": state.is_done(), "state": text})
+                json!({"topic": partition.topic, "partition": partition.partition, "broker": broker_id, "nodeId": broker_id, "done": state.is_done(), "state": text})
             };
             let partitions: Vec<Value> = partitions.iter().map(row).collect();
             let log_dirs: Vec<Value> = by_broker().into_iter().map(moves).collect();
@@ -214,7 +231,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
     if is_done && !preserve_throttles {
         throttles::clear(session, admin, &plan.partitions).await?;
     }
-    Ok(Exit::SUCCESS)
+    Ok(exit)
 }
 
 /// Runs `--cancel`. Partitions stay on their previous brokers, and replicas in their previous
@@ -259,7 +276,8 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
         LogDirState::Active { current, .. } => Some((replica, current)),
         _ => None,
     };
-    let moving: LogDirs = log_dir_states(admin, &plan.log_dirs).await?.into_iter().filter_map(active).collect();
+    let (targets, exit) = on_running_brokers(session, admin, plan).await?;
+    let moving: LogDirs = log_dir_states(admin, &targets).await?.into_iter().filter_map(active).collect();
     if !moving.is_empty() {
         super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;
     } else if session.format() == Format::Plain {
@@ -269,5 +287,5 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
     if !options.preserve_throttles {
         throttles::clear(session, admin, &plan.partitions).await?;
     }
-    Ok(Exit::SUCCESS)
+    Ok(exit)
 }
