@@ -10,11 +10,17 @@ use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 
 type Ask = dyn Fn(ApiKey) -> Result<(), String> + Send + Sync;
+type Meet = dyn Fn(Option<&str>, Vec<String>) + Send + Sync;
 
 /// A function that is called before each request that changes something. If it returns an error,
 /// which is the reason, the request is not sent.
 #[derive(Clone)]
-pub struct ChangeGuard(Arc<Ask>);
+pub struct ChangeGuard {
+    ask: Arc<Ask>,
+    meet: Option<Arc<Meet>>,
+    /// The change that the guarded client exists to make, if it has one.
+    purpose: Option<ApiKey>,
+}
 
 impl fmt::Debug for ChangeGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -24,12 +30,31 @@ impl fmt::Debug for ChangeGuard {
 
 impl ChangeGuard {
     pub fn new(ask: impl Fn(ApiKey) -> Result<(), String> + Send + Sync + 'static) -> ChangeGuard {
-        ChangeGuard(Arc::new(ask))
+        ChangeGuard { ask: Arc::new(ask), meet: None, purpose: None }
+    }
+
+    /// Calls `meet` with the cluster's id and the addresses of its nodes whenever the client has
+    /// fetched them, which it does before its first change.
+    #[doc(hidden)]
+    pub fn meeting(self, meet: impl Fn(Option<&str>, Vec<String>) + Send + Sync + 'static) -> ChangeGuard {
+        ChangeGuard { meet: Some(Arc::new(meet)), ..self }
+    }
+
+    pub(crate) fn with_purpose(self, purpose: Option<ApiKey>) -> ChangeGuard {
+        ChangeGuard { purpose, ..self }
+    }
+
+    /// Tells the guard which cluster the client has reached. Returns the change and the reason if
+    /// the client must not work there.
+    pub(crate) fn meets(&self, cluster_id: Option<&str>, nodes: impl Iterator<Item = String>) -> Result<(), (ApiKey, String)> {
+        let Some(meet) = &self.meet else { return Ok(()) };
+        meet(cluster_id, nodes.collect());
+        self.purpose.map_or(Ok(()), |api| self.allows(api).map_err(|reason| (api, reason)))
     }
 
     /// Returns an error if a request of this kind, which changes something, must not be sent.
     pub(crate) fn allows(&self, api: ApiKey) -> Result<(), String> {
-        (self.0)(api)
+        (self.ask)(api)
     }
 
     /// Returns an error if this request must not be sent.

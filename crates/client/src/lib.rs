@@ -31,6 +31,8 @@ pub mod share_consumer;
 
 pub use admin::Admin;
 pub use cluster::Cluster;
+#[doc(hidden)]
+pub use config::ProfileChooser;
 pub use config::{ClientConfig, ClientConfigBuilder, ClientKind, ConfigError, Profile};
 pub use error::{ApiError, ClientError, TransactionError};
 pub use guard::ChangeGuard;

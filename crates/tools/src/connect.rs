@@ -1,7 +1,7 @@
 //! Builds a client's configuration from flags, files and the environment.
 //!
-//! Precedence: flag, `--command-property`, `--command-config` file, environment, profile, default
-//! (KIP-1147).
+//! Precedence: flag, `--command-property`, `--command-config` file, `--profile`, environment,
+//! the profile in use, default (KIP-1147).
 
 mod waiting;
 
@@ -17,7 +17,7 @@ use super::session::{Session, runtime};
 use crate::client::admin::Admin;
 use crate::client::conn::{self, RequestError};
 use crate::client::consumer::ConsumerError;
-use crate::client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ConfigError, Profile};
+use crate::client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ConfigError, ProfileChooser};
 use crate::common::properties::{self, PropertiesFile};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::error_code::ErrorCode;
@@ -185,9 +185,9 @@ pub(crate) fn environment_unless_compat(session: &Session) -> Option<String> {
     environment(session).filter(|_| !session.compat())
 }
 
-/// Returns the profile of the cluster that the user has selected by name. Every client's
-/// configuration starts with it, because a profile can forbid changes.
-pub(crate) fn profile(session: &Session) -> anyhow::Result<Option<Profile>> {
+/// Returns what chooses the profile for a client. Every client's configuration starts with it,
+/// because a profile can forbid changes.
+pub(crate) fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
     profile::active(session, session.asked_profile())
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn client_builder(
     kind: ClientKind,
     files: impl IntoIterator<Item = &'static str>,
 ) -> anyhow::Result<ClientConfigBuilder> {
-    let mut builder = ClientConfig::builder(kind).profile(profile(session)?).environment(environment_unless_compat(session));
+    let mut builder = ClientConfig::builder(kind).profile_from(profile(session)?).environment(environment_unless_compat(session));
     for name in files {
         if let Some(path) = options.value(name)? {
             builder = builder.file(properties_file(session, path)?);
@@ -212,7 +212,7 @@ pub(crate) fn client_builder(
 }
 
 /// The properties that tell an admin client where to connect first.
-const BOOTSTRAP_PROPERTIES: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
+pub(crate) const BOOTSTRAP_PROPERTIES: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
 
 /// Returns whether the configuration says where to connect, even without `--bootstrap-server`.
 pub(crate) fn has_servers(session: &Session, options: &Options) -> bool {
@@ -226,7 +226,7 @@ pub(crate) fn has_servers(session: &Session, options: &Options) -> bool {
     environment(session).is_some()
         // An error in the profile counts as an address here, because the tool reports that error
         // later, when it uses the profile.
-        || profile(session).map_or(true, |profile| profile.is_some_and(|profile| says_where(&profile.properties)))
+        || profile::Choice::read(session, session.asked_profile()).map_or(true, |choice| choice.has_address())
         || [options.value("command-config"), options.value_if_defined(FORMER_COMMAND_CONFIG)]
             .into_iter()
             .flatten()
@@ -304,7 +304,7 @@ pub(crate) fn admin_builder(
     if servers.is_some() || controllers.is_some() {
         properties.retain(|key, _| !BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
     }
-    let mut builder = ClientConfig::builder(ClientKind::Admin).profile(profile(session)?);
+    let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile(session)?);
     if controllers.is_none() && !properties.contains_key("bootstrap.controllers") {
         builder = builder.environment(environment(session));
     }

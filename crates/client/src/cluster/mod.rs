@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::config::{ClientConfig, ClientKind};
-use crate::conn::Connection;
+use crate::conn::{Connection, RequestError};
 use crate::dns::canonical_servers;
 use crate::error::{ApiError, ClientError};
 use crate::guard::ChangeGuard;
@@ -245,6 +245,10 @@ impl Cluster {
             // The old metadata is better than none, so the cache stays as it is.
             let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
             return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
+        }
+        if let Some(guard) = &self.inner.guard {
+            let nodes = response.brokers.iter().map(|node| format!("{}:{}", node.host, node.port));
+            guard.meets(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })?;
         }
         self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
         if let Ok(mut fetched) = self.inner.brokers_fetched.lock() {

@@ -19,6 +19,7 @@ mod value;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use bootstrap::BootstrapServer;
@@ -140,7 +141,17 @@ pub struct ClientConfigBuilder {
     of_share_group: bool,
     given: BTreeMap<Source, BTreeMap<String, String>>,
     profile: Option<Profile>,
+    chooser: Option<ProfileChooser>,
 }
+
+/// Returns the profile for a client, or the reason why there can be none. It gets the addresses
+/// that the command line names and those from the environment. If only the environment has some,
+/// those of the returned profile replace them.
+#[doc(hidden)]
+pub type ProfileChooser = Arc<dyn Fn(Option<&str>, Option<&str>) -> Result<Profile, String> + Send + Sync>;
+
+/// The properties that say where a client connects first.
+const ADDRESS_KEYS: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
 
 /// A cluster to which the user has given a name: how to reach it, and what may be changed there.
 #[derive(Clone, Debug, Default)]
@@ -206,21 +217,41 @@ impl ClientConfigBuilder {
         self
     }
 
-    /// Returns whether anything except the profile contains an address.
-    fn has_servers(&self) -> bool {
-        let says_where = |key: &String| matches!(key.as_str(), "bootstrap.servers" | "bootstrap.controllers" | "metadata.broker.list");
-        self.given.values().any(|values| values.keys().any(says_where))
+    /// Lets a function choose the profile when all addresses are known.
+    #[doc(hidden)]
+    pub fn profile_from(mut self, chooser: ProfileChooser) -> ClientConfigBuilder {
+        self.chooser = Some(chooser);
+        self
+    }
+
+    /// Returns the addresses that count, of those from the accepted sources.
+    fn addresses(&self, accepts: impl Fn(Source) -> bool) -> Option<&str> {
+        let mut sources = self.given.iter().filter(|(source, _)| accepts(**source));
+        sources.find_map(|(_, values)| ADDRESS_KEYS.iter().find_map(|key| values.get(*key))).map(String::as_str)
+    }
+
+    fn choose_profile(&mut self) -> Result<(), ConfigError> {
+        let Some(choose) = self.chooser.take() else { return Ok(()) };
+        let named = self.addresses(|source| source < Source::Environment);
+        let profile = choose(named, self.addresses(|source| source == Source::Environment));
+        let profile = profile.map_err(|reason| ConfigError::rule("profile", reason))?;
+        if ADDRESS_KEYS.iter().any(|key| profile.properties.contains_key(*key)) {
+            self.given.remove(&Source::Environment);
+        }
+        self.profile = Some(profile);
+        Ok(())
     }
 
     /// Merges, parses and checks the values. Fails if this kind of client always changes the
     /// cluster, and the profile's guard does not allow that.
     pub fn build(mut self) -> Result<ClientConfig, ConfigError> {
-        let has_servers = self.has_servers();
+        self.choose_profile()?;
+        let has_servers = self.addresses(|_| true).is_some();
         let Some(profile) = self.profile.take().filter(|profile| !(profile.is_fallback && has_servers)) else { return self.merge() };
         let environment = self.given.entry(Source::Environment).or_default();
         for (key, value) in profile.properties {
             // An address of another kind would contradict the one that is given.
-            if !(has_servers && key.starts_with("bootstrap.")) {
+            if !(has_servers && ADDRESS_KEYS.contains(&key.as_str())) {
                 environment.entry(key).or_insert(value);
             }
         }
@@ -233,9 +264,9 @@ impl ClientConfigBuilder {
             };
             // This happens here, before the client reads its first record.
             change.map_or(Ok(()), |change| guard.allows(change)).map_err(|reason| ConfigError::rule("profile", reason))?;
-            config.guard = Some(guard);
+            config.guard = Some(guard.with_purpose(change));
         }
-        config.profile = Some(profile.name);
+        config.profile = Some(profile.name).filter(|name| !name.is_empty());
         Ok(config)
     }
 
@@ -262,7 +293,7 @@ impl ClientConfigBuilder {
 
 impl ClientConfig {
     pub fn builder(kind: ClientKind) -> ClientConfigBuilder {
-        ClientConfigBuilder { kind, of_share_group: false, given: BTreeMap::new(), profile: None }
+        ClientConfigBuilder { kind, of_share_group: false, given: BTreeMap::new(), profile: None, chooser: None }
     }
 
     /// Returns the configuration of a client that has only addresses to connect to.

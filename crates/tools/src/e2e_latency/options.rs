@@ -148,7 +148,7 @@ impl Request {
         let environment = connect::environment_unless_compat(session);
         let profile = connect::profile(session)?;
         let config = |kind, fixed: &[(&str, &str)]| {
-            let mut builder = ClientConfig::builder(kind).profile(profile.clone()).environment(environment.clone()).file(file.clone());
+            let mut builder = ClientConfig::builder(kind).profile_from(profile.clone()).environment(environment.clone()).file(file.clone());
             for (name, value) in fixed.iter().copied().chain(servers.map(|servers| ("bootstrap.servers", servers))) {
                 builder = builder.flag(name, value);
             }

@@ -110,7 +110,7 @@ fn entity_type(line: &Line) -> Option<&'static str> {
 fn config(session: &Session, line: &Line) -> Option<ClientConfig> {
     let profile = profile::active(session, line.value("profile")).ok()?;
     let servers = session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned);
-    let mut builder = ClientConfig::builder(ClientKind::Admin).profile(profile).environment(servers);
+    let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile).environment(servers);
     for flag in ["command-config", "consumer.config", "producer.config"] {
         if let Some(path) = line.value(flag) {
             builder = builder.file(connect::read_properties(path).ok()?);

@@ -2,24 +2,27 @@
 //! are less likely to mistake production for a test cluster.
 //!
 //! Every tool that connects uses the profile that `--profile` or `KAFKA_PROFILE` names, or
-//! otherwise the one that `ottla profile use` has selected. Flags, files and other variables take
+//! otherwise the one that `ottla profile use` has selected ([`choice`]). Flags and files take
 //! precedence over the profile's properties.
 //!
-//! Invariant: if the user gives an address, a profile is used only if this call names it, so that
-//! its credentials are never sent to another cluster. Invariant: changes that a profile forbids are
-//! refused at the place where requests are sent ([`ChangeGuard`]), whichever tool sends them.
+//! Invariant: changes that a profile forbids are refused at the place where requests are sent
+//! ([`ChangeGuard`](crate::client::ChangeGuard)), whichever tool sends them.
 
+mod addresses;
+mod choice;
+mod clusters;
 mod consent;
 mod store;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
-use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{Arg, Command};
 use serde_json::json;
 
+pub(crate) use choice::Choice;
 pub(crate) use consent::{Consent, is_yes};
 use store::{Entry, Profiles};
 
@@ -28,37 +31,47 @@ use super::connect;
 use super::exit::{Exit, Failure, Usage};
 use super::output::{self, Format, Table, TableCell, Tone, text};
 use super::secret_text::{HIDDEN, is_secret};
-use super::session::Session;
-use crate::client::{ChangeGuard, ClientConfig, ClientKind, Profile};
+use super::session::{Session, runtime};
+use crate::client::{Admin, ClientConfig, ClientKind, ProfileChooser};
 
-/// Returns the profile for this call, if there is one. `asked` is the value of `--profile`.
-pub(crate) fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<Option<Profile>> {
-    let variable = session.variable("KAFKA_PROFILE").filter(|name| !name.is_empty() && !session.compat());
-    let (name, entry, is_fallback) = match asked.or(variable) {
-        Some(name) => (name.to_owned(), Profiles::load(session)?.get(name)?.clone(), false),
-        None if session.compat() => return Ok(None),
-        None => {
-            let mut profiles = Profiles::load(session)?;
-            let Some(name) = profiles.current.take() else { return Ok(None) };
-            (name.clone(), profiles.get(&name)?.clone(), true)
-        }
-    };
-    let mut properties = entry.merged()?;
-    // A profile describes a cluster, so it does not select a consumer group.
-    properties.remove("group.id");
-    let guard = match (entry.read_only, entry.ask_first) {
-        (false, false) => None,
-        (true, _) => {
-            let name = name.clone();
-            Some(ChangeGuard::new(move |api| Err(format!("profile '{name}' is read-only, and {} would change the cluster", api.name()))))
-        }
-        (false, true) => {
-            let (name, consent) = (name.clone(), Arc::clone(session.consent()));
-            consent.expect_question();
-            Some(ChangeGuard::new(move |_| consent.ask(&name)))
-        }
-    };
-    Ok(Some(Profile { name, properties, guard, is_fallback }))
+/// How long `create` and `use` wait for the cluster of a profile with a guard.
+const MEET_WITHIN: Duration = Duration::from_secs(2);
+
+/// Returns what chooses the profile for the clients of this call. `asked` is the value of
+/// `--profile`.
+pub(crate) fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
+    Ok(Choice::read(session, asked)?.into_chooser())
+}
+
+/// Connects to the cluster of a profile that has a guard, so that the guard learns the cluster's
+/// id.
+fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
+    if !(entry.read_only || entry.ask_first) {
+        return Ok(());
+    }
+    let config = active(session, Some(name)).ok().and_then(|it| ClientConfig::builder(ClientKind::Admin).profile_from(it).build().ok());
+    let runtime = runtime()?;
+    let met = config.is_some_and(|config| {
+        runtime.block_on(async { matches!(tokio::time::timeout(MEET_WITHIN, Admin::connect(&config)).await, Ok(Ok(_))) })
+    });
+    runtime.shutdown_background();
+    if !met && !session.quiet() {
+        session
+            .warn(format_args!("the cluster of '{name}' does not answer; until a tool reaches it, its guard may miss its other addresses"));
+    }
+    Ok(())
+}
+
+/// Warns if a variable keeps the tools from using the profile in use.
+fn warn_of_variables(session: &mut Session, profiles: &Profiles) {
+    let Some(current) = &profiles.current else { return };
+    let overriding = ["KAFKA_PROFILE", "KAFKA_BOOTSTRAP_SERVERS"].into_iter().find_map(|name| {
+        let value = session.variable(name).filter(|value| !value.trim().is_empty() && *value != current.as_str())?;
+        Some(format!("{name}={value} overrides profile '{current}'; unset it, or add --profile {current} to each call"))
+    });
+    if let Some(warning) = overriding {
+        session.warn(warning);
+    }
 }
 
 /// Returns the names of all profiles, or none if the file cannot be read.
@@ -120,7 +133,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let mut profiles = Profiles::load(session)?;
     let named = || name.ok_or_else(|| Usage(format!("NAME is missing: ottla profile {action} NAME")));
     match action {
-        "list" if name.is_none() => list(session, &profiles)?,
+        "list" if name.is_none() => {
+            list(session, &profiles)?;
+            warn_of_variables(session, &profiles);
+        }
         "list" => return Err(Usage(format!("list takes no name; did you mean 'ottla profile show {}'?", name.unwrap_or_default())).into()),
         "show" => {
             let current = profiles.current.clone();
@@ -135,6 +151,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             profiles.save(session)?;
             if !session.quiet() {
                 session.warn(name.map_or("no profile is in use now".to_owned(), |name| format!("the tools use profile '{name}' now")));
+            }
+            warn_of_variables(session, &profiles);
+            if let Some(name) = name {
+                meet(session, name, profiles.get(name)?)?;
             }
         }
         "delete" => {
@@ -186,7 +206,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     if is_first && !session.quiet() {
         session.warn(format_args!("created; 'ottla profile use {name}' makes it the one that all tools use"));
     }
-    Ok(())
+    meet(session, name, profiles.get(name)?)
 }
 
 fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, &str> {
@@ -281,7 +301,7 @@ mod tests {
             }
             let text = std::fs::read_to_string(&path).unwrap();
             let text = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
-            if text.contains("ClientConfig::builder(") && !text.contains(".profile(") {
+            if text.contains("ClientConfig::builder(") && !text.contains(".profile_from(") {
                 found.push(path.display().to_string());
             }
         }
@@ -293,6 +313,6 @@ mod tests {
         without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
         // `profile/mod.rs` builds a configuration only to check a new profile.
         found.retain(|path| !path.ends_with("profile/mod.rs"));
-        assert!(found.is_empty(), "use connect::client_builder, or add .profile(connect::profile(session)?): {found:?}");
+        assert!(found.is_empty(), "use connect::client_builder, or add .profile_from(connect::profile(session)?): {found:?}");
     }
 }

@@ -12,9 +12,9 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{suggest, text};
-use crate::connect;
 use crate::exit::Failure;
 use crate::session::Session;
+use crate::{connect, json_file};
 
 /// One named cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub(super) struct Profiles {
 
 /// Returns the path of the file: in `$KAFKA_CONFIG_DIR`, or in the directory `ottla` in the user's
 /// configuration directory.
-fn path(session: &Session) -> Option<PathBuf> {
+pub(super) fn path(session: &Session) -> Option<PathBuf> {
     let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty());
     let dir = match variable("KAFKA_CONFIG_DIR") {
         Some(dir) => PathBuf::from(dir),
@@ -65,6 +65,18 @@ fn path(session: &Session) -> Option<PathBuf> {
         },
     };
     Some(dir.join("profiles.json"))
+}
+
+/// Replaces a file by the JSON of `content`.
+pub(super) fn replace(path: &Path, content: &impl Serialize) -> io::Result<()> {
+    let dir = path.parent().unwrap_or(Path::new("."));
+    fs::create_dir_all(dir)?;
+    // The temporary file is created with mode 0600.
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    serde_json::to_writer_pretty(&mut file, content)?;
+    writeln!(file)?;
+    file.persist(path)?;
+    Ok(())
 }
 
 impl Profiles {
@@ -80,7 +92,10 @@ impl Profiles {
         if text.trim().is_empty() {
             return Ok(Profiles::default());
         }
-        serde_json::from_str(&text).with_context(|| format!("{} is not a list of profiles", path.display()))
+        let context = || format!("{} is not a list of profiles", path.display());
+        let profiles = serde_json::from_str(&text).with_context(context)?;
+        json_file::refuse_repeated_fields(&text, false).with_context(context)?;
+        Ok(profiles)
     }
 
     pub(super) fn save(&self, session: &Session) -> anyhow::Result<()> {
@@ -90,17 +105,7 @@ impl Profiles {
         // This follows a link instead of replacing it, because users may keep the file together
         // with others elsewhere.
         let path = fs::canonicalize(&path).unwrap_or(path);
-        let write = || -> io::Result<()> {
-            let dir = path.parent().unwrap_or(Path::new("."));
-            fs::create_dir_all(dir)?;
-            // The temporary file is created with mode 0600.
-            let mut file = tempfile::NamedTempFile::new_in(dir)?;
-            serde_json::to_writer_pretty(&mut file, self)?;
-            writeln!(file)?;
-            file.persist(&path)?;
-            Ok(())
-        };
-        write().with_context(|| format!("cannot write {}", path.display()))
+        replace(&path, self).with_context(|| format!("cannot write {}", path.display()))
     }
 
     pub(super) fn get(&self, name: &str) -> Result<&Entry, Failure> {

@@ -105,7 +105,10 @@ fn wait_until_whole(servers: &str) -> anyhow::Result<()> {
     let program = std::env::current_exe().context("cannot find this executable")?;
     loop {
         let mut command = Process::new(&program);
-        command.args(["topics", "--describe", "--under-replicated-partitions"]).env("KAFKA_BOOTSTRAP_SERVERS", servers);
+        command
+            .args(["topics", "--describe", "--under-replicated-partitions"])
+            .env("KAFKA_BOOTSTRAP_SERVERS", servers)
+            .env_remove("KAFKA_PROFILE");
         let output = command.output()?;
         if output.status.success() && output.stdout.is_empty() {
             return Ok(());

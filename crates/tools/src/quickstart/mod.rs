@@ -170,6 +170,7 @@ fn start(step: &Step, servers: &str) -> anyhow::Result<Child> {
     let mut child = Process::new(std::env::current_exe().context("cannot find this executable")?)
         .args(step.words)
         .env("KAFKA_BOOTSTRAP_SERVERS", servers)
+        .env_remove("KAFKA_PROFILE")
         .stdin(if step.input.is_empty() { Stdio::null() } else { Stdio::piped() })
         .spawn()
         .with_context(|| format!("cannot start ottla {}", step.words[0]))?;

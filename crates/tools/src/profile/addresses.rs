@@ -1,0 +1,51 @@
+//! Compares the addresses of brokers, which users spell in several ways.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+
+use crate::connect::BOOTSTRAP_PROPERTIES;
+
+/// Hosts and ports, each in one spelling.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Addresses(BTreeSet<(String, String)>);
+
+/// Returns the addresses among a client's properties, as they are written.
+pub(super) fn of(properties: &BTreeMap<String, String>) -> Option<&str> {
+    BOOTSTRAP_PROPERTIES.iter().find_map(|key| properties.get(*key)).map(String::as_str)
+}
+
+impl Addresses {
+    /// Parses a list with commas. It refuses nothing, because the client checks the addresses.
+    pub(super) fn parse(text: &str) -> Addresses {
+        let one = |text: &str| {
+            let address = text.split_once("://").map_or(text, |(_, address)| address);
+            let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+            let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_ascii_lowercase();
+            let host = match host.parse::<IpAddr>().map(|ip| ip.to_canonical().to_string()) {
+                Ok(ip) if ["127.0.0.1", "::1", "0.0.0.0"].contains(&ip.as_str()) => "localhost".to_owned(),
+                Ok(ip) => ip,
+                Err(_) => host,
+            };
+            (host, port.trim_start_matches('0').to_owned())
+        };
+        Addresses(text.split(',').map(str::trim).filter(|text| !text.is_empty()).map(one).collect())
+    }
+
+    pub(super) fn contains_all(&self, other: &Addresses) -> bool {
+        self.0.is_superset(&other.0)
+    }
+
+    pub(super) fn contains_any(&self, other: &Addresses) -> bool {
+        !self.0.is_disjoint(&other.0)
+    }
+
+    /// Returns whether two of the addresses lead to the same socket. This may wait for a name
+    /// server.
+    pub(super) fn resolves_like(&self, other: &Addresses) -> bool {
+        let sockets = |addresses: &Addresses, others: &Addresses| -> BTreeSet<SocketAddr> {
+            let comparable = addresses.0.iter().filter(|(_, port)| others.0.iter().any(|(_, other)| other == port));
+            comparable.filter_map(|(host, port)| (host.as_str(), port.parse::<u16>().ok()?).to_socket_addrs().ok()).flatten().collect()
+        };
+        !sockets(self, other).is_disjoint(&sockets(other, self))
+    }
+}

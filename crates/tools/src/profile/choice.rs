@@ -1,0 +1,217 @@
+//! Decides which profile gives a client its properties, and which profiles guard its cluster.
+//!
+//! The address comes from the first of these: the command line and its files, `--profile`,
+//! `KAFKA_PROFILE` or `KAFKA_BOOTSTRAP_SERVERS` (which must agree), the profile in use.
+//!
+//! Invariant: a profile's login goes only to its own addresses and to the nodes that its cluster
+//! has named. Invariant: a guard protects its cluster however the address was given, unless the
+//! user has chosen another profile for that same address, or has chosen none and only creates a
+//! topic.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use super::addresses::{self, Addresses};
+use super::clusters::{Clusters, Seen};
+use super::consent::Consent;
+use super::store::{Entry, Profiles};
+use crate::client::{ChangeGuard, Profile, ProfileChooser};
+use crate::protocol::api_key::ApiKey;
+use crate::session::Session;
+
+/// How the user has chosen a profile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ChosenBy {
+    Flag,
+    Variable,
+    Use,
+}
+
+/// A profile, and what is known about its cluster.
+#[derive(Clone, Debug)]
+struct Known {
+    name: String,
+    read_only: bool,
+    ask_first: bool,
+    properties: BTreeMap<String, String>,
+    /// Its own addresses and those of its cluster's nodes.
+    addresses: Addresses,
+    cluster_id: Option<String>,
+}
+
+impl Known {
+    fn new(name: &str, entry: &Entry, mut properties: BTreeMap<String, String>, clusters: &BTreeMap<String, Seen>) -> Known {
+        // A profile describes a cluster, so it does not select a consumer group.
+        properties.remove("group.id");
+        let own = addresses::of(&properties).unwrap_or_default();
+        let seen = clusters.get(own).cloned().unwrap_or_default();
+        let addresses = Addresses::parse(&format!("{own},{}", seen.nodes.join(",")));
+        Known { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
+    }
+
+    fn has_login(&self) -> bool {
+        self.properties.keys().any(|key| ["sasl.", "ssl.key", "ssl.certificate."].iter().any(|start| key.starts_with(start)))
+    }
+
+    fn allows(&self, api: ApiKey, consent: &Consent) -> Result<(), String> {
+        if self.read_only {
+            return Err(format!("profile '{}' is read-only, and {} would change the cluster", self.name, api.name()));
+        }
+        if self.ask_first { consent.ask(&self.name) } else { Ok(()) }
+    }
+
+    /// Returns whether the cluster at `given` is this profile's. `met` is its answer, if there is
+    /// one.
+    fn is_of(&self, given: &Addresses, met: Option<&Seen>) -> bool {
+        if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id) {
+            return true;
+        }
+        let own = Addresses::parse(addresses::of(&self.properties).unwrap_or_default());
+        own.contains_any(given)
+            || met.is_some_and(|met| own.contains_any(&Addresses::parse(&met.nodes.join(","))))
+            || (met.is_some() && self.cluster_id.is_none() && own.resolves_like(given))
+    }
+}
+
+/// The profiles that matter for one call.
+pub(crate) struct Choice {
+    chosen: Option<(Known, ChosenBy)>,
+    /// All profiles that have a guard, the read-only ones first.
+    guarded: Vec<Known>,
+    /// With `KAFKA_CLI_COMPAT` a profile gives its properties only if `--profile` names it.
+    is_compat: bool,
+    clusters: Clusters,
+    consent: Arc<Consent>,
+}
+
+impl Choice {
+    /// Reads the profiles. `asked` is the value of `--profile`.
+    pub(crate) fn read(session: &Session, asked: Option<&str>) -> anyhow::Result<Choice> {
+        let is_as_kafka = session.compat() && asked.is_none();
+        let profiles = match Profiles::load(session) {
+            // Kafka's tools also run for users who cannot read their home directory.
+            Err(error) if is_as_kafka && error.is::<std::io::Error>() => Profiles::default(),
+            profiles => profiles?,
+        };
+        let clusters = Clusters::of(session);
+        let seen = if profiles.profiles.is_empty() { BTreeMap::new() } else { clusters.load() };
+        let variable = session.variable("KAFKA_PROFILE").filter(|name| !name.is_empty());
+        let names = [(asked, ChosenBy::Flag), (variable, ChosenBy::Variable), (profiles.current.as_deref(), ChosenBy::Use)];
+        let lenient =
+            |name: &str, entry: &Entry| Known::new(name, entry, entry.merged().unwrap_or_else(|_| entry.properties.clone()), &seen);
+        let chosen = match names.into_iter().find_map(|(name, by)| Some((name?, by))) {
+            Some((name, by)) if is_as_kafka => profiles.profiles.get(name).map(|entry| (lenient(name, entry), by)),
+            Some((name, by)) => {
+                let entry = profiles.get(name)?;
+                Some((Known::new(name, entry, entry.merged()?, &seen), by))
+            }
+            None => None,
+        };
+        let guarded = profiles.profiles.iter().filter(|(_, entry)| entry.read_only || entry.ask_first);
+        let mut guarded: Vec<Known> = guarded.map(|(name, entry)| lenient(name, entry)).collect();
+        guarded.sort_by_key(|profile| !profile.read_only);
+        Ok(Choice { chosen, guarded, is_compat: session.compat(), clusters, consent: Arc::clone(session.consent()) })
+    }
+
+    /// Returns whether the chosen profile says where to connect.
+    pub(crate) fn has_address(&self) -> bool {
+        self.chosen.as_ref().is_some_and(|(profile, _)| addresses::of(&profile.properties).is_some())
+    }
+
+    pub(crate) fn into_chooser(self) -> ProfileChooser {
+        Arc::new(move |named: Option<&str>, variable: Option<&str>| self.choose(named, variable))
+    }
+
+    /// Returns the profile for a client. `named` are the addresses on the command line, and
+    /// `variable` those of `KAFKA_BOOTSTRAP_SERVERS`.
+    fn choose(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
+        let Some((profile, by)) = &self.chosen else { return Ok(self.at_other_address(named.or(variable), None)) };
+        let own = addresses::of(&profile.properties);
+        let given = named.or(variable.filter(|_| *by != ChosenBy::Flag || own.is_none()));
+        let is_named = *by == ChosenBy::Flag || (*by == ChosenBy::Variable && !self.is_compat);
+        let foreign = given.filter(|given| own.is_some() && !profile.addresses.contains_all(&Addresses::parse(given)));
+        let Some(foreign) = foreign else {
+            if own.is_none() && !is_named {
+                return Ok(self.at_other_address(given, None));
+            }
+            let gives_properties = is_named || (given.is_none() && !self.is_compat);
+            let properties = if gives_properties { profile.properties.clone() } else { BTreeMap::new() };
+            return Ok(Profile { name: profile.name.clone(), properties, guard: Some(self.own_guard(profile, given)), is_fallback: false });
+        };
+        let (name, own) = (&profile.name, own.unwrap_or_default());
+        match by {
+            ChosenBy::Flag if profile.has_login() => Err(format!(
+                "the login of profile '{name}' is for {own}, not for {foreign}; leave out one of the two, or create a profile for that address"
+            )),
+            ChosenBy::Flag => Ok(Profile { properties: profile.properties.clone(), ..self.at_other_address(given, Some(profile)) }),
+            ChosenBy::Variable if named.is_none() && is_named => Err(format!(
+                "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; unset one of them, or add --profile {name}"
+            )),
+            // Without the id nothing shows that the address is another cluster's.
+            ChosenBy::Variable => Ok(self.at_other_address(given, Some(profile).filter(|profile| profile.cluster_id.is_none()))),
+            ChosenBy::Use => Ok(self.at_other_address(given, None)),
+        }
+    }
+
+    /// Returns the guard for a client at the profile's own address. It also remembers the cluster.
+    fn own_guard(&self, profile: &Known, given: Option<&str>) -> ChangeGuard {
+        if profile.ask_first && !profile.read_only {
+            self.consent.expect_question();
+        }
+        // A node that the cluster once named may belong to another cluster by now.
+        let own = addresses::of(&profile.properties)
+            .filter(|own| given.is_none_or(|given| Addresses::parse(own).contains_all(&Addresses::parse(given))))
+            .map(str::to_owned);
+        let (profile, consent, clusters) = (profile.clone(), Arc::clone(&self.consent), self.clusters.clone());
+        let met = OnceLock::new();
+        ChangeGuard::new(move |api| profile.allows(api, &consent)).meeting(move |id, nodes| {
+            if let Some(own) = &own {
+                met.get_or_init(|| clusters.remember(own, &seen(id, nodes)));
+            }
+        })
+    }
+
+    /// Returns a profile without properties, whose guard stands for all profiles of the cluster at
+    /// `given`. The guard of `also` holds in any case.
+    fn at_other_address(&self, given: Option<&str>, also: Option<&Known>) -> Profile {
+        if self.guarded.is_empty() {
+            return Profile::default();
+        }
+        let given = Addresses::parse(given.unwrap_or_default());
+        let (guarded, also) = (self.guarded.clone(), also.map(|profile| profile.name.clone()));
+        let consent = Arc::clone(&self.consent);
+        let find = move |met: Option<&Seen>| {
+            let found = guarded.iter().find(|profile| also.as_ref() == Some(&profile.name) || profile.is_of(&given, met)).cloned();
+            if found.as_ref().is_some_and(|profile| !profile.read_only) {
+                consent.expect_question();
+            }
+            found
+        };
+        let by_address = find(None);
+        let name = by_address.as_ref().map(|profile| profile.name.clone()).unwrap_or_default();
+        let (met, by_answer) = (Arc::new(OnceLock::<Seen>::new()), OnceLock::new());
+        let (answer, consent) = (Arc::clone(&met), Arc::clone(&self.consent));
+        let is_unchosen = self.chosen.is_none();
+        // The comparison waits for the first change, because it may have to resolve names.
+        let guard = ChangeGuard::new(move |api| {
+            // A new topic takes nothing away, so a user who works without profiles may create one.
+            if is_unchosen && api == ApiKey::CreateTopics {
+                return Ok(());
+            }
+            let profile = match answer.get() {
+                Some(met) => by_answer.get_or_init(|| find(Some(met))),
+                None => &by_address,
+            };
+            profile.as_ref().map_or(Ok(()), |profile| profile.allows(api, &consent))
+        });
+        let guard = guard.meeting(move |id, nodes| {
+            met.get_or_init(|| seen(id, nodes));
+        });
+        Profile { name, guard: Some(guard), ..Profile::default() }
+    }
+}
+
+fn seen(id: Option<&str>, mut nodes: Vec<String>) -> Seen {
+    nodes.sort();
+    Seen { id: id.filter(|id| !id.is_empty()).map(str::to_owned), nodes }
+}

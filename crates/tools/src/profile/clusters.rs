@@ -1,0 +1,48 @@
+//! Remembers which cluster answered at the addresses of a profile, so that the tools recognize it
+//! at its other addresses too.
+//!
+//! The file is `clusters.json`, beside the profiles, because earlier releases refuse unknown fields
+//! in those. It is only a cache: without it a cluster is recognized by its addresses.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use super::store;
+use crate::session::Session;
+
+/// What a cluster has said about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Seen {
+    pub(super) id: Option<String>,
+    /// The addresses of its nodes, sorted.
+    pub(super) nodes: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Clusters {
+    path: Option<PathBuf>,
+}
+
+impl Clusters {
+    pub(super) fn of(session: &Session) -> Clusters {
+        Clusters { path: store::path(session).map(|profiles| profiles.with_file_name("clusters.json")) }
+    }
+
+    /// Returns the clusters by the addresses of their profiles.
+    pub(super) fn load(&self) -> BTreeMap<String, Seen> {
+        let bytes = self.path.as_ref().and_then(|path| std::fs::read(path).ok());
+        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn remember(&self, addresses: &str, seen: &Seen) {
+        let mut all = self.load();
+        if let Some(path) = &self.path
+            && all.insert(addresses.to_owned(), seen.clone()).as_ref() != Some(seen)
+        {
+            // The folder may be read-only, which must not stop the tool.
+            let _ = store::replace(path, &all);
+        }
+    }
+}
