@@ -8,7 +8,8 @@
 //!
 //! Bytes are a string if they are UTF-8, and otherwise `{"base64":"…"}`. A missing key or value is
 //! `null`. Headers are a list, because their order, duplicates and null values matter. If people
-//! write a line by hand, a key or value may also be any other JSON, whose text is then sent.
+//! write a line by hand, a key or value may also be any other JSON, whose text is then sent, the
+//! headers an object, and the timestamp a date. The lines of `kcat -J` are read too.
 //!
 //! Invariant: if [`read`] gets a line from [`write`], it returns the same record. A line with
 //! another structure is an error that names the field, so no data is dropped silently.
@@ -20,11 +21,14 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use crate::common::clock::{Clock, SystemClock};
+use crate::exit::excerpt;
 use crate::protocol::batch::{RecordHeader, TimestampType};
-use crate::suggest;
+use crate::{suggest, time};
 
 /// A record to write.
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +91,33 @@ impl RecordJsonError {
 /// The fields of a record that a producer uses.
 const FIELDS: [&str; 6] = ["key", "value", "headers", "topic", "partition", "timestamp"];
 
+/// The names that `kcat -J` has for some fields, each with ours.
+const KCATS: [(&str, &str); 3] = [("payload", "value"), ("ts", "timestamp"), ("tstype", "timestampType")];
+
+/// The fields of an object in their order, including those that are repeated.
+struct Fields(Vec<(String, Value)>);
+
+impl<'de> Deserialize<'de> for Fields {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Fields, D::Error> {
+        deserializer.deserialize_map(Fields(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields {
+    type Value = Fields;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<Fields, A::Error> {
+        while let Some(entry) = entries.next_entry()? {
+            self.0.push(entry);
+        }
+        Ok(self)
+    }
+}
+
 /// Returns advice for an unknown field.
 fn instead(field: &str) -> String {
     match suggest::closest(field, FIELDS) {
@@ -146,8 +177,12 @@ fn write_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 
 /// Parses a record from a line. `line` is the line's number for the errors, counted from 1.
 pub(crate) fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
-    let value: Value = serde_json::from_slice(text).map_err(|error| RecordJsonError::Syntax { line, reason: reason(&error) })?;
     let at = At { line };
+    let syntax = |error: serde_json::Error| RecordJsonError::Syntax { line, reason: reason(&error) };
+    if !text.trim_ascii_start().starts_with(b"{") {
+        return Err(at.wrong("", "an object", &serde_json::from_slice::<Value>(text).map_err(syntax)?));
+    }
+    let Fields(fields) = serde_json::from_slice(text).map_err(syntax)?;
     // Returns the text of a value that is neither a string nor bytes.
     let as_json = |field: &str| -> Option<Bytes> {
         let fields: BTreeMap<Cow<'_, str>, &RawValue> = serde_json::from_slice(text).ok()?;
@@ -155,11 +190,16 @@ pub(crate) fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError
     };
     let mut record = RecordRead::default();
     let mut has_value = false;
-    for (field, value) in at.object("", value)? {
-        match field.as_str() {
+    let mut seen = [false; FIELDS.len()];
+    for (field, value) in fields {
+        let name = KCATS.iter().find(|(kcats, _)| *kcats == field).map_or(field.as_str(), |(_, ours)| *ours);
+        if FIELDS.iter().position(|known| *known == name).is_some_and(|place| std::mem::replace(&mut seen[place], true)) {
+            return Err(RecordJsonError::Invalid { line, field: name.to_owned(), reason: "it is there twice".to_owned() });
+        }
+        match name {
             "topic" => record.topic = Some(at.text(&field, value)?),
             "partition" => record.partition = at.number(&field, value, 0)?,
-            "timestamp" => record.timestamp = at.number(&field, value, -1)?.filter(|timestamp| *timestamp != -1),
+            "timestamp" => record.timestamp = at.timestamp(&field, value)?,
             "headers" => record.headers = at.headers(value)?,
             "key" if is_json(&value) => record.key = as_json(&field),
             "key" => record.key = at.bytes(&field, value)?,
@@ -171,7 +211,8 @@ pub(crate) fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError
             "leaderEpoch" => _ = at.number::<i32>(&field, value, -1)?,
             "deliveryCount" => _ = at.number::<i16>(&field, value, 0)?,
             "timestampType" => _ = at.text(&field, value)?,
-            _ => return Err(RecordJsonError::Unknown { line, field }),
+            "broker" => _ = at.number::<i32>(&field, value, -1)?,
+            _ => return Err(RecordJsonError::Unknown { line, field: excerpt(&field) }),
         }
     }
     // If the value could be missing, a mistake could look like a deletion.
@@ -255,6 +296,15 @@ impl At {
         }
     }
 
+    fn timestamp(self, field: &str, value: Value) -> Result<Option<i64>, RecordJsonError> {
+        let Value::String(text) = &value else { return Ok(self.number::<i64>(field, value, -1)?.filter(|ms| *ms != -1)) };
+        let invalid = |reason: String| RecordJsonError::Invalid { line: self.line, field: field.to_owned(), reason };
+        match time::moment(&excerpt(text), SystemClock::new().now_ms()).map_err(invalid)? {
+            ..0 => Err(invalid("it is before 1970, which no record can be".to_owned())),
+            ms => Ok(Some(ms)),
+        }
+    }
+
     fn bytes(self, field: &str, value: Value) -> Result<Option<Bytes>, RecordJsonError> {
         match value {
             Value::Null => Ok(None),
@@ -280,7 +330,15 @@ impl At {
     fn headers(self, value: Value) -> Result<Vec<RecordHeader>, RecordJsonError> {
         let headers = match value {
             Value::Null => return Ok(Vec::new()),
+            // kcat lists names and values in turn.
+            Value::Array(items) if items.first().is_some_and(Value::is_string) && items.len().is_multiple_of(2) => {
+                items.chunks(2).map(|pair| serde_json::json!({"key": pair[0], "value": pair[1]})).collect()
+            }
             Value::Array(headers) => headers,
+            // An object with the fields of one header is more likely a list without its brackets.
+            Value::Object(fields) if !(fields.contains_key("key") && fields.contains_key("value")) => {
+                fields.into_iter().map(|(key, value)| serde_json::json!({"key": key, "value": value})).collect()
+            }
             other => return Err(self.wrong("headers", HEADERS, &other)),
         };
         headers.into_iter().enumerate().map(|(at, header)| self.header(&format!("headers[{at}]"), header)).collect()
@@ -416,7 +474,7 @@ mod tests {
         assert_eq!(error("{\"partition\":-1}"), "line 7: partition: -1 is out of range");
         assert_eq!(error("{\"partition\":2147483648}"), "line 7: partition: 2147483648 is out of range");
         assert_eq!(error("{\"timestamp\":1.5}"), "line 7: timestamp: 1.5 is out of range");
-        assert_eq!(error("{\"headers\":{}}"), "line 7: headers: expected a list, as in [{\"key\":\"k\",\"value\":\"v\"}], found an object");
+        assert_eq!(error("{\"headers\":1}"), "line 7: headers: expected a list, as in [{\"key\":\"k\",\"value\":\"v\"}], found a number");
         assert_eq!(error("{\"headers\":[{\"key\":\"a\"},{}]}"), "line 7: headers[1].key is missing");
         assert_eq!(error("{\"headers\":[{\"key\":null}]}"), "line 7: headers[0].key: expected a string or {\"base64\": \"…\"}, found null");
         assert_eq!(error("{\"headers\":[{\"key\":\"a\",\"v\":1}]}"), "line 7: unknown field 'headers[0].v'; a header has key and value");

@@ -4,6 +4,9 @@
 //! `kafka-console-consumer --format` prints records by a template, and
 //! `kafka-console-producer --format` reads them by one.
 
+/// What stands for the null value of a header, as in kcat, unless the user sets a marker for nulls.
+pub(crate) const NULL_HEADER: &str = "NULL";
+
 /// A part of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Field {

@@ -22,6 +22,11 @@ pub(crate) fn args() -> [clap::Arg; 3] {
     ]
 }
 
+/// Returns the first of these flags that was given.
+pub(crate) fn given(options: &Options) -> Option<&'static str> {
+    ["filter-key", "filter-value", "filter-header"].into_iter().find(|flag| options.has(flag))
+}
+
 /// An expression that must match somewhere in a text, or must not match it.
 #[derive(Clone, Debug)]
 struct Condition {
@@ -66,6 +71,10 @@ impl HeaderCondition {
         let (name, value) = rest.split_once(':').map_or((rest, None), |(name, value)| (name, Some(value)));
         if name.is_empty() {
             return Err(Usage(format!("--filter-header takes NAME or NAME:REGEX, not '{text}'")));
+        }
+        if name.contains('=') && value != Some("") {
+            let meant = text.replacen('=', ":", 1);
+            return Err(Usage(format!("--filter-header takes NAME:REGEX; did you mean '{meant}'? A header called {name} is '{name}:'")));
         }
         let value = value.map(|expression| pattern("filter-header", expression)).transpose()?;
         Ok(HeaderCondition { name: name.to_owned(), value, is_negated })

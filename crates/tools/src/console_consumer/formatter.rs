@@ -143,10 +143,18 @@ impl Formatter {
         if let Some(key) = properties.keys().find(|key| of_columns(key)) {
             return Err(Usage(format!("{key} cannot be used with --format, which says what is printed")).into());
         }
+        let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
         properties.entry("null.literal".to_owned()).or_default();
         // The user chose the text of the template, so a terminal may obey the colours in it.
         let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(own_bytes(text)) } else { part }).collect();
-        Ok(Formatter::Template(parts, Columns::new(&properties, compat, warn)?))
+        Ok(Formatter::Template(parts, Columns { null_header, ..Columns::new(&properties, compat, warn)? }))
+    }
+
+    /// Returns whether a null value is printed exactly like an empty one.
+    pub(super) fn hides_deletions(&self) -> bool {
+        let Formatter::Template(parts, columns) = self else { return false };
+        let has = |field| parts.contains(&Part::Field(field));
+        columns.null_literal.is_empty() && has(Field::Value) && !has(Field::ValueLength) && !has(Field::ValueLengthBytes)
     }
 
     /// Returns the deserializers of keys, values and headers.
@@ -223,6 +231,8 @@ pub(crate) struct Columns {
     line_separator: Vec<u8>,
     headers_separator: Vec<u8>,
     null_literal: Vec<u8>,
+    /// What a template prints for a header without a value.
+    null_header: Vec<u8>,
     key_deserializer: Option<Deserializer>,
     value_deserializer: Option<Deserializer>,
     headers_deserializer: Option<Deserializer>,
@@ -286,6 +296,7 @@ impl Columns {
             line_separator: own_bytes(&bytes("line.separator", "\n")),
             headers_separator: bytes("headers.separator", ","),
             null_literal: bytes("null.literal", "null"),
+            null_header: Vec::new(),
             key_deserializer,
             value_deserializer,
             headers_deserializer,
@@ -383,7 +394,10 @@ impl Columns {
                     }
                     Deserializer::String.write(&header.key, out)?;
                     out.push(b'=');
-                    self.bytes(self.headers_deserializer, header.value.as_deref(), out)?;
+                    match header.value.as_deref() {
+                        None => out.extend_from_slice(&self.null_header),
+                        value => self.bytes(self.headers_deserializer, value, out)?,
+                    }
                 }
             }
         }

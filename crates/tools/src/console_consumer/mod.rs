@@ -13,6 +13,7 @@ mod coordinator_records;
 pub(crate) mod deserializer;
 pub(crate) mod filter;
 pub(crate) mod formatter;
+mod in_pipe;
 pub(crate) mod options;
 mod partitions;
 pub(crate) mod progress;
@@ -111,7 +112,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         printed = reading.print(&mut writer) => printed,
         () = stop.wait_for_second_signal() => false,
     };
-    let count = reading.finish(printed);
+    let count = reading.finish(session, printed, &end);
     let hurry = async {
         stop.wait().await;
         tokio::time::sleep(CLOSING_SOON).await;

@@ -196,6 +196,13 @@ impl Request {
         let property_option = either(session, options, "consumer-property", "command-property")?;
         let config_option = either(session, options, "consumer.config", "command-config")?;
         let (config, by_group) = config(session, options, property_option, config_option, partition.is_some())?;
+        if let Some(flag) = filter::given(options).filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes")) {
+            return Err(Usage(format!(
+                "with --{flag} the group would never get the records that are left out; read without a group, or add \
+                 --command-property enable.auto.commit=false to look from its position, or --yes to skip them"
+            ))
+            .into());
+        }
         let start = start(session, options)?;
         if by_group && matches!(start, Start::Tail(_) | Start::Time(_)) {
             let text = "--from and --tail do not work in a group, which goes on where it stopped; \
@@ -209,6 +216,15 @@ impl Request {
             Some(text) => Some(moment(text)?),
             None => None,
         };
+        let from = if let Start::Time(from) = start { Some(from) } else { None };
+        if let Some((from, to)) = from.zip(to).filter(|(from, to)| from > to) {
+            return Err(Usage(format!("--from {} is after --to {}; swap them", time::utc_text(from), time::utc_text(to))).into());
+        }
+        for (word, moment) in [("from", from), ("until", to)] {
+            if let Some(moment) = moment.filter(|_| !session.quiet()) {
+                session.warn(format_args!("reading {word} {}", time::utc_and_local_text(moment)));
+            }
+        }
         let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         let formatter = read_formatter(session, options)?;
@@ -307,7 +323,8 @@ fn config(
         }
     }
     let servers = session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned);
-    let mut builder = ClientConfig::builder(ClientKind::Consumer).profile(connect::profile(session)?).environment(servers).file(from_file);
+    let mut builder =
+        ClientConfig::builder(ClientKind::Consumer).profile_from(connect::profile(session)?).environment(servers).file(from_file);
     for (key, value) in properties {
         builder = builder.property(key, value);
     }
@@ -333,7 +350,8 @@ fn config(
 }
 
 fn moment(text: &str) -> Result<i64, Usage> {
-    time::moment(text, SystemClock::new().now_ms()).map_err(Usage)
+    // In a request, negative times are codes: -1 means the end of a partition.
+    time::moment(text, SystemClock::new().now_ms()).map(|ms| ms.max(0)).map_err(Usage)
 }
 
 fn start(session: &Session, options: &Options) -> Result<Start, Usage> {

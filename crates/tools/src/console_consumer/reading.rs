@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 
 use super::formatter::{FormatError, ToPrint};
+use super::in_pipe::InPipe;
 use super::options::{Request, Source, Start};
 use super::partitions::{self, Finder, Found};
 use super::progress::Progress;
@@ -95,6 +96,9 @@ pub(super) struct Reading<'a> {
     buffer: Vec<u8>,
     /// In a group, the offset of the first record of each partition that may not have been written.
     unwritten: BTreeMap<TopicPartition, i64>,
+    in_pipe: InPipe,
+    /// Whether the user knows that the template prints a deletion like an empty value.
+    knows_of_deletions: bool,
     /// If reading stops at the ends of the partitions, their end offsets as far as they are known.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// Partitions whose end is not known yet.
@@ -132,6 +136,8 @@ impl<'a> Reading<'a> {
             count: 0,
             buffer: Vec::with_capacity(2 * BUFFER),
             unwritten: BTreeMap::new(),
+            in_pipe: InPipe::default(),
+            knows_of_deletions: session.quiet() || !request.formatter.hides_deletions(),
             ends: None,
             endless: BTreeSet::new(),
             reached: BTreeSet::new(),
@@ -184,8 +190,9 @@ impl<'a> Reading<'a> {
             }
             self.idle_since = Instant::now();
             if self.request.by_group {
+                let bytes = self.buffer.len();
                 self.hand_over(writer).await?;
-                self.written(writer).await?;
+                self.written(writer, bytes).await?;
             } else if self.buffer.len() >= BUFFER {
                 self.hand_over(writer).await?;
             }
@@ -483,6 +490,9 @@ impl<'a> Reading<'a> {
             Ok(true) => self.request.formatter.write(record, &mut self.buffer),
             Err(error) => Err(error),
         };
+        if record.value.is_none() && !std::mem::replace(&mut self.knows_of_deletions, true) {
+            session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
+        }
         let Err(error) = written else {
             self.count += 1;
             return Ok(());
@@ -525,6 +535,10 @@ impl<'a> Reading<'a> {
             self.unwritten.entry(partition.clone()).or_insert(run[0].offset);
         }
         let end = partition.as_ref().and_then(|partition| self.ends.as_ref()?.get(partition).copied()).unwrap_or(i64::MAX);
+        // A group has one position in a partition, so it must stop at the first record that is too
+        // new to be printed.
+        let too_new = self.request.to.filter(|_| self.request.by_group).and_then(|to| run.iter().find(|record| record.timestamp >= to));
+        let end = too_new.map_or(end, |record| record.offset.min(end));
         for (at, record) in run.iter().enumerate() {
             if self.is_enough() {
                 self.give_back(&rest[at..]);
@@ -576,13 +590,13 @@ impl<'a> Reading<'a> {
     }
 
     /// Waits until the writer has written everything that it was given.
-    async fn written(&mut self, writer: &mut Writer) -> Result<(), End> {
+    async fn written(&mut self, writer: &mut Writer, bytes: usize) -> Result<(), End> {
         let stop = self.stop;
         tokio::select! {
             drained = writer.drain() => drained.map_err(|_| End::Stopped(Ending::HangUp))?,
             ending = stop.wait() => return Err(End::Stopped(ending)),
         }
-        self.unwritten.clear();
+        self.in_pipe.add(bytes, std::mem::take(&mut self.unwritten));
         Ok(())
     }
 
@@ -593,11 +607,20 @@ impl<'a> Reading<'a> {
 
     /// Sets the positions from which the group will continue. Returns how many records were
     /// printed.
-    pub(super) fn finish(self, printed: bool) -> u64 {
-        if !printed {
-            for (partition, offset) in &self.unwritten {
-                let _ = self.consumer.seek(partition, *offset);
+    pub(super) fn finish(self, session: &mut Session, printed: bool, end: &End) -> u64 {
+        // Ctrl-C also ends the reader of a pipe, but then the user has seen the records.
+        let is_signalled = matches!(self.stop.now(), Ending::Signal(_) | Ending::Again);
+        let is_closed = (!printed || matches!(end, End::Stopped(Ending::HangUp))) && !is_signalled;
+        let is_unused = is_closed && !session.terminals.stdout && !self.compat;
+        let mut again = if printed && !is_unused { BTreeMap::new() } else { self.unwritten };
+        if is_unused {
+            again.extend(self.in_pipe.offsets());
+            if !again.is_empty() && !session.quiet() {
+                session.warn("the output was closed, so the group gets the last records again; --max-messages takes an exact number");
             }
+        }
+        for (partition, offset) in &again {
+            let _ = self.consumer.seek(partition, *offset);
         }
         self.count
     }

@@ -3,8 +3,11 @@
 
 use std::time::Duration;
 
+use anyhow::Context;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+use crate::signals;
 
 /// A second signal within this time counts as part of the first, because `timeout` signals first
 /// its child and then the whole process group.
@@ -79,37 +82,20 @@ impl Signals {
                 self.first = Some(Instant::now());
                 self.sender.send_replace(Ending::Signal(exit));
             }
-            Some(first) if first.elapsed() < ONE_STOP => {}
+            // A closed terminal is not a request to hurry, and both it and its shell send the
+            // signal.
+            Some(first) if first.elapsed() < ONE_STOP || exit == signals::HUNG_UP.0 => {}
             Some(_) => drop(self.sender.send_replace(Ending::Again)),
         }
     }
 }
 
-#[cfg(unix)]
 fn listen_for_signals(sender: watch::Sender<Ending>) -> anyhow::Result<()> {
-    use anyhow::Context;
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut interrupts = signal(SignalKind::interrupt()).context("cannot listen for signals")?;
-    let mut terminations = signal(SignalKind::terminate()).context("cannot listen for signals")?;
+    let mut arriving = signals::Signals::listen().context("cannot listen for signals")?;
     let mut signals = Signals::new(sender);
     tokio::spawn(async move {
         loop {
-            tokio::select! {
-                Some(()) = interrupts.recv() => signals.heard(130),
-                Some(()) = terminations.recv() => signals.heard(143),
-                else => return,
-            }
-        }
-    });
-    Ok(())
-}
-
-#[cfg(not(unix))]
-fn listen_for_signals(sender: watch::Sender<Ending>) -> anyhow::Result<()> {
-    let mut signals = Signals::new(sender);
-    tokio::spawn(async move {
-        while tokio::signal::ctrl_c().await.is_ok() {
-            signals.heard(130);
+            signals.heard(arriving.next().await.0);
         }
     });
     Ok(())

@@ -7,13 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::topic_configs;
 use crate::client::admin::{Admin, NewPartitions};
 use crate::client::cluster::{AutoCreate, Topics};
 use crate::client::producer::{Producer, ProducerRecord};
+use crate::common::clock::{Clock, SystemClock};
 use crate::exit::Failure;
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
-use crate::suggest;
+use crate::{suggest, time};
+
+/// The tool asks for a topic's retention only when a record is older than this, in milliseconds.
+const RECENT_MS: i64 = 60_000;
 
 /// A record that is about to be sent.
 #[derive(Clone, Copy)]
@@ -22,6 +27,8 @@ pub(super) struct Asked<'a> {
     pub(super) line: u64,
     /// The topic from which a JSON record was exported, if the record chooses its own partition.
     pub(super) source: Option<&'a str>,
+    /// The same topic, whichever partition the record goes to.
+    pub(super) original: Option<&'a str>,
     /// How many records were sent before this one.
     pub(super) sent: u64,
 }
@@ -31,6 +38,10 @@ pub(super) struct Destination<'a> {
     max_block: Duration,
     /// The topic of the last record, and how many partitions it has.
     known: Option<(String, i32)>,
+    /// The timestamp below which a record for that topic needs a check.
+    oldest: i64,
+    /// The same timestamp for each topic whose retention is known.
+    kept_since: BTreeMap<String, i64>,
     /// Topics that were created for these records, so partitions may be added to them.
     created: BTreeSet<String>,
     /// How many partitions the records need, if that is known in advance.
@@ -41,7 +52,16 @@ pub(super) struct Destination<'a> {
 
 impl<'a> Destination<'a> {
     pub(super) fn new(producer: &'a Producer, max_block: Duration) -> Destination<'a> {
-        Destination { producer, max_block, known: None, created: BTreeSet::new(), needed: None, next: 0 }
+        Destination {
+            producer,
+            max_block,
+            known: None,
+            oldest: i64::MIN,
+            kept_since: BTreeMap::new(),
+            created: BTreeSet::new(),
+            needed: None,
+            next: 0,
+        }
     }
 
     /// Sets how many partitions the following records need.
@@ -49,9 +69,10 @@ impl<'a> Destination<'a> {
         self.needed = needed;
     }
 
-    /// Returns whether the record's topic and partition were already found.
+    /// Returns whether the record's topic and partition were already found, and it is not too old.
     pub(super) fn is_known(&self, record: &ProducerRecord<'_>) -> bool {
         self.known.as_ref().is_some_and(|(name, count)| name == record.topic && record.partition.is_none_or(|it| it < *count))
+            && record.timestamp.is_none_or(|it| it >= self.oldest)
     }
 
     /// Checks that the record's topic and partition exist. The tool asks the cluster once for each
@@ -73,7 +94,34 @@ impl<'a> Destination<'a> {
             }
         }
         self.known = Some((topic.to_owned(), count));
+        self.oldest = self.check_age(session, &asked.record).await;
         Ok(())
+    }
+
+    /// Warns once for each topic if it will delete a record at once. Returns the timestamp below
+    /// which the next record needs this check.
+    async fn check_age(&mut self, session: &mut Session, record: &ProducerRecord<'_>) -> i64 {
+        let (topic, now) = (record.topic, SystemClock::new().now_ms());
+        let timestamp = record.timestamp.unwrap_or(now);
+        let mut since = match self.kept_since.get(topic) {
+            Some(since) => *since,
+            None if timestamp >= now - RECENT_MS => return now - RECENT_MS,
+            None => topic_configs::retention_ms(&self.admin(), topic).await.map_or(i64::MIN, |ms| now.saturating_sub(ms)),
+        };
+        if timestamp < since {
+            session.warn(format_args!(
+                "topic '{topic}' will soon delete the record of {}, which is older than its retention.ms; to keep such records, \
+                 set retention.ms=-1 and send them again",
+                time::utc_text(timestamp)
+            ));
+            since = i64::MIN;
+        }
+        self.kept_since.insert(topic.to_owned(), since);
+        since
+    }
+
+    fn admin(&self) -> Admin {
+        Admin::new(self.producer.cluster().clone())
     }
 
     /// Returns how many partitions the topic has. Creates a missing topic if the brokers allow it.
@@ -109,6 +157,15 @@ impl<'a> Destination<'a> {
             };
         }
         self.created.insert(topic.to_owned());
+        if let Some(original) = asked.original.filter(|original| *original != topic) {
+            let copied = topic_configs::copy(&self.admin(), original, topic).await.map_err(|error| {
+                Failure::new(format!("new topic '{topic}' cannot get the configs of '{original}': {error}"))
+                    .advise("set them with kafka-configs, then send the records again")
+            })?;
+            if !copied.is_empty() && !session.quiet() {
+                session.warn(format_args!("new topic '{topic}' has the configs of '{original}': {}", copied.join(", ")));
+            }
+        }
         if let Some(needed) = needed.filter(|needed| *needed > count) {
             self.add_partitions(topic, needed).await?;
             if !session.quiet() {
@@ -139,7 +196,7 @@ impl<'a> Destination<'a> {
     /// Adds partitions to a topic that was created for these records.
     async fn add_partitions(&self, topic: &str, count: i32) -> anyhow::Result<()> {
         let new = BTreeMap::from([(topic.to_owned(), NewPartitions { total_count: count, assignments: None })]);
-        let added = Admin::new(self.producer.cluster().clone()).create_partitions(&new, false).await.remove(topic);
+        let added = self.admin().create_partitions(&new, false).await.remove(topic);
         if let Some(Err(error)) = added {
             return Err(anyhow::Error::from(error).context(format!("cannot add partitions to topic '{topic}'")));
         }

@@ -3,8 +3,9 @@
 //! A separate thread reads, because a read of standard input cannot be cancelled. The tool takes
 //! the blocks from a short queue.
 //!
-//! Invariant: every block except the last ends at the end of a line. Input from a terminal or a
-//! pipe is passed on immediately, without waiting for a full block.
+//! Invariant: every block except the last ends at the end of a line, or is a piece of a line that
+//! is longer than the limit. Input from a terminal or a pipe is passed on immediately, without
+//! waiting for a full block.
 
 use std::io::{self, Read};
 
@@ -15,9 +16,6 @@ use tokio::sync::mpsc;
 const CHUNK: usize = 256 * 1024;
 /// How many blocks can wait for the tool.
 const WAITING: usize = 8;
-/// The longest line. No broker accepts a record of that size, and without a limit, input without
-/// line ends would use all memory.
-const LONGEST: usize = 1 << 30;
 
 /// The blocks that the thread has read.
 pub(super) struct Blocks {
@@ -26,11 +24,12 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    /// Starts the thread that reads. It ends with the input, or with the process.
-    pub(super) fn read(input: impl Read + Send + 'static) -> io::Result<Blocks> {
+    /// Starts the thread that reads. It ends with the input, or with the process. A line of
+    /// more than `longest` bytes may come in pieces, so that it cannot use all memory.
+    pub(super) fn read(input: impl Read + Send + 'static, longest: usize) -> io::Result<Blocks> {
         let (sender, blocks) = mpsc::channel(WAITING);
         let (used, reusable) = std::sync::mpsc::channel();
-        std::thread::Builder::new().name("stdin".to_owned()).spawn(move || pump(input, &sender, &reusable, LONGEST))?;
+        std::thread::Builder::new().name("stdin".to_owned()).spawn(move || pump(input, &sender, &reusable, longest))?;
         Ok(Blocks { blocks, used })
     }
 
@@ -78,8 +77,7 @@ fn pump(mut input: impl Read, blocks: &mpsc::Sender<io::Result<Vec<u8>>>, reusab
             if blocks.blocking_send(Ok(std::mem::replace(&mut block, next))).is_err() {
                 return;
             }
-        } else if block.len() > longest {
-            let _ = blocks.blocking_send(Err(io::Error::other(format!("a line is longer than {longest} bytes"))));
+        } else if block.len() > longest && blocks.blocking_send(Ok(std::mem::take(&mut block))).is_err() {
             return;
         }
     }
@@ -136,7 +134,7 @@ mod tests {
     }
 
     async fn lines(pieces: &[&'static [u8]]) -> Vec<String> {
-        let mut blocks = Blocks::read(Pieces(pieces.to_vec())).unwrap();
+        let mut blocks = Blocks::read(Pieces(pieces.to_vec()), CHUNK).unwrap();
         let mut lines = Lines::default();
         let mut found = Vec::new();
         while let Some(block) = blocks.next().await.unwrap() {
@@ -164,12 +162,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn input_without_line_ends_is_refused_at_some_length() {
+    async fn input_without_line_ends_comes_in_pieces() {
         let (sender, mut receiver) = mpsc::channel(4);
         let (_used, reusable) = std::sync::mpsc::channel();
         std::thread::spawn(move || pump(Pieces(vec![b"short\n", b"0123456789", b"0"]), &sender, &reusable, 10));
         assert_eq!(receiver.recv().await.unwrap().unwrap(), b"short\n");
-        assert!(receiver.recv().await.unwrap().is_err());
+        assert_eq!(receiver.recv().await.unwrap().unwrap(), b"01234567890");
         assert!(receiver.recv().await.is_none());
     }
 }

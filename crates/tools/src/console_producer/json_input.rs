@@ -18,6 +18,8 @@ pub(super) struct Records {
     in_string: bool,
     is_escaped: bool,
     in_list: bool,
+    /// Whether the incomplete record is too long, so that its text is dropped.
+    is_too_long: bool,
 }
 
 impl Records {
@@ -31,9 +33,26 @@ impl Records {
         self.depth > 0
     }
 
-    /// Adds a line. Returns the records that end on it, each with the number of its first line, or
-    /// `None` if something that is not a record stands where one should begin.
+    /// Does the same as [`Records::take_piece`] for a whole line.
     pub(super) fn take(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
+        let ended = self.take_piece(line, number)?;
+        if self.depth > 0 && !self.is_too_long {
+            self.text.push(b'\n');
+        }
+        Some(ended)
+    }
+
+    /// Drops the text of the incomplete record if it has more than `longest` bytes.
+    pub(super) fn limit(&mut self, longest: usize) {
+        if self.text.len() > longest {
+            (self.text, self.is_too_long) = (Vec::new(), true);
+        }
+    }
+
+    /// Adds a line or a piece of one. Returns the records that end in it, each with the number of
+    /// its first line, or `None` if something that is not a record stands where one should begin.
+    /// The text of a record that was too long is empty.
+    pub(super) fn take_piece(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
         let mut ended = Vec::new();
         for &byte in line {
             if self.depth == 0 {
@@ -51,7 +70,9 @@ impl Records {
                 }
                 continue;
             }
-            self.text.push(byte);
+            if !self.is_too_long {
+                self.text.push(byte);
+            }
             if self.is_escaped {
                 self.is_escaped = false;
             } else if self.in_string {
@@ -65,12 +86,10 @@ impl Records {
                     _ => {}
                 }
                 if self.depth == 0 {
+                    self.is_too_long = false;
                     ended.push((self.line, std::mem::take(&mut self.text)));
                 }
             }
-        }
-        if self.depth > 0 {
-            self.text.push(b'\n');
         }
         Some(ended)
     }

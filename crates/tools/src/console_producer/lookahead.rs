@@ -4,12 +4,15 @@
 //! A pipe can be read only once, so its records are checked one by one as they arrive.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
 use crate::common::text::Utf8Reader;
+
+/// A longer line is read in pieces, which are not records, so that it cannot use all memory.
+const LONGEST: u64 = 8 << 20;
 
 #[derive(Deserialize)]
 struct Place {
@@ -46,7 +49,12 @@ fn look_through(mut file: File) -> Option<i32> {
     let start = file.stream_position().ok()?;
     // Lines that are not records are skipped here and reported later, when they are sent.
     let partition = |line: Vec<u8>| serde_json::from_slice::<Place>(&line).ok()?.partition;
-    let largest = BufReader::new(Utf8Reader::new(&file)).split(b'\n').map_while(Result::ok).filter_map(partition).max();
+    let mut input = BufReader::new(Utf8Reader::new(&file));
+    let lines = std::iter::from_fn(move || {
+        let mut line = Vec::new();
+        (input.by_ref().take(LONGEST).read_until(b'\n', &mut line).ok()? > 0).then_some(line)
+    });
+    let largest = lines.filter_map(partition).max();
     file.seek(SeekFrom::Start(start)).ok()?;
     largest?.checked_add(1)
 }

@@ -23,6 +23,7 @@ mod options;
 mod prompt;
 mod reader;
 mod template_reader;
+mod topic_configs;
 
 pub(crate) use options::READER_PROPERTIES;
 
@@ -49,7 +50,7 @@ use super::session::Session;
 use super::signals::Signals;
 use super::{Parser, Tool, connect};
 use crate::client::producer::{Producer, ProducerRecord};
-use crate::client::{ClientConfig, ClientError, TransactionError};
+use crate::client::{ApiError, ClientConfig, ClientError, TransactionError};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::text::{self, Utf8Reader};
 use crate::protocol::batch::RecordHeader;
@@ -64,6 +65,11 @@ const SAME_TIME: u64 = 64;
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 /// The time limit for delivering records after Ctrl-C.
 const HURRY: Duration = Duration::from_millis(1500);
+/// How much longer than its record a line may be, for separators and the names of fields.
+const LINE_OVERHEAD: usize = 64 << 10;
+/// The most bytes that JSON needs for one byte, as in `\u0000`.
+const JSON_ESCAPE: usize = 6;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options::check(session, options)?;
@@ -182,6 +188,8 @@ struct Sending<'a> {
     accepted: u64,
     /// The number of the current line, counted from 1.
     line: u64,
+    /// `max.request.size`, which no record can exceed.
+    max_size: usize,
     /// Collects JSON records that are spread over several lines.
     records: Records,
     /// Whether a line was read as Latin-1 because it is not UTF-8.
@@ -208,6 +216,7 @@ impl<'a> Sending<'a> {
             destination: Destination::new(producer, config.millis("max.block.ms")),
             accepted: 0,
             line: 0,
+            max_size: config.size("max.request.size"),
             records: Records::default(),
             is_latin1: false,
             headers: Vec::new(),
@@ -281,11 +290,12 @@ impl<'a> Sending<'a> {
             self.destination.expect(needed);
         }
         let blocks = match self.request.input {
-            Input::Json => Blocks::read(Utf8Reader::new(io::stdin())),
-            _ => Blocks::read(io::stdin()),
+            Input::Json => Blocks::read(Utf8Reader::new(io::stdin()), self.longest_line()),
+            _ => Blocks::read(io::stdin(), self.longest_line()),
         };
         let mut blocks = blocks.context("cannot read standard input")?;
         let mut lines = Lines::default();
+        let mut is_in_long_line = false;
         loop {
             if prompts {
                 prompt(session)?;
@@ -304,6 +314,14 @@ impl<'a> Sending<'a> {
             }
             let mut rest = block.as_slice();
             self.read_ms = None;
+            if self.line == 0 && !session.compat() && self.request.input.has_fields() {
+                rest = rest.strip_prefix(BYTE_ORDER_MARK).unwrap_or(rest);
+            }
+            let is_piece = || memchr::memchr2(b'\n', b'\r', &block).is_none();
+            if is_in_long_line || (block.len() > self.longest_line() && is_piece()) {
+                let is_first = !std::mem::replace(&mut is_in_long_line, is_piece());
+                self.piece(session, lines.next(&mut rest).unwrap_or_default(), is_first).await?;
+            }
             while let Some(line) = lines.next(&mut rest) {
                 if session.compat() && std::str::from_utf8(line).is_err() {
                     self.line(session, String::from_utf8_lossy(line).as_bytes()).await?;
@@ -321,6 +339,33 @@ impl<'a> Sending<'a> {
         }
     }
 
+    /// Returns the length above which a line cannot be one record that may be sent.
+    fn longest_line(&self) -> usize {
+        let factor = if matches!(self.request.input, Input::Json) { JSON_ESCAPE } else { 1 };
+        self.max_size.saturating_mul(factor).saturating_add(LINE_OVERHEAD)
+    }
+
+    /// Handles a piece of a line that is too long for one record. In JSON it may be a list of many.
+    async fn piece(&mut self, session: &mut Session, piece: &[u8], is_first: bool) -> anyhow::Result<()> {
+        self.line += u64::from(is_first);
+        if !matches!(self.request.input, Input::Json) {
+            return if is_first { self.too_long(self.line) } else { Ok(()) };
+        }
+        let ended = self.records.take_piece(piece, self.line).ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
+        self.json_records(session, ended).await?
+    }
+
+    /// Counts a record as not delivered, as the producer would if it got all of it.
+    fn too_long(&mut self, line: u64) -> anyhow::Result<()> {
+        let reason = format!("the record is larger than max.request.size, which is {} bytes", self.max_size);
+        if self.request.sync {
+            return Err(Failure::new(format!("line {line} was not delivered: {reason}")).into());
+        }
+        self.accepted += 1;
+        self.outcomes.fail(line, ApiError::new(ErrorCode::MessageTooLarge, Some(reason)).into());
+        Ok(())
+    }
+
     async fn line(&mut self, session: &mut Session, line: &[u8]) -> anyhow::Result<()> {
         self.line += 1;
         let request = self.request;
@@ -332,6 +377,8 @@ impl<'a> Sending<'a> {
         if self.line.is_multiple_of(SAME_TIME) {
             self.read_ms = None;
         }
+        // Editors leave empty lines, and one that is not a record holds nothing that could be lost.
+        let is_blank = line.is_empty() && !session.compat();
         match &request.input {
             Input::Lines(reader) => {
                 let timestamp = timestamp.or_else(|| Some(*self.read_ms.get_or_insert_with(|| self.clock.now_ms())));
@@ -342,6 +389,7 @@ impl<'a> Sending<'a> {
                         let record = ProducerRecord { topic, partition, timestamp, key, value: parsed.value, headers: &headers };
                         self.offer(session, record, None).await?;
                     }
+                    Err(_) if is_blank => {}
                     Err(failure) => self.not_a_record(session, reader.explained(failure, line, self.line, session.compat()).into())?,
                 }
             }
@@ -352,9 +400,11 @@ impl<'a> Sending<'a> {
                         headers.extend_from_slice(&request.headers);
                         self.offer(session, ProducerRecord { headers: &headers, ..record }, None).await?;
                     }
+                    Err(_) if is_blank => {}
                     Err(failure) => self.not_a_record(session, failure.into())?,
                 }
             }
+            Input::Keys if is_blank => {}
             Input::Keys | Input::OneTombstone => {
                 headers.extend_from_slice(&request.headers);
                 let record = ProducerRecord { topic, partition, timestamp, key: key.or(Some(line)), value: None, headers: &headers };
@@ -414,7 +464,18 @@ impl<'a> Sending<'a> {
             let error = record_json::read(line, self.line).err().map_or_else(|| Failure::new("not a record").into(), Into::into);
             return Ok(Err(error));
         };
+        self.json_records(session, ended).await
+    }
+
+    /// Sends the records that [`Records`] has collected.
+    async fn json_records(&mut self, session: &mut Session, ended: Vec<(u64, Vec<u8>)>) -> anyhow::Result<anyhow::Result<()>> {
+        let longest = self.longest_line();
+        self.records.limit(longest);
         for (line, text) in ended {
+            if text.is_empty() || text.len() > longest {
+                self.too_long(line)?;
+                continue;
+            }
             let record = match record_json::read(&text, line) {
                 Ok(record) => record,
                 Err(error) => return Ok(Err(error.into())),
@@ -442,18 +503,18 @@ impl<'a> Sending<'a> {
             value: read.value.as_deref(),
             headers: &read.headers,
         };
-        let source = if request.partition.is_none() { Some(read.topic.as_deref().unwrap_or(topic)) } else { None };
-        self.offer(session, record, source).await?;
+        self.offer(session, record, Some(read.topic.as_deref().unwrap_or(topic))).await?;
         Ok(Ok(()))
     }
 
-    /// Passes a record to the producer. `source` is the topic to which a JSON record's partition
-    /// refers.
-    async fn offer(&mut self, session: &mut Session, mut record: ProducerRecord<'_>, source: Option<&str>) -> anyhow::Result<()> {
+    /// Passes a record to the producer. `original` is the topic from which a JSON record was
+    /// exported.
+    async fn offer(&mut self, session: &mut Session, mut record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
         // In the compatible mode, each record waits for its topic in the producer, as with Kafka's
         // tool.
         if !session.compat() && !self.destination.is_known(&record) {
-            let asked = Asked { record, line: self.line, source, sent: self.accepted };
+            let source = original.filter(|_| self.request.partition.is_none());
+            let asked = Asked { record, line: self.line, source, original, sent: self.accepted };
             // Boxing this rare call keeps the future small that runs for every record.
             Box::pin(self.destination.check(session, &asked)).await?;
         }

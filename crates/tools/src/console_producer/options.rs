@@ -157,6 +157,17 @@ pub(super) enum Input {
     OneTombstone,
 }
 
+impl Input {
+    /// Returns whether a line is taken apart, or is a key. Otherwise its bytes are the value.
+    pub(super) fn has_fields(&self) -> bool {
+        match self {
+            Input::Lines(reader) => reader.parses_keys() || reader.parses_headers(),
+            Input::Template(_) | Input::Keys => true,
+            Input::Json | Input::OneTombstone => false,
+        }
+    }
+}
+
 /// The records to send.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
@@ -221,7 +232,10 @@ pub(super) fn check(session: &mut Session, options: &Options) -> anyhow::Result<
     }
     options.conflict("repartition", &["partition"])?;
     options.conflict("tombstone", &["reader-property", "property", "reader-config"])?;
-    options.conflict("format", &["reader-property", "property", "reader-config", "tombstone"])?;
+    options.conflict("format", &["reader-config", "tombstone"])?;
+    if options.has("format") && properties(options, "reader-property", "property").any(|(name, _)| name != "null.marker") {
+        return Err(Usage::new("--format and --reader-property cannot be used together, except for null.marker").into());
+    }
     Ok(())
 }
 
@@ -268,7 +282,8 @@ impl Request {
         let input = if options.last("input") == Some("json") {
             Input::Json
         } else if let Some(template) = options.value("format")? {
-            let reader = TemplateReader::new(template)?;
+            let marker = properties(options, "reader-property", "property").last().map(|(_, marker)| marker);
+            let reader = TemplateReader::new(template)?.with_null_marker(marker.as_deref());
             for (flag, field) in
                 [("key", Field::Key), ("topic", Field::Topic), ("partition", Field::Partition), ("timestamp", Field::Timestamp)]
             {
@@ -308,7 +323,8 @@ fn header(text: &str) -> Result<RecordHeader, Usage> {
 
 /// Parses any number of milliseconds since 1970, or a date and time.
 fn timestamp(text: &str) -> Result<i64, Usage> {
-    if let Ok(ms) = text.parse::<u32>() {
+    // Tests use small timestamps. Ten digits are the seconds of our time.
+    if let Ok(ms @ 0..1_000_000_000) = text.parse::<u32>() {
         return Ok(i64::from(ms));
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);

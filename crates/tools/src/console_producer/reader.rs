@@ -10,7 +10,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::common::pattern::Pattern;
-use crate::exit::Failure;
+use crate::exit::{Failure, excerpt};
 use crate::protocol::batch::RecordHeader;
 
 /// The rules for parsing lines.
@@ -73,6 +73,10 @@ impl LineReader {
         })
     }
 
+    pub(super) fn parses_headers(&self) -> bool {
+        self.headers_delimiter.is_some()
+    }
+
     pub(super) fn parses_keys(&self) -> bool {
         self.key_separator.is_some()
     }
@@ -108,8 +112,8 @@ impl LineReader {
         };
         let headers = part(&format!("NAME{}VALUE", shown(self.headers_key_separator.needle())), &self.headers_delimiter);
         let form = format!("{headers}{}VALUE", part("KEY", &self.key_separator));
-        Failure::new(format!("line {number} is not {form}: '{}'", String::from_utf8_lossy(line)))
-            .advise("--reader-property key.separator=: and its like set other separators")
+        Failure::new(format!("line {number} is not {form}: '{}'", excerpt(line)))
+            .advise("for another separator, add for example --reader-property key.separator=:")
     }
 
     fn is_null(&self, field: &[u8]) -> bool {
@@ -133,7 +137,7 @@ impl LineReader {
                 Ok(Some(field))
             }
             None if self.ignore_error => Ok(None),
-            None => Err(Failure::new(format!("No {name} found on line number {number}: '{}'", String::from_utf8_lossy(line)))),
+            None => Err(Failure::new(format!("No {name} found on line number {number}: '{}'", excerpt(line)))),
         }
     }
 
@@ -165,7 +169,7 @@ impl LineReader {
             if self.ignore_error {
                 return Ok(RecordHeader { key: Bytes::copy_from_slice(pair), value: None });
             }
-            let pair = String::from_utf8_lossy(pair);
+            let pair = excerpt(pair);
             return Err(Failure::new(format!("No header key separator found in pair '{pair}' on line number {number}")));
         };
         let key = &pair[..at];

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::client::producer::ProducerRecord;
-use crate::exit::{Failure, Usage};
+use crate::exit::{Failure, Usage, excerpt};
 use crate::protocol::batch::RecordHeader;
 use crate::template::{self, Field, Part};
 
@@ -22,6 +22,8 @@ pub(super) struct TemplateReader {
     /// The text at the beginning of each line.
     prefix: Vec<u8>,
     steps: Vec<Step>,
+    /// The text that stands for a null key or value.
+    null_marker: Option<Vec<u8>>,
 }
 
 impl TemplateReader {
@@ -35,7 +37,7 @@ impl TemplateReader {
             text.pop();
         }
         parts.retain(|part| *part != Part::Text(Vec::new()));
-        let mut reader = TemplateReader { template: template.to_owned(), prefix: Vec::new(), steps: Vec::new() };
+        let mut reader = TemplateReader { template: template.to_owned(), prefix: Vec::new(), steps: Vec::new(), null_marker: None };
         for part in parts {
             match part {
                 Part::Text(text) if text.contains(&b'\n') => {
@@ -63,6 +65,10 @@ impl TemplateReader {
         if reader.reads(Field::Value) { Ok(reader) } else { Err(mistake("%s, the value, is missing".to_owned())) }
     }
 
+    pub(super) fn with_null_marker(self, marker: Option<&str>) -> TemplateReader {
+        TemplateReader { null_marker: marker.map(|marker| marker.as_bytes().to_vec()), ..self }
+    }
+
     pub(super) fn reads(&self, field: Field) -> bool {
         self.steps.iter().any(|step| step.field == field)
     }
@@ -77,7 +83,7 @@ impl TemplateReader {
         headers: &mut Vec<RecordHeader>,
     ) -> Result<(), Failure> {
         let differs = || {
-            let text = String::from_utf8_lossy(line);
+            let text = excerpt(line);
             Failure::new(format!("line {number} is not {}: '{text}'", self.template.trim_end_matches("\\n")))
         };
         let mut rest = line.strip_prefix(&self.prefix[..]).ok_or_else(differs)?;
@@ -95,11 +101,10 @@ impl TemplateReader {
                 }
             };
             let text = || std::str::from_utf8(field).map_err(|_| differs());
-            let not_a_number =
-                || Failure::new(format!("line {number}: {} is '{}', not a number", step.field.token(), String::from_utf8_lossy(field)));
+            let not_a_number = || Failure::new(format!("line {number}: {} is '{}', not a number", step.field.token(), excerpt(field)));
             match step.field {
-                Field::Key => record.key = Some(field),
-                Field::Value => record.value = Some(field),
+                Field::Key => record.key = Some(field).filter(|key| self.null_marker.as_deref() != Some(*key)),
+                Field::Value => record.value = Some(field).filter(|value| self.null_marker.as_deref() != Some(*value)),
                 Field::Topic => record.topic = text()?,
                 Field::Partition => record.partition = Some(text()?.parse().ok().filter(|it| *it >= 0).ok_or_else(not_a_number)?),
                 // The timestamp -1 means that there is none. Offsets are ignored, because the log
@@ -109,7 +114,10 @@ impl TemplateReader {
                     ms => record.timestamp = Some(ms),
                 },
                 Field::Offset => _ = text()?.parse::<i64>().map_err(|_| not_a_number())?,
-                Field::Headers => headers.extend(field.split(|byte| *byte == b',').filter(|pair| !pair.is_empty()).map(header)),
+                Field::Headers => {
+                    let null = self.null_marker.as_deref().unwrap_or(template::NULL_HEADER.as_bytes());
+                    headers.extend(field.split(|byte| *byte == b',').filter(|pair| !pair.is_empty()).map(|pair| header(pair, null)));
+                }
                 Field::KeyLength | Field::ValueLength | Field::ValueLengthBytes => {}
             }
         }
@@ -117,10 +125,13 @@ impl TemplateReader {
     }
 }
 
-/// Parses `name=value`, or a name alone for a header without a value.
-fn header(pair: &[u8]) -> RecordHeader {
+/// Parses `name=value`. A name alone, or the value `null`, makes a header without a value.
+fn header(pair: &[u8], null: &[u8]) -> RecordHeader {
     match memchr::memchr(b'=', pair) {
-        Some(at) => RecordHeader { key: Bytes::copy_from_slice(&pair[..at]), value: Some(Bytes::copy_from_slice(&pair[at + 1..])) },
+        Some(at) => RecordHeader {
+            key: Bytes::copy_from_slice(&pair[..at]),
+            value: Some(&pair[at + 1..]).filter(|value| *value != null).map(Bytes::copy_from_slice),
+        },
         None => RecordHeader { key: Bytes::copy_from_slice(pair), value: None },
     }
 }

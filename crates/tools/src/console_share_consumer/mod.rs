@@ -9,6 +9,7 @@
 
 mod options;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
@@ -78,7 +79,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     };
     let _printing = session.tell_of_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading = Reading { request, consumer: &consumer, stop: &stop, count: 0, buffer: Vec::new() };
+    let mut reading = Reading { request, consumer: &consumer, stop: &stop, count: 0, buffer: Vec::new(), released: BTreeSet::new() };
     let mut end = reading.run(session, &mut writer).await;
     let count = reading.count;
     let hurry = async {
@@ -112,6 +113,8 @@ struct Reading<'a> {
     count: u64,
     /// Formatted records that the writer does not have yet.
     buffer: Vec<u8>,
+    /// The partitions and offsets of the records that `--release` has given back.
+    released: BTreeSet<(i32, i64)>,
 }
 
 impl Reading<'_> {
@@ -204,19 +207,20 @@ impl Reading<'_> {
         let already_printed = self.count;
         let mut failed = None;
         let mut bytes = 0;
+        let mut has_come_again = false;
         for record in records {
             if self.is_enough() {
                 break;
             }
             let to_print = ToPrint { delivery_count: Some(record.delivery_count), ..ToPrint::from(&record.record) };
-            let passes = self.request.filter.passes(&to_print);
-            if passes == Ok(false) {
-                decided.push((record, AcknowledgeType::Release));
+            let releases = self.request.acknowledge_type == AcknowledgeType::Release && !session.compat();
+            if releases && !self.released.insert((to_print.partition, to_print.offset)) {
+                has_come_again = true;
                 continue;
             }
             let start = self.buffer.len();
             self.count += 1;
-            match passes.and_then(|_| self.request.formatter.write(&to_print, &mut self.buffer)) {
+            match self.request.formatter.write(&to_print, &mut self.buffer) {
                 Ok(()) => decided.push((record, self.request.acknowledge_type)),
                 Err(error) => {
                     // Kafka's tool prints the columns before the one that fails, and counts the
@@ -247,6 +251,10 @@ impl Reading<'_> {
         progress.add(self.count - already_printed, bytes);
         for (record, acknowledge_type) in decided {
             self.consumer.acknowledge(record, acknowledge_type).map_err(|error| End::Failed(unwrapped(error)))?;
+        }
+        if has_come_again && failed.is_none() {
+            session.warn("the released records are coming again, so reading ends before it uses up their deliveries");
+            return Err(End::Done);
         }
         failed.map_or(Ok(()), Err)
     }

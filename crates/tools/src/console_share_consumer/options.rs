@@ -12,10 +12,9 @@ use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::client::share_consumer::AcknowledgeType;
 use crate::client::{ClientConfig, ClientKind};
 use crate::connect::{self, ConnectError};
-use crate::console_consumer::deserializer;
-use crate::console_consumer::filter::{self, Filter};
 use crate::console_consumer::formatter::{self, Formatter};
 use crate::console_consumer::options::{either, named_group, pairs, read_formatter};
+use crate::console_consumer::{deserializer, filter};
 use crate::exit::Usage;
 use crate::session::Session;
 
@@ -42,13 +41,12 @@ pub(super) fn command() -> Command {
         .next_help_heading("What becomes of the records")
         .args([
             flag("reject", "Reject the records that are printed, so that the group does not get them again [default: accept them]"),
-            flag("release", "Release the records that are printed, so that the group gets them again"),
+            flag("release", "Release the records that are printed, so that the group gets them again; that uses up one of their deliveries"),
             flag("reject-message-on-error", "Reject a record that cannot be printed, and go on"),
         ])
         .next_help_heading("Where to end")
         .args([value("max-messages", "N", "End after this many records"), value("timeout-ms", "MS", "End when no record has come for this long")])
-        .next_help_heading("Which records to take")
-        .args(filter::args())
+        .args(filter::args().map(|arg| arg.hide(true)))
         .next_help_heading("How to print")
         .args([
             value("format", "TEMPLATE", "What to print of a record, as with kafka-console-consumer: '%t [%p] %o: %k = %s\\n'"),
@@ -69,8 +67,8 @@ pub(super) fn command() -> Command {
             "Examples:\n  \
              kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers\n  \
              kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --max-messages 1 --release\n  \
-             kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --filter-key '^eu-' --format '%k %s\\n'\n\n\
-             Records that a filter leaves out are released: the group gets them again, as often as its share.delivery.count.limit allows.",
+             kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --format '%k %s\\n'\n\n\
+             To look at records without taking them from the group, use kafka-console-consumer.",
         );
     args::with_general_args(command)
 }
@@ -85,8 +83,6 @@ pub(super) struct Request {
     pub(super) acknowledge_type: AcknowledgeType,
     pub(super) reject_on_error: bool,
     pub(super) systest_events: bool,
-    /// Records that do not pass are released, so that other members can get them.
-    pub(super) filter: Filter,
     pub(super) formatter: Formatter,
     pub(super) config: ClientConfig,
 }
@@ -98,6 +94,13 @@ impl Request {
             return Err(Usage::new("--topic is a required argument").into());
         }
         options.require("topic")?;
+        if let Some(flag) = filter::given(options) {
+            return Err(Usage(format!(
+                "--{flag} would use up the deliveries of the records that it leaves out, and the group would lose them; \
+                 kafka-console-consumer has the same option and takes nothing from the group"
+            ))
+            .into());
+        }
         if !connect::has_servers(session, options) {
             options.require("bootstrap-server")?;
         }
@@ -115,7 +118,6 @@ impl Request {
         let config_option = either(session, options, "consumer-config", "command-config")?;
         let (config, group) = config(session, options, property_option, config_option)?;
         let formatter = read_formatter(session, options)?;
-        let filter = Filter::read(options, formatter.deserializers())?;
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         Ok(Request {
@@ -130,7 +132,6 @@ impl Request {
             },
             reject_on_error: options.has("reject-message-on-error"),
             systest_events: options.has("enable-systest-events"),
-            filter,
             formatter,
             config,
         })
@@ -147,7 +148,7 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
     let group = named_group(options, &from_file, &properties, "consumer-config")?.unwrap_or_else(|| GROUP.to_owned());
     let mut builder = ClientConfig::builder(ClientKind::Consumer)
         .of_share_group()
-        .profile(connect::profile(session)?)
+        .profile_from(connect::profile(session)?)
         .environment(connect::environment_unless_compat(session))
         .file(from_file)
         .flag("group.id", &group)
@@ -163,6 +164,18 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
     let creates = if crate::console_consumer::creates_topic(session, &config) { "true" } else { "false" };
     for (key, value) in [("client.id", "console-share-consumer"), ("allow.auto.create.topics", creates)] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
+    }
+    if let Some(max) = options.parsed::<i32>("max-messages")?.filter(|max| *max > 0 && !session.compat()) {
+        // A record that is fetched but not printed loses one of its deliveries, so the tool fetches
+        // few records one by one. Released records must come together, or the first would come
+        // again.
+        let usual = config.int("max.poll.records");
+        let at_once = if max >= usual || options.has("release") { max.min(usual) } else { 1 };
+        let at_once = at_once.to_string();
+        // In this mode the brokers are asked in turn, so one without records must answer soon.
+        for (key, value) in [("share.acquire.mode", "record_limit"), ("max.poll.records", at_once.as_str()), ("fetch.max.wait.ms", "50")] {
+            config = config.or_default(key, value).map_err(ConnectError::from)?;
+        }
     }
     for warning in config.warnings() {
         session.warn(warning);
