@@ -21,6 +21,7 @@ mod former;
 mod misplaced;
 mod pasted;
 mod rewrite;
+mod unquoted;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -127,7 +128,7 @@ pub(crate) fn connection_args() -> [Arg; 2] {
             .help_heading("Connection")
             .long_help(
                 "The brokers to connect to first. Without it: bootstrap.servers in the --command-config file, \
-                 then the environment variable KAFKA_BOOTSTRAP_SERVERS, then the profile",
+                 then --profile, then the environment variable KAFKA_BOOTSTRAP_SERVERS, then the profile in use",
             )
             .value_hint(ValueHint::Other),
         file("command-config", "Properties file with client settings (security, timeouts), as for Kafka's clients")
@@ -187,6 +188,8 @@ pub(crate) fn listed(names: impl IntoIterator<Item = impl Into<String>>, last: &
 pub(crate) struct Options {
     matches: ArgMatches,
     stray: Vec<String>,
+    /// The stray words that follow a flag, each with the place of that flag in `given`.
+    stray_after: Vec<(usize, String)>,
     /// The flags that were typed before the first stray word.
     leading: Vec<String>,
     notices: Vec<String>,
@@ -212,7 +215,7 @@ impl Options {
         let matches =
             command.try_get_matches_from(std::iter::once(name).chain(rewritten.words)).map_err(|error| explain(&error, strict))?;
         let (typed, stray, notices) = (args.to_vec(), rewritten.stray, rewritten.notices);
-        Ok(Options { matches, stray, leading, notices, longs, in_kafkas_words: strict, typed, given })
+        Ok(Options { matches, stray, stray_after: rewritten.stray_after, leading, notices, longs, in_kafkas_words: strict, typed, given })
     }
 
     /// Selects Kafka's error messages or ours.

@@ -116,11 +116,9 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         return Ok(*spec);
     }
     if let Ok(timestamp) = asked.parse::<i64>() {
-        // Today's times have ten digits in seconds, and more in milliseconds, so a number in this
-        // range is probably in seconds by mistake.
-        if !session.compat() && (1_000_000_000..100_000_000_000).contains(&timestamp) {
-            let moment = time::utc_text(timestamp);
-            session.warn(format_args!("{asked} milliseconds since 1970 are {moment}; if these are seconds, add 000"));
+        // Kafka's tool takes any number, and this one changes nothing, so a warning is enough.
+        if let Some(doubt) = time::other_unit(asked).filter(|_| !session.compat()) {
+            session.warn(doubt);
         }
         return Ok(OffsetSpec::Timestamp(timestamp));
     }
@@ -135,9 +133,9 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         Usage(format!("--time: {error}; or one of {words}"))
     })?;
     if !session.quiet() {
-        session.warn(format_args!("offsets since {}, local time {}", time::utc_text(moment), time::local_text(moment)));
+        session.warn(format_args!("offsets since {}", time::utc_and_local_text(moment)));
     }
-    Ok(OffsetSpec::Timestamp(moment))
+    Ok(OffsetSpec::Timestamp(moment.max(0)))
 }
 
 /// Returns the filters that the arguments describe.

@@ -1,17 +1,20 @@
 //! Reads JSON files that users pass to a tool, which say for example what to delete or to move.
 //!
 //! The encoding and the line ends do not matter, names may differ in upper and lower case, and
-//! numbers may be in quotes. If a value cannot be understood, the file is refused, and the error
-//! names the place. With `KAFKA_CLI_COMPAT` files are read as Kafka's tools read them, and errors
-//! have their words. Source: `org.apache.kafka.server.util.Json`, `JsonValue`, `DecodeJson`.
+//! numbers may be in quotes. If a value cannot be understood, or a field is there twice, the file
+//! is refused, and the error names the place. With `KAFKA_CLI_COMPAT` files are read as Kafka's
+//! tools read them, and errors have their words.
+//! Source: `org.apache.kafka.server.util.Json`, `JsonValue`, `DecodeJson`.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
-use crate::common::text;
-use crate::exit::Failure;
+use crate::common::{text, topic_name};
+use crate::exit::{Failure, excerpt};
 use crate::{java_json, suggest};
 
 /// A value in a file, together with its place.
@@ -71,16 +74,93 @@ fn parse(text: &str) -> Result<Value, Failure> {
     if text.trim().is_empty() {
         return Err(Failure::new("the file is empty"));
     }
-    serde_json::from_str(text).map_err(|error| {
+    let value = serde_json::from_str(text).map_err(|error| {
         let failure = Failure::new(format!("not JSON: {error}"));
         if text.contains(" partition re") && text.trim_start().starts_with("Current partition replica assignment") {
             return Failure::new("this is all that the tool printed").advise("keep only the line that begins with {\"version\"");
         }
-        match text.contains(['“', '”', '„']) {
-            true => failure.advise("the quotes are those of printed text; JSON needs \""),
-            false => failure,
+        let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
+        let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
+        if text.contains(['“', '”', '„']) {
+            failure.advise("the quotes are those of printed text; JSON needs \"")
+        } else if rest.starts_with("```") {
+            failure.advise("remove the lines with ```, which are not part of the JSON")
+        } else if ["#", "//", "/*"].iter().any(|comment| rest.starts_with(comment)) {
+            failure.advise("remove the comment, because JSON has none")
+        } else {
+            failure
         }
-    })
+    })?;
+    refuse_repeated_fields(text, true)?;
+    Ok(value)
+}
+
+/// Returns an error if an object in valid JSON has a field twice. Parsers keep only the last one.
+pub(crate) fn refuse_repeated_fields(text: &str, ignores_case: bool) -> Result<(), Failure> {
+    let checked = FieldsOnce { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
+    checked.map_err(|error| Failure::new(error.to_string()).advise("keep the one that you mean"))
+}
+
+/// Visits a value and everything in it, and fails at the first repeated field.
+#[derive(Clone, Copy)]
+struct FieldsOnce {
+    ignores_case: bool,
+}
+
+impl<'de> DeserializeSeed<'de> for FieldsOnce {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for FieldsOnce {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        let mut seen = BTreeSet::new();
+        while let Some(name) = fields.next_key::<String>()? {
+            if !seen.insert(if self.ignores_case { name.to_ascii_lowercase() } else { name.clone() }) {
+                return Err(de::Error::custom(format_args!("'{}' is there twice", excerpt(&name))));
+            }
+            fields.next_value_seed(self)?;
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        while items.next_element_seed(self)?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_str<E: de::Error>(self, _: &str) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_i64<E: de::Error>(self, _: i64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_u64<E: de::Error>(self, _: u64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_f64<E: de::Error>(self, _: f64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_bool<E: de::Error>(self, _: bool) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<(), E> {
+        Ok(())
+    }
 }
 
 impl<'a> Node<'a> {
@@ -104,7 +184,7 @@ impl<'a> Node<'a> {
 
     fn is_not(&self, kafkas: &str, ours: &str) -> Failure {
         let text = java_json::text(self.value);
-        self.refuse(format!("Expected {kafkas}, received {text}"), format_args!("expected {ours}, not {text}"))
+        self.refuse(format!("Expected {kafkas}, received {text}"), format_args!("expected {ours}, not {}", excerpt(&text)))
     }
 
     /// Returns a field of an object, if the object has it. `known` are all names that the object
@@ -160,6 +240,17 @@ impl<'a> Node<'a> {
 
     pub(crate) fn text(&self) -> Result<String, Failure> {
         self.value.as_str().map(str::to_owned).ok_or_else(|| self.is_not("`String` value", "a text"))
+    }
+
+    /// Returns a text that can be the name of a topic. Kafka's tools leave that check to the
+    /// broker.
+    pub(crate) fn topic(&self) -> Result<String, Failure> {
+        let name = self.text()?;
+        if self.is_compat || topic_name::validate(&name).is_ok() {
+            return Ok(name);
+        }
+        let failure = self.refuse("", format_args!("{:?} cannot be the name of a topic", excerpt(&name)));
+        Err(failure.advise("names consist of up to 249 letters, digits, '.', '_' and '-'"))
     }
 
     /// Returns an integer. `java_type` is its type in Java for the error message, `Integer` or

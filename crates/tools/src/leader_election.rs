@@ -10,17 +10,17 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use clap::Command;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::args::{self, Options, connection_args, file, flag, former_command_config, value};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
+use super::group_tools::partitions::check_existence;
+use super::json_file::{self, Node};
 use super::output::{Format, Table, TableCell, number, print_json, text};
 use super::session::Session;
 use super::{Parser, Tool, connect, java_exception, suggest};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, ElectionType, TopicPartitionInfo};
-use crate::common::text::decode;
 use crate::common::topic_partition::TopicPartition;
 use crate::protocol::error_code::ErrorCode;
 
@@ -82,6 +82,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let partitions = partitions(admin, scope).await?;
         if dry_run {
             return preview(session, admin, election_type, partitions).await;
+        }
+        if let Some(named) = partitions.as_ref().filter(|_| options.has("path-to-json-file") && !session.compat()) {
+            check_existence(session, admin, &named.iter().cloned().collect()).await?;
         }
         if election_type == ElectionType::Unclean {
             let what = match &partitions {
@@ -176,42 +179,28 @@ fn scope(session: &Session, options: &Options) -> anyhow::Result<Scope> {
 /// Reads the partitions from a JSON file. `kafkas_way` accepts only what Kafka's tool accepts, and
 /// uses its messages.
 fn read(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let bytes = std::fs::read(path).map_err(|error| Failure::new(format!("cannot read {path}: {error}")))?;
-    if kafkas_way {
-        // Kafka's tool ignores everything after the first value.
-        let parsed = Value::deserialize(&mut serde_json::Deserializer::from_slice(&bytes));
-        return partitions_of(&parsed.map_err(|_| Failure::new("Replica election data is empty"))?);
-    }
-    let text = decode(&bytes);
-    let example = "it should hold {\"partitions\": [{\"topic\": \"orders\", \"partition\": 1}]}";
-    if text.trim().is_empty() {
-        return Err(Failure::new(format!("{path} is empty")).advise(example));
-    }
-    let parsed = serde_json::from_str(&text).map_err(|error| Failure::new(format!("{path} is not JSON: {error}")).advise(example))?;
-    partitions_of(&parsed).map_err(|failure| Failure::new(format!("{path}: {failure}")))
-}
-
-fn partitions_of(file: &Value) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let object = file.as_object().ok_or_else(|| Failure::new(format!("Expected JSON object, received {file}")))?;
-    let list = object.get("partitions").ok_or_else(|| Failure::new("Replica election data is missing \"partitions\" field"))?;
-    let list = list.as_array().ok_or_else(|| Failure::new(format!("Expected JSON array, received {list}")))?;
+    const ENTRY: [&str; 2] = ["topic", "partition"];
+    let value = json_file::read(path, kafkas_way).map_err(|failure| match std::fs::read(path) {
+        Ok(_) if kafkas_way => Failure::new("Replica election data is empty"),
+        Ok(_) => failure,
+        Err(error) => Failure::new(format!("cannot read {path}: {error}")),
+    })?;
+    let root = Node::root(&value, path, kafkas_way);
+    let missing = || root.refuse("Replica election data is missing \"partitions\" field", "'partitions' is missing");
     let (mut partitions, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
-    for item in list {
-        let item = item.as_object().ok_or_else(|| Failure::new(format!("Expected JSON object, received {item}")))?;
-        let field = |name: &str| item.get(name).ok_or_else(|| Failure::new(format!("No such field exists: `{name}`")));
-        let (topic, partition) = (field("topic")?, field("partition")?);
-        let topic = topic.as_str().ok_or_else(|| Failure::new(format!("Expected `String` value, received {topic}")))?;
-        let number = partition.as_i64().and_then(|number| i32::try_from(number).ok());
-        let number = number.ok_or_else(|| Failure::new(format!("Expected `Integer` value, received {partition}")))?;
-        let partition = TopicPartition::new(topic, number);
+    for entry in root.get("partitions", &["partitions", "version"])?.ok_or_else(missing)?.items()? {
+        let (topic, number) = (entry.field("topic", &ENTRY)?, entry.field("partition", &ENTRY)?);
+        let partition = TopicPartition::new(topic.topic()?, number.integer("Integer")?);
         if !partitions.insert(partition.clone()) {
             duplicates.insert(partition);
         }
     }
-    match duplicates.is_empty() {
-        true => Ok(partitions),
-        false => Err(Failure::new(format!("Replica election data contains duplicate partitions: [{}]", joined(&duplicates)))),
+    if duplicates.is_empty() {
+        return Ok(partitions);
     }
+    let twice = joined(&duplicates);
+    Err(root
+        .refuse(format!("Replica election data contains duplicate partitions: [{twice}]"), format_args!("more than one entry for {twice}")))
 }
 
 fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
@@ -428,16 +417,12 @@ mod tests {
     #[test]
     fn a_file_that_makes_no_sense_is_refused_with_the_reason() {
         for (content, reason) in [
-            ("nonsense", "FILE is not JSON: expected ident at line 1 column 2; it should hold"),
-            ("", "FILE is empty; it should hold"),
-            ("{}", "FILE: Replica election data is missing \"partitions\" field"),
-            ("[]", "FILE: Expected JSON object, received []"),
-            ("{\"partitions\":[{\"topic\":\"a\"}]}", "FILE: No such field exists: `partition`"),
-            ("{\"partitions\":[{\"topic\":\"a\",\"partition\":\"1\"}]}", "FILE: Expected `Integer` value, received \"1\""),
-            (
-                "{\"partitions\":[{\"topic\":\"a\",\"partition\":1},{\"topic\":\"a\",\"partition\":1}]}",
-                "FILE: Replica election data contains duplicate partitions: [a-1]",
-            ),
+            ("nonsense", "FILE: not JSON: expected ident at line 1 column 2"),
+            ("", "FILE: the file is empty"),
+            ("{}", "FILE: 'partitions' is missing"),
+            ("[]", "FILE: expected an object, not []"),
+            (r#"{"partitions":[{"topic":"a"}]}"#, "FILE: partitions[0]: 'partition' is missing"),
+            (r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#, "FILE: more than one entry for a-1"),
         ] {
             let error = written(content.as_bytes(), false).expect_err("refused");
             assert!(error.starts_with(reason), "{error}");

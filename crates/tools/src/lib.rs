@@ -275,6 +275,9 @@ fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> an
     if by_argparse && !takes_words && !options.stray().is_empty() {
         return Err(Usage(format!("unrecognized arguments: '{}'", options.stray().join(" "))).into());
     }
+    if !takes_words && !session.compat() {
+        options.refuse_cut_values()?;
+    }
     for word in options.stray().iter().filter(|_| !takes_words) {
         session.warn(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
     }

@@ -2,7 +2,8 @@
 //!
 //! In Kafka the argument is always a regular expression, so `--delete --topic a.b` also deletes
 //! `axb`. Here, if a topic has exactly this name, only that topic is selected; otherwise the text
-//! is a pattern. `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
+//! is a pattern. For a change, a text that could be the name of a topic is never a pattern
+//! ([`to_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
 //! `Topic.isInternal`.
 
 use crate::client::Admin;
@@ -32,13 +33,31 @@ pub(crate) struct Selection {
 
 /// Selects topics from `all`. If `wanted` is empty, this selects all topics.
 pub(crate) fn select(all: &[Candidate], wanted: &[String], exclude_internal: bool, names_first: bool) -> Result<Selection, Failure> {
+    select_by(all, wanted, exclude_internal, if names_first { Names::First } else { Names::ArePatterns })
+}
+
+/// Selects topics to delete, alter or move. The dots of a legal name are only dots, so that a call
+/// for a topic that is gone does not hit its neighbour.
+pub(crate) fn to_change(all: &[Candidate], wanted: &[String], exclude_internal: bool) -> Result<Selection, Failure> {
+    select_by(all, wanted, exclude_internal, Names::AreNeverPatterns)
+}
+
+/// How a text is read that could be a name as well as a pattern.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    ArePatterns,
+    First,
+    AreNeverPatterns,
+}
+
+fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule: Names) -> Result<Selection, Failure> {
     let allowed = |candidate: &&Candidate| !(exclude_internal && candidate.internal);
     let mut selection = Selection::default();
     if wanted.is_empty() {
         selection.names = all.iter().filter(allowed).map(|candidate| candidate.name.clone()).collect();
     }
     for argument in wanted {
-        let found = match_one(all, argument, names_first)?;
+        let found = match_one(all, argument, rule)?;
         let names: Vec<&Candidate> = found.matches.into_iter().filter(allowed).collect();
         // Kafka ignores an empty argument, so it is not reported as a missing topic.
         if names.is_empty() && !argument.is_empty() {
@@ -57,7 +76,8 @@ struct Found<'a> {
     by_pattern: bool,
 }
 
-fn match_one<'a>(all: &'a [Candidate], argument: &str, names_first: bool) -> Result<Found<'a>, Failure> {
+fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<Found<'a>, Failure> {
+    let names_first = rule != Names::ArePatterns;
     if names_first {
         if let Some(exact) = all.iter().find(|candidate| candidate.name == argument) {
             return Ok(Found { matches: vec![exact], by_pattern: false });
@@ -70,7 +90,11 @@ fn match_one<'a>(all: &'a [Candidate], argument: &str, names_first: bool) -> Res
             return Ok(Found { matches, by_pattern: false });
         }
     }
-    let pattern = pattern_text(argument);
+    let mut pattern = pattern_text(argument);
+    if rule == Names::AreNeverPatterns {
+        let literal = |part: &str| if topic_name::validate(part).is_ok() { part.replace('.', "\\.") } else { part.to_owned() };
+        pattern = pattern.split('|').map(literal).collect::<Vec<_>>().join("|");
+    }
     let regex = Pattern::whole(&pattern).map_err(|error| match names_first {
         true => Failure::new(format!("'{pattern}' is not a valid regular expression")).advise(error.to_string()),
         false => Failure::new(format!("{pattern} is an invalid regex.")),

@@ -2,11 +2,17 @@
 //!
 //! Kafka's own forms are `2026-01-31T08:30:00.000` with or without an offset (`Utils.getDateTime`),
 //! and ISO 8601 durations (`java.time.Duration.parse`). Beyond Kafka: shorter forms of RFC 3339, a
-//! date alone, `now`, `-2h`, and milliseconds since 1970.
+//! date alone, `now`, `-2h`, `2h ago`, and milliseconds since 1970.
+//!
+//! Invariant: a text that could mean two things is refused, and the error says what was probably
+//! meant. Every option that deletes or moves by time reads its value with [`past`] or [`ago`].
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
-use jiff::{SignedDuration, Timestamp};
+use jiff::{SignedDuration, Timestamp, Zoned};
+
+/// How far a time may be ahead and still count as the present, because clocks differ.
+const CLOCK_SKEW_MS: i64 = 2000;
 
 /// Parses a time as Kafka's tools do, and returns milliseconds since 1970. The error is the text of
 /// Java's exception.
@@ -27,28 +33,79 @@ pub(crate) fn kafka_datetime(text: &str) -> Result<i64, String> {
 /// which "now" and "-2h" refer.
 pub(crate) fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
     let text = text.trim();
-    let invalid = || match duration_ms(text) {
-        Ok(_) if !text.starts_with(['-', 'P', 'p']) => format!("'{text}' is a duration, not a time; did you mean -{text}, that long ago?"),
-        _ => format!("'{text}' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z or +02:00, or now"),
-    };
     if text == "now" {
         return Ok(now_ms);
     }
-    if let Some(ago) = text.strip_prefix('-') {
-        let ago = duration_ms(ago).map_err(|_| invalid())?;
-        return now_ms.checked_sub(ago).ok_or_else(invalid);
+    if let Some(length) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"))
+        && let Ok(ms) = duration_ms(length)
+    {
+        return Ok(now_ms.saturating_sub(ms));
     }
     // A number of milliseconds since 1970 has more digits than a date.
     if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text.parse().map_err(|_| invalid());
+        return other_unit(text).map_or_else(|| text.parse().map_err(|_| format!("{text} is out of range")), Err);
     }
-    rfc3339(text).ok_or_else(invalid)
+    rfc3339(text).ok_or_else(|| match unsigned(text) {
+        length if duration_ms(length).is_err() => {
+            format!("'{text}' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z or +02:00, or now")
+        }
+        length if length == text => format!("'{text}' is a duration, not a time; did you mean -{text}, that long ago?"),
+        length => format!("'{text}' is not a time; did you mean -{length}, that long ago?"),
+    })
+}
+
+/// Does the same as [`moment`] for a time up to which records are deleted or skipped. A time in the
+/// future would take all of them, so it is refused. `everything` is the flag that asks for that.
+pub(crate) fn past(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
+    let ms = moment(text, now_ms)?;
+    if ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
+        let (then, now) = (utc_text(ms), utc_text(now_ms));
+        return Err(format!(
+            "{then} is in the future (it is {now}, and a time without an offset is UTC); to pass every record, use {everything}"
+        ));
+    }
+    // In a request, negative times are codes: -1 means the end of a partition.
+    Ok(ms.max(0))
+}
+
+/// Parses a duration, with or without `ago`, and returns the time that long before `now_ms`.
+pub(crate) fn ago(text: &str, now_ms: i64) -> Result<i64, String> {
+    let length = duration_ms(text.trim().strip_suffix(" ago").unwrap_or(text))?;
+    Ok(now_ms.saturating_sub(length).max(0))
+}
+
+/// Returns a duration without the signs before it and the `ago` after it.
+fn unsigned(text: &str) -> &str {
+    text.trim().trim_start_matches(['-', '+']).trim_end_matches("ago").trim()
+}
+
+/// Returns what a number probably is, if it cannot be the milliseconds since 1970 of our time.
+pub(crate) fn other_unit(number: &str) -> Option<String> {
+    if !number.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let as_date = matches!(number.len(), 12 | 14) && (number.starts_with("19") || number.starts_with("20"));
+    if as_date && let Ok(time) = format!("{}T{}", &number[..8], &number[8..]).parse::<DateTime>() {
+        return Some(format!("{number} looks like a date, but a number counts milliseconds since 1970; did you mean {time}?"));
+    }
+    let (unit, meant) = match number.len() {
+        9..=11 => ("seconds", format!("{number}000")),
+        14..=17 => ("microseconds", number[..number.len() - 3].to_owned()),
+        18.. => ("nanoseconds", number[..number.len() - 6].to_owned()),
+        _ => return None,
+    };
+    let time = meant.parse().map_or_else(|_| "out of range".to_owned(), utc_text);
+    Some(format!("{number} looks like {unit}, but a number counts milliseconds since 1970; did you mean {meant} ({time})?"))
 }
 
 /// Parses a date with or without a time of day. Without an offset it is in UTC.
 fn rfc3339(text: &str) -> Option<i64> {
     if let Ok(timestamp) = text.parse::<Timestamp>() {
         return Some(timestamp.as_millisecond());
+    }
+    // The parsers below would ignore a time zone in brackets.
+    if text.contains('[') {
+        return text.parse::<Zoned>().ok().map(|zoned| zoned.timestamp().as_millisecond());
     }
     // Java also accepts an offset that consists only of hours, such as +02.
     if let Some((rest, hours)) = text.rsplit_once(['+', '-'])
@@ -113,16 +170,40 @@ pub(crate) fn kafka_duration_ms(text: &str) -> Result<i64, String> {
 }
 
 /// Parses a duration in Kafka's form or as people write it (`90s`, `2h 30m`, `1d`), and returns
-/// milliseconds.
+/// milliseconds. A duration is never negative.
 pub(crate) fn duration_ms(text: &str) -> Result<i64, String> {
-    if let Ok(ms) = kafka_duration_ms(text) {
-        return Ok(ms);
+    let Some(length) = signed_duration(text) else {
+        return Err(format!("'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"));
+    };
+    if length.is_negative() {
+        return Err(format!("'{text}' is a negative duration; did you mean {}?", unsigned(text).replace('-', "")));
     }
-    let invalid = || format!("'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S");
-    // A day has 24 hours here, as in Java.
-    let span: jiff::Span = text.trim().parse().map_err(|_| invalid())?;
-    let hours_only: SignedDuration = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).map_err(|_| invalid())?;
-    i64::try_from(hours_only.as_millis()).map_err(|_| invalid())
+    let has_thousands = text.split(',').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    if has_thousands && !text.starts_with(['P', 'p']) {
+        return Err(format!("'{text}' can mean {} or {}; write one of these", text.replace(',', ""), text.replace(',', ".")));
+    }
+    if length.subsec_nanos() % 1_000_000 != 0 {
+        return Err(format!("'{text}' is not a whole number of milliseconds"));
+    }
+    i64::try_from(length.as_millis()).map_err(|_| format!("'{text}' is out of range"))
+}
+
+/// Returns whether the text has the form of a duration, even if [`duration_ms`] refuses it.
+pub(crate) fn is_duration(text: &str) -> bool {
+    signed_duration(text).is_some()
+}
+
+fn signed_duration(text: &str) -> Option<SignedDuration> {
+    if let Ok(ms) = kafka_duration_ms(text) {
+        return Some(SignedDuration::from_millis(ms));
+    }
+    // A day has 24 hours here, as in Java. This parser reads `ago` as a minus sign.
+    text.trim().parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
+}
+
+/// Formats a time so that users can see how the tool has understood theirs.
+pub(crate) fn utc_and_local_text(ms: i64) -> String {
+    format!("{}, local time {}", utc_text(ms), local_text(ms))
 }
 
 /// Formats milliseconds since 1970 as RFC 3339 in UTC, without fractions of a second.

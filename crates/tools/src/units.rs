@@ -26,6 +26,7 @@ pub(crate) fn resolve(name: &str, value: &str) -> Result<String, Failure> {
         return match time::duration_ms(value) {
             Ok(ms) if ms % unit_ms == 0 => Ok((ms / unit_ms).to_string()),
             Ok(_) => Err(Failure::new(format!("{name}={value} is not a whole number of {}", &unit[1..]))),
+            Err(reason) if time::is_duration(value) => Err(Failure::new(format!("{name}: {reason}"))),
             Err(_) => as_is(),
         };
     }

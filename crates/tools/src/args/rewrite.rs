@@ -19,6 +19,8 @@ pub(crate) struct Rewritten {
     pub(crate) words: Vec<String>,
     /// Words that belong to no flag.
     pub(crate) stray: Vec<String>,
+    /// The stray words that follow a flag, each with the place of that flag in `words`.
+    pub(crate) stray_after: Vec<(usize, String)>,
     /// The number of `words` that were typed before the first of `stray`.
     pub(crate) before_stray: usize,
     /// Notices for the user about flags that were read as other flags.
@@ -85,6 +87,7 @@ pub(crate) fn rewrite(command: &Command, args: &[String], strict: bool) -> Resul
             rest.into_iter().for_each(|rest| args.push_front(rest));
         }
         let Some(body) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).filter(|body| !body.is_empty()) else {
+            rewritten.stray_after.extend(rewritten.words.len().checked_sub(1).map(|at| (at, word.clone())));
             rewritten.stray.push(word);
             continue;
         };

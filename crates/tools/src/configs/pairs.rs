@@ -64,7 +64,13 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, Failure> {
             }
         }
     }
-    Ok(pairs.into_iter().collect())
+    let mut configs = BTreeMap::new();
+    for (name, value) in pairs {
+        if configs.insert(name.clone(), value.clone()).is_some_and(|earlier| earlier != value) {
+            return Err(Failure::new(format!("{name} is given two values")).advise("keep the one that you mean"));
+        }
+    }
+    Ok(configs)
 }
 
 fn split_at_depth_zero(text: &str) -> Vec<&str> {

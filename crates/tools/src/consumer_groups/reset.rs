@@ -12,7 +12,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::resets::{self, NewOffsets};
-use crate::group_tools::target::{Committed, Target, committed, new_offsets};
+use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
 use crate::group_tools::{Kind, explain, group_ids, stop_members};
 use crate::java_exception;
 use crate::output::{Format, print_json};
@@ -20,7 +20,10 @@ use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
-    let ids = group_ids(session, options, admin, Kind::Consumer).await?;
+    let mut ids = group_ids(session, options, admin, Kind::Consumer).await?;
+    if let Some(target) = &target {
+        ids = target.groups(session, options, ids)?;
+    }
     let execute = options.has("execute") && !options.has("dry-run");
     if execute && options.has("all-groups") && !ids.is_empty() && !session.compat() {
         session.announce("The offsets of these groups will be set", &ids)?;
@@ -55,10 +58,17 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             _ => {}
         }
         let offsets = prepare(session, options, admin, &id, target.as_ref()).await?;
-        if execute {
+        // Kafka's tool changes each group before it looks at the next.
+        if execute && session.compat() {
             commit(admin, &id, &offsets).await?;
         }
         new_offsets.insert(id, offsets);
+    }
+    if execute && !session.compat() {
+        check_whole(options, exit, new_offsets.len())?;
+        for (id, offsets) in &new_offsets {
+            commit(admin, id, offsets).await?;
+        }
     }
     if !execute && !options.has("dry-run") && !new_offsets.is_empty() && !session.compat() {
         session.warn("this is a dry run; add --execute to change the offsets");
@@ -100,6 +110,9 @@ async fn prepare(
     let Some(target) = target else {
         return Err(Usage::new("Option '[reset-offsets]' requires one of the following scenarios: [to-offset], [shift-by], [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], [from-file]").into());
     };
+    if options.has("topic") {
+        target.check_within(session, group, &partitions)?;
+    }
     let committed = if target.needs_committed() { committed(admin, group).await? } else { Committed::new() };
     new_offsets(session, admin, group, &partitions, target, &committed).await
 }

@@ -44,16 +44,16 @@ impl Request {
         for (at, name) in FLAGS.iter().enumerate() {
             options.conflict(name, &FLAGS[at + 1..])?;
         }
-        let before = if let Some(offset) = options.parsed("before-offset")? {
+        let before = if let Some(offset) = options.parsed::<i64>("before-offset")? {
+            if offset < 0 {
+                return Err(Usage(format!("--before-offset takes a number from 0, not {offset}; to delete every record, use --all")).into());
+            }
             Before::Offset(offset)
         } else if let Some(text) = options.value("before-time")? {
-            let moment = time::moment(text, SystemClock::new().now_ms()).map_err(|error| Usage(format!("--before-time: {error}")))?;
+            let moment =
+                time::past(text, SystemClock::new().now_ms(), "--all").map_err(|error| Usage(format!("--before-time: {error}")))?;
             if !session.quiet() {
-                session.warn(format_args!(
-                    "deleting what is older than {}, local time {}",
-                    time::utc_text(moment),
-                    time::local_text(moment)
-                ));
+                session.warn(format_args!("deleting what is older than {}", time::utc_and_local_text(moment)));
             }
             Before::Time(moment)
         } else if options.has("all") {
@@ -102,7 +102,7 @@ fn parse(root: &Node) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let mut offsets = BTreeMap::new();
     let mut duplicates = BTreeSet::new();
     for entry in root.get("partitions", &ROOT)?.ok_or_else(missing)?.items()? {
-        let topic = entry.field("topic", &ENTRY)?.text()?;
+        let topic = entry.field("topic", &ENTRY)?.topic()?;
         let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY)?.integer("Integer")?);
         if offsets.insert(partition.clone(), entry.field("offset", &ENTRY)?.integer("Long")?).is_some() {
             duplicates.insert(partition.to_string());

@@ -64,6 +64,30 @@ fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Strin
     partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// Returns an error if one of the partitions does not exist. Topics that cannot be described pass,
+/// because a user may have the right to change a topic without the right to see it.
+pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
+    let topics: BTreeSet<String> = partitions.iter().map(|partition| partition.topic.clone()).collect();
+    let described = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await;
+    for partition in partitions {
+        match described.get(&partition.topic) {
+            Some(Ok(topic)) if !usize::try_from(partition.partition).is_ok_and(|number| number < topic.partitions.len()) => {
+                return Err(no_such_partition(partition, topic.partitions.len()).into());
+            }
+            Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(no_such_topic(session, admin, &partition.topic, error.clone()).await);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn no_such_partition(partition: &TopicPartition, count: usize) -> Failure {
+    let advice = if count == 1 { "it has only partition 0".to_owned() } else { format!("it has 0 to {}", count.saturating_sub(1)) };
+    Failure::new(format!("topic '{}' has no partition {}", partition.topic, partition.partition)).advise(advice)
+}
+
 /// Returns an error unless every partition exists and has a leader.
 pub(crate) async fn check_partitions(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
     let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
@@ -90,9 +114,7 @@ pub(crate) async fn check_partitions(session: &Session, admin: &Admin, partition
     let fail = |code, text: String| Err(java_exception::unwrapped(ApiError::new(code, Some(text)).into()));
     let missing: Vec<&TopicPartition> = partitions.difference(&existing).collect();
     if let (Some(first), false) = (missing.first(), session.compat()) {
-        let count = counts.get(&first.topic).copied().unwrap_or(0);
-        let advice = if count == 1 { "it has only partition 0".to_owned() } else { format!("it has 0 to {}", count.saturating_sub(1)) };
-        return Err(Failure::new(format!("topic '{}' has no partition {}", first.topic, first.partition)).advise(advice).into());
+        return Err(no_such_partition(first, counts.get(&first.topic).copied().unwrap_or(0)).into());
     }
     if !missing.is_empty() {
         return fail(ErrorCode::UnknownTopicOrPartition, format!("The partitions \"{}\" do not exist", joined(missing)));

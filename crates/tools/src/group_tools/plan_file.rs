@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use super::resets::NewOffsets;
 use crate::common::text;
 use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
+use crate::exit::{Failure, excerpt};
 
 /// The new offsets of each group.
 pub(crate) type Plan = BTreeMap<String, NewOffsets>;
@@ -38,41 +38,109 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
     let noted = lines.next_if(|(_, line)| line.starts_with("sep=")).and_then(|(_, line)| line.chars().nth(4));
     let separator = noted.unwrap_or_else(|| find_separator(text));
     let mut plan = Plan::new();
-    let mut is_first = true;
+    let mut columns: Option<Columns> = None;
     for (at, line) in lines {
         let malformed = |cause: String| {
-            let message = format!("{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {}", at + 1, line.trim());
-            Failure::new(message).advise(cause)
+            let message = format!("{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {}", at + 1, excerpt(line.trim()));
+            Failure::new(message).advise(excerpt(cause))
         };
         let Some(mut fields) = fields(line, separator) else { return Err(malformed("a quote is not closed".to_owned())) };
+        let cells = fields.len();
         while fields.pop_if(|field| field.is_empty()).is_some() {}
         let fields: Vec<String> = fields.iter().map(|field| crate::common::inert::name_in_cell(field)).collect();
         if fields.is_empty() {
             continue;
         }
-        if std::mem::take(&mut is_first) && is_heading(&fields) {
+        if columns.is_none() && is_heading(&fields) {
+            columns = Some(Columns::of_heading(&fields, cells).map_err(malformed)?);
             continue;
         }
-        let (group, row) = match (&fields[..], groups) {
-            (row, [group]) if row.len() == 3 => (*group, row),
-            ([group, row @ ..], _) if row.len() == 3 => (group.as_str(), row),
-            _ => return Err(malformed(wrong_columns(&fields, groups))),
+        let columns = match &columns {
+            Some(columns) => columns,
+            None => &*columns.insert(Columns::in_order(fields.len()).ok_or_else(|| malformed(wrong_columns(&fields, groups)))?),
         };
-        let partition = match row[1].parse::<i32>() {
-            Ok(partition) if partition >= 0 => partition,
-            _ => return Err(malformed(format!("'{}' is not a partition's number", row[1]))),
+        columns.check(&fields, cells).map_err(malformed)?;
+        let group = match (columns.group, groups) {
+            (Some(column), _) => fields[column].as_str(),
+            (None, [group]) => *group,
+            (None, _) => return Err(malformed("the group is missing: a reset of several groups needs it in front".to_owned())),
         };
-        let offset = row[2].parse().map_err(|_| malformed(format!("'{}' is not an offset", row[2])))?;
-        plan.entry(group.to_owned()).or_default().insert(TopicPartition::new(row[0].as_str(), partition), offset);
+        let (topic, number, offset) = (&fields[columns.topic], &fields[columns.partition], &fields[columns.offset]);
+        let partition = match number.parse::<i32>() {
+            Ok(number) if number >= 0 => TopicPartition::new(topic.as_str(), number),
+            _ => return Err(malformed(format!("'{number}' is not a partition's number"))),
+        };
+        let offset = offset.parse::<i64>().ok().filter(|it| *it >= 0).ok_or_else(|| malformed(format!("'{offset}' is not an offset")))?;
+        if plan.entry(group.to_owned()).or_default().insert(partition.clone(), offset).is_some() {
+            let failure = Failure::new(format!("{path}, line {}: a second offset for {}", at + 1, excerpt(partition.to_string())));
+            return Err(failure.advise("keep the one that you mean"));
+        }
     }
     Ok(plan)
+}
+
+/// The places of the values in every row of a file. The heading or the first row decides them.
+struct Columns {
+    group: Option<usize>,
+    topic: usize,
+    partition: usize,
+    offset: usize,
+    /// How many cells a row has, if some of them are not read and may be empty.
+    cells: Option<usize>,
+}
+
+impl Columns {
+    /// Returns the columns of `--export`, or `None` if it never prints that many.
+    fn in_order(count: usize) -> Option<Columns> {
+        let topic = count.checked_sub(3).filter(|topic| *topic <= 1)?;
+        Some(Columns { group: topic.checked_sub(1), topic, partition: topic + 1, offset: topic + 2, cells: None })
+    }
+
+    fn of_heading(fields: &[String], cells: usize) -> Result<Columns, String> {
+        let names: Vec<String> = fields.iter().map(|name| name.to_lowercase().replace(['-', '_', ' '], "")).collect();
+        let find = |word: &str| {
+            let containing: Vec<usize> = (0..names.len()).filter(|at| names[*at].contains(word)).collect();
+            let named = |name: &str| containing.iter().copied().filter(|at| names[*at] == name).collect::<Vec<_>>();
+            let best = [named(&format!("new{word}")), named(word), containing.clone()].into_iter().find(|found| !found.is_empty());
+            match best.as_deref() {
+                None => Ok(None),
+                Some([only]) => Ok(Some(*only)),
+                Some(_) => Err(format!("several columns could be the {word}; call one of them {}", word.to_uppercase())),
+            }
+        };
+        let (group, topic) = (find("group")?, find("topic")?);
+        let (Some(topic), Some(partition), Some(offset)) = (topic, find("partition")?, find("offset")?) else {
+            let usual = Columns::in_order(names.len())
+                .filter(|it| names[it.partition].contains("partition") && names[it.offset].contains("offset"));
+            return usual.ok_or_else(|| "no column is called TOPIC".to_owned());
+        };
+        // The first of four columns is the group, whatever it is called.
+        let group = group.or((names.len() == 4 && (topic, partition, offset) == (1, 2, 3)).then_some(0));
+        let has_others = names.len() > 3 + usize::from(group.is_some());
+        Ok(Columns { group, topic, partition, offset, cells: has_others.then_some(cells) })
+    }
+
+    /// Returns what is wrong with the length of a row. `cells` also counts the empty ones at its
+    /// end.
+    fn check(&self, fields: &[String], cells: usize) -> Result<(), String> {
+        let needed = self.group.unwrap_or(0).max(self.topic).max(self.partition).max(self.offset) + 1;
+        let (count, expected) = self.cells.map_or((fields.len(), needed), |expected| (cells, expected));
+        if count == expected && fields.len() >= needed {
+            return Ok(());
+        }
+        let advice = if count.min(expected) < 3 { "" } else { " (a number must not have a separator of thousands)" };
+        Err(match fields.len() {
+            2 if needed == 3 && self.offset == 2 => "the offset is missing".to_owned(),
+            _ if count == expected => "a value is missing".to_owned(),
+            _ => format!("the file begins with {expected} columns, and this row has {count}{advice}"),
+        })
+    }
 }
 
 /// Returns what is wrong with a row that has too few or too many columns.
 fn wrong_columns(fields: &[String], groups: &[&str]) -> String {
     let expected = if groups.len() == 1 { 3 } else { 4 };
     match fields.len() {
-        3 => "the group is missing: a reset of several groups needs it in front".to_owned(),
         count if count > 4 => format!("there are {count} columns"),
         count if count + 1 == expected => "the offset is missing".to_owned(),
         1 => "there is only 1 column".to_owned(),
@@ -80,13 +148,10 @@ fn wrong_columns(fields: &[String], groups: &[&str]) -> String {
     }
 }
 
-/// Returns whether a row is a heading such as `GROUP,TOPIC,PARTITION,NEW-OFFSET`. A heading with
-/// another order of columns is read as a row, and fails.
+/// Returns whether a row is a heading such as `GROUP,TOPIC,PARTITION,NEW-OFFSET`.
 fn is_heading(fields: &[String]) -> bool {
-    match fields {
-        [.., partition, offset] => partition.to_lowercase().contains("partition") && offset.to_lowercase().contains("offset"),
-        _ => false,
-    }
+    let has = |word: &str| fields.iter().any(|field| field.to_lowercase().contains(word));
+    has("partition") && has("offset") && !fields.iter().any(|field| field.parse::<i64>().is_ok())
 }
 
 /// Finds the separator in the first line that contains one. Spreadsheets write semicolons in
@@ -124,13 +189,19 @@ fn fields(line: &str, separator: char) -> Option<Vec<String>> {
 /// Parses rows as Kafka's tool does, which reads missing columns as 0.
 fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
     let mut plan = Plan::new();
+    // The first row decides whether all rows begin with a group.
+    let mut has_groups = None;
     for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
         let malformed = || Failure::new(format!("{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {line}", at + 1));
         let fields = fields(line, ',').ok_or_else(malformed)?;
+        let has_groups = *has_groups.get_or_insert(fields.len() > 3);
         let (group, row) = match groups {
-            [group] if fields.len() <= 3 => (*group, &fields[..]),
+            [group] if !has_groups => (*group, &fields[..]),
             _ => (fields[0].as_str(), &fields[1..]),
         };
+        if row.iter().skip(3).any(|field| !field.is_empty()) {
+            return Err(malformed());
+        }
         let number = |at: usize| row.get(at).map_or(Ok(0), |text| text.parse::<i64>()).map_err(|_| malformed());
         let partition = i32::try_from(number(1)?).map_err(|_| malformed())?;
         let topic = row.first().ok_or_else(malformed)?;
@@ -165,6 +236,7 @@ mod tests {
             "TOPIC,PARTITION,NEW-OFFSET\nt,0,5\nu,1,7",
             "sep=;\nTopic;Partition;Offset\nt;0;5\nu;1;7",
             "g,t,0,5\ng,u,1,7",
+            "offset,topic,partition\n5,t,0\n7,u,1",
             "#TYPE System.Object\n\"Topic\",\"Partition\",\"Offset\"\n\"t\",\"0\",\"5\"\n\u{feff}\"u\",\"1\",\"7\"",
             "GROUP;TOPIC;PARTITION;CURRENT-OFFSET\ng;t;0;5\ng;u;1;7",
         ] {
@@ -190,10 +262,6 @@ mod tests {
         assert_eq!(cause("t,0,1E+06", &["g"]), "t,0,1E+06; '1E+06' is not an offset");
         assert_eq!(cause("t,-1,5", &["g"]), "t,-1,5; '-1' is not a partition's number");
         assert_eq!(cause("t,\"0,5", &["g"]), "t,\"0,5; a quote is not closed");
-        assert_eq!(
-            cause("offset,topic,partition\n5,t,0", &["g"]),
-            "off.csv, line 1: not [GROUP,]TOPIC,PARTITION,OFFSET: offset,topic,partition; 'topic' is not a partition's number"
-        );
         assert_eq!(cause("PK\u{3}\u{4}\0", &["g"]), "off.csv is not a text file; export it from the spreadsheet as CSV");
     }
 

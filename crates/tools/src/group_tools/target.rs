@@ -13,10 +13,10 @@ use crate::client::ApiError;
 use crate::client::admin::{Admin, IsolationLevel, ListedOffset, OffsetAndMetadata, OffsetSpec};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Failure, Usage};
+use crate::exit::{Exit, Failure, Usage};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
-use crate::{java_exception, time};
+use crate::{java_exception, suggest, time};
 
 /// The committed offsets of a group.
 pub(crate) type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
@@ -61,8 +61,11 @@ impl Target {
             return Ok(Some(Target::since(session, text)?));
         }
         if let Some(text) = options.value("by-duration")? {
-            let parse = if session.compat() { time::kafka_duration_ms } else { time::duration_ms };
-            return Ok(Some(Target::Since(now_ms.saturating_sub(parse(text).map_err(Failure::new)?))));
+            let moment = match session.compat() {
+                true => time::kafka_duration_ms(text).map(|length| now_ms.saturating_sub(length)),
+                false => time::ago(text, now_ms),
+            };
+            return Ok(Some(Target::Since(moment.map_err(Failure::new)?)));
         }
         if let Some(path) = options.value("from-file")? {
             return Ok(Some(Target::of_file(path, &options.values("group"), session.compat())?));
@@ -81,17 +84,76 @@ impl Target {
         if session.compat() {
             return Ok(Target::Since(time::kafka_datetime(text).map_err(Failure::new)?));
         }
-        let moment = time::moment(text, SystemClock::new().now_ms()).map_err(Failure::new)?;
+        let moment = time::past(text, SystemClock::new().now_ms(), "--to-latest").map_err(Failure::new)?;
         if !session.quiet() {
-            session.warn(format_args!("resetting to {}, local time {}", time::utc_text(moment), time::local_text(moment)));
+            session.warn(format_args!("resetting to {}", time::utc_and_local_text(moment)));
         }
         Ok(Target::Since(moment))
+    }
+
+    /// Compares the groups of a file with those to reset, and says how many rows belong to others.
+    /// Rows that seem to be meant for one of `groups` refuse the file.
+    pub(crate) fn check_groups(&self, session: &mut Session, groups: &[String]) -> Result<(), Failure> {
+        let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
+        let (own, others): (Vec<_>, Vec<_>) = plan.iter().partition(|(group, _)| groups.contains(group));
+        for (other, rows) in &others {
+            let is_meant = |(group, offsets): &&(&String, &NewOffsets)| {
+                let shares_topic = || rows.keys().any(|row| offsets.keys().any(|partition| partition.topic == row.topic));
+                let is_near = || suggest::closest(other, [group.as_str()]).is_some() && shares_topic();
+                // Two real groups that read one topic have rows for the same partitions.
+                !rows.keys().any(|row| offsets.contains_key(row)) && (other.to_lowercase() == group.to_lowercase() || is_near())
+            };
+            if let Some((group, _)) = own.iter().find(is_meant) {
+                let failure = Failure::new(format!("the file has rows for group '{other}' that group '{group}' lacks"));
+                return Err(failure.advise(format!("did you mean '{group}'? Correct these rows, or remove them")));
+            }
+        }
+        if let Some((first, _)) = others.first().filter(|_| !own.is_empty()) {
+            let count: usize = others.iter().map(|(_, rows)| rows.len()).sum();
+            let rows = if count == 1 { "1 row of the file is".to_owned() } else { format!("{count} rows of the file are") };
+            session.warn(format_args!("{rows} for other groups, such as '{first}', and not used"));
+        }
+        Ok(())
+    }
+
+    /// Returns the groups to reset. With a file, `--all-groups` means all groups that it has rows
+    /// for.
+    pub(crate) fn groups(&self, session: &mut Session, options: &Options, mut groups: Vec<String>) -> Result<Vec<String>, Failure> {
+        self.check_groups(session, &groups)?;
+        if let Target::Plan(plan) = self
+            && options.has("all-groups")
+            && !session.compat()
+            && groups.iter().any(|group| plan.contains_key(group))
+        {
+            groups.retain(|group| plan.contains_key(group));
+        }
+        Ok(groups)
+    }
+
+    /// Returns an error if a file would move a partition that the flags do not name. Kafka's tools
+    /// ignore the flags then.
+    pub(crate) fn check_within(&self, session: &Session, group: &str, named: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
+        let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
+        match plan.get(group).and_then(|offsets| offsets.keys().find(|partition| !named.contains(partition))) {
+            Some(other) => Err(Failure::new(format!("the file has an offset for {other}, which the command line does not name"))
+                .advise("a file is applied as a whole: remove that row, or name no topic")),
+            None => Ok(()),
+        }
     }
 
     /// Returns whether the new offsets depend on the committed ones.
     pub(crate) fn needs_committed(&self) -> bool {
         matches!(self, Target::Current | Target::ShiftBy(_))
     }
+}
+
+/// Returns an error if the offsets come from a file and one of its groups has failed, because a
+/// file is applied whole or not at all. `prepared` is the number of the other groups.
+pub(crate) fn check_whole(options: &Options, exit: Exit, prepared: usize) -> Result<(), Failure> {
+    if options.has("from-file") && exit != Exit::SUCCESS && prepared > 0 {
+        return Err(Failure::new("no offsets were changed").advise("to reset only some groups of the file, name them with --group"));
+    }
+    Ok(())
 }
 
 /// Calculates the new offsets of a group's partitions. `committed` is used only if the target

@@ -83,7 +83,7 @@ impl Request {
         for (topic, partitions) in &self.topics {
             let exact = [Candidate { name: topic.clone(), internal: false }];
             let known: &[Candidate] = if self.is_by_file { &exact } else { &all };
-            let selection = select::select(known, std::slice::from_ref(topic), false, true)?;
+            let selection = select::to_change(known, std::slice::from_ref(topic), false)?;
             if !selection.missing.is_empty() || selection.names.iter().any(|name| metadata.topic(name).is_none()) {
                 return Err(select::not_listed(admin, topic, &all, false).await.into());
             }

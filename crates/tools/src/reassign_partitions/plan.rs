@@ -57,7 +57,7 @@ impl Plan {
             None => Vec::new(),
         };
         for entry in partitions {
-            let topic = entry.field("topic", &ENTRY)?.text()?;
+            let topic = entry.field("topic", &ENTRY)?.topic()?;
             let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY)?.integer("Integer")?);
             let replicas = entry.field("replicas", &ENTRY)?.list()?;
             let replicas: Vec<i32> = replicas.iter().map(|node| node.integer("Integer")).collect::<Result<_, _>>()?;
@@ -135,7 +135,7 @@ pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Fa
         Some(topics) => topics.items()?,
         None => Vec::new(),
     };
-    let topics: Vec<String> = topics.iter().map(|topic| topic.field("topic", &["topic"])?.text()).collect::<Result<_, _>>()?;
+    let topics: Vec<String> = topics.iter().map(|topic| topic.field("topic", &["topic"])?.topic()).collect::<Result<_, _>>()?;
     let twice = duplicates(topics.iter().cloned());
     match twice.is_empty() {
         true => Ok(topics),

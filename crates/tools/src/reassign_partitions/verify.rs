@@ -14,6 +14,7 @@ use crate::brokers::{Registered, down};
 use crate::client::admin::{Admin, TopicPartitionReplica};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Exit;
+use crate::group_tools::partitions::check_existence;
 use crate::java_exception;
 use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
 use crate::protocol::error_code::ErrorCode;
@@ -228,9 +229,13 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
             print_json(session, &json!({"partitions": partitions, "logDirs": log_dirs, "done": is_done}))?;
         }
     }
-    if is_done && !preserve_throttles {
-        throttles::clear(session, admin, &plan.partitions).await?;
+    // The throttles must go even if a topic was deleted during its move.
+    let cleared = if is_done && !preserve_throttles { throttles::clear(session, admin, &plan.partitions).await } else { Ok(()) };
+    if !session.compat() {
+        let missing = partitions.into_iter().filter(|(_, state)| state.current.is_empty());
+        check_existence(session, admin, &missing.map(|(partition, _)| partition).collect()).await?;
     }
+    cleared?;
     Ok(exit)
 }
 

@@ -75,7 +75,7 @@ struct Request {
 }
 
 impl Request {
-    fn read(session: &Session, options: &Options) -> anyhow::Result<Request> {
+    fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
         let millis = |name: &str, default: u64| -> Result<Duration, Usage> {
             Ok(Duration::from_millis(options.parsed::<u64>(name)?.unwrap_or(default)))
         };
@@ -83,7 +83,12 @@ impl Request {
             None | Some("-1") => OffsetSpec::Latest,
             Some("-2") => OffsetSpec::Earliest,
             Some(text) => match text.parse::<i64>() {
-                Ok(timestamp) => OffsetSpec::Timestamp(timestamp),
+                Ok(timestamp) => {
+                    if let Some(doubt) = time::other_unit(text).filter(|_| !session.compat()) {
+                        session.warn(doubt);
+                    }
+                    OffsetSpec::Timestamp(timestamp)
+                }
                 Err(_) if session.compat() => return Err(options.not_a_number("time", text).into()),
                 Err(_) => OffsetSpec::Timestamp(time::moment(text, SystemClock::new().now_ms()).map_err(Failure::new)?),
             },
@@ -113,7 +118,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
     let environment = connect::environment_unless_compat(session);
-    let mut builder = ClientConfig::builder(ClientKind::Admin).profile(connect::profile(session)?).environment(environment);
+    let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(connect::profile(session)?).environment(environment);
     if let Some(path) = options.value("command-config")? {
         builder = builder.file(connect::properties_file(session, path)?);
     }

@@ -26,7 +26,7 @@ use super::group_tools::target::Target;
 use super::output::{Cut, Format, Table, TableCell, print_json, text};
 use super::session::{Session, runtime};
 use super::{Parser, Tool, connect, java_exception};
-use crate::client::admin::{Admin, MemberToRemove, OffsetAndMetadata};
+use crate::client::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::topic_partition::TopicPartition;
 use crate::connect::ConnectError;
@@ -86,7 +86,10 @@ fn target(session: &mut Session, options: &Options) -> anyhow::Result<Target> {
         return Ok(Target::Earliest);
     }
     if let Some(path) = options.value("from-file")? {
-        return Ok(Target::of_file(path, &[options.value("application-id")?.unwrap_or_default()], false)?);
+        let application = options.value("application-id")?.unwrap_or_default();
+        let target = Target::of_file(path, &[application], false)?;
+        target.check_groups(session, &[application.to_owned()])?;
+        return Ok(target);
     }
     Ok(Target::read(session, options)?.unwrap_or(Target::Earliest))
 }
@@ -123,7 +126,10 @@ async fn reset(
     let internal_topics = internal_topics(request, &topics);
     if !compat {
         // A mistake in the names must be reported before any offset changes.
-        internal_topics.as_ref().map_err(|failure| failure.clone())?;
+        let inferred = internal_topics.as_ref().map_err(|failure| failure.clone())?;
+        if request.internal_topics.is_empty() {
+            refuse_topics_of_others(admin, &request.application, inferred).await?;
+        }
     }
     let mut plan = plan_offsets(session, admin, request, target, &topics).await?;
     let has_offsets = !plan.inputs.is_empty() || !plan.intermediates.is_empty();
@@ -249,6 +255,23 @@ fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<S
         [] => failure.advise("it has none"),
         _ => failure.advise(format!("it has {}", inferred.join(", "))),
     })
+}
+
+/// Returns an error if a topic may also belong to an application whose id begins with this one's:
+/// `shop-v2-counts-changelog` has the form of a topic of `shop` and of `shop-v2`.
+async fn refuse_topics_of_others(admin: &Admin, application: &str, topics: &[String]) -> Result<(), Failure> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    // Kafka's tool does not list groups, so the reset must also work where that fails.
+    let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default();
+    for other in listed.groups.iter().map(|group| &group.group_id).filter(|id| id.len() > application.len()) {
+        if let Some(topic) = topics.iter().find(|topic| is_internal_topic(topic, other)) {
+            let failure = Failure::new(format!("topic '{topic}' may belong to application '{other}'"));
+            return Err(failure.advise("name the topics to delete with --internal-topics"));
+        }
+    }
+    Ok(())
 }
 
 /// Calculates the new offsets, and prints them as Kafka's tool does.

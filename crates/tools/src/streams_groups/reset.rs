@@ -15,7 +15,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::resets::{self, NewOffsets};
-use crate::group_tools::target::{Committed, Target, committed, new_offsets};
+use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
 use crate::group_tools::{Kind, explain, group_ids, stop_members};
 use crate::java_exception;
 use crate::output::{Format, print_json};
@@ -23,7 +23,10 @@ use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
-    let ids = group_ids(session, options, admin, Kind::Streams).await?;
+    let mut ids = group_ids(session, options, admin, Kind::Streams).await?;
+    if let Some(target) = &target {
+        ids = target.groups(session, options, ids)?;
+    }
     let execute = options.has("execute");
     let described = session.with_progress("Describing groups", admin.describe_streams_groups(&ids)).await;
     let mut exit = Exit::SUCCESS;
@@ -63,6 +66,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         all_offsets.insert(id, offsets);
     }
     if execute {
+        check_whole(options, exit, all_offsets.len())?;
         if !confirm(session, options, &all_offsets, &internal_topics)? {
             return Ok(Exit::FAILURE);
         }
@@ -165,6 +169,9 @@ async fn prepare(
         let scenarios = "[to-offset], [shift-by], [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], [from-file]";
         return Err(Usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {scenarios}")).into());
     };
+    if options.has("input-topic") {
+        target.check_within(session, id, &partitions)?;
+    }
     let committed = if target.needs_committed() { committed_in_sources(admin, known()?).await? } else { Committed::new() };
     new_offsets(session, admin, id, &partitions, target, &committed).await
 }

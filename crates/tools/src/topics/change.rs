@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use serde_json::{Value, json};
 
 use super::options::Request;
-use super::{chosen, configs, explain};
+use super::{candidates, configs, explain};
 use crate::client::admin::{Admin, NewPartitions, NewTopic};
 use crate::client::{ApiError, ClientError};
 use crate::exit::{Exit, Failure};
@@ -79,7 +79,11 @@ pub(super) fn changed(outcome: &mut Outcome, session: &mut Session, topic: &str,
 
 /// Returns the topics to change, or an error if a named topic does not exist.
 async fn to_change(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<Selection> {
-    let (all, selection) = chosen(session, request, admin).await?;
+    let all = candidates(session, admin).await?;
+    let selection = match session.compat() {
+        true => select::select(&all, &request.topics, request.exclude_internal, false)?,
+        false => select::to_change(&all, &request.topics, request.exclude_internal)?,
+    };
     match selection.missing.first() {
         Some(name) if !request.if_exists => Err(select::not_listed(admin, name, &all, session.compat()).await.into()),
         _ => Ok(selection),
