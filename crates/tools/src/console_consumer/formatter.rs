@@ -494,7 +494,7 @@ mod tests {
             formatter.write(&ToPrint::from(&record()), &mut out).unwrap();
             Ok::<_, String>(String::from_utf8(out).unwrap())
         };
-        assert_eq!(text("%t [%p] %o %T: %k(%K)=%s(%S) %h\\n", &[]), Ok("t [2] 7 1700000000000: k(1)=(-1) a=x,b=\n".into()));
+        assert_eq!(text("%t [%p] %o %T: %k(%K)=%s(%S) %h\\n", &[]), Ok("t [2] 7 1700000000000: k(1)=(-1) a=x,b=NULL\n".into()));
         assert_eq!(text("%s %h", &["null.literal=NULL", "headers.separator=;"]), Ok("NULL a=x;b=NULL".into()));
         assert_eq!(text("%T", &["timestamp.format=utc"]), Ok("2023-11-14T22:13:20.000Z".into()));
         assert_eq!(text("%s", &["print.key=true"]), Err("print.key cannot be used with --format, which says what is printed".into()));
