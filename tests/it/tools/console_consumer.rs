@@ -167,7 +167,7 @@ async fn filters_choose_and_a_template_prints() {
         format!(
             "{consumer} --from-beginning --max-messages 1 --formatter-property print.timestamp=true --formatter-property timestamp.format=utc"
         ),
-        format!("{consumer} --group g --from-beginning --max-messages 1 --filter-key 2"),
+        format!("{consumer} --group g --from-beginning --max-messages 1 --filter-key 2 --yes"),
         format!("{consumer} --group g --exit-at-end"),
         format!("{consumer} --filter-key [a"),
         format!("{consumer} --format %x"),
@@ -393,6 +393,7 @@ async fn a_partition_without_a_leader_keeps_nobody_from_reading_the_others() {
         let transcript = tokio::time::timeout(PATIENCE, call(&line).transcript()).await.expect("it ends");
         let notice = "t-1 has no leader (is its broker down?); it is read as soon as there is one";
         let counted = "! Processed a total of 1 messages";
+        let transcript: String = transcript.split_inclusive('\n').filter(|line| !line.contains(", local time ")).collect();
         assert_eq!(transcript, format!("$ {line}\nled\n! kafka-console-consumer: {notice}\n{counted}\n"));
     }
 }

@@ -106,8 +106,8 @@ async fn what_was_read_before_a_bad_line_is_sent() {
     let transcript = send(&broker, &arguments, b"k\tv\nnone\nk\tw\n").await;
     assert_eq!(
         printed(&transcript),
-        "! kafka-console-producer: line 2 is not KEY<TAB>VALUE: 'none'; --reader-property key.separator=: and its like set other \
-         separators\nexit code 1\n"
+        "! kafka-console-producer: line 2 is not KEY<TAB>VALUE: 'none'; for another separator, add for example \
+         --reader-property key.separator=:\nexit code 1\n"
     );
     assert_eq!(log(&broker, "t", 0), ["0 [] 'k' 'v'"]);
 }
@@ -146,11 +146,17 @@ async fn json_records_arrive_as_they_are_written() {
         r#"{"topic":"u","value":{"base64":"gIE="}}"#,
         "\n"
     );
-    assert_eq!(printed(&send(&broker, &["--input", "json"], input.as_bytes()).await), "");
+    let too_old = |topic: &str, time: &str| {
+        format!(
+            "! kafka-console-producer: topic '{topic}' will soon delete the record of {time}, which is older than its retention.ms; \
+             to keep such records, set retention.ms=-1 and send them again\n"
+        )
+    };
+    assert_eq!(printed(&send(&broker, &["--input", "json"], input.as_bytes()).await), too_old("t", "2023-11-14T22:13:20Z"));
     assert_eq!(log(&broker, "t", 1), ["0 ['a'='x' '\\xff'=-] 'text' -"]);
     assert_eq!(log(&broker, "u", 0), ["0 [] - '\\x80\\x81'"]);
     let fixed = ["--input=json", "--topic=u", "--key=k", "--partition=0", "--timestamp=5"];
-    assert_eq!(printed(&send(&broker, &fixed, input.as_bytes()).await), "");
+    assert_eq!(printed(&send(&broker, &fixed, input.as_bytes()).await), too_old("u", "1970-01-01T00:00:00Z"));
     assert_eq!(log(&broker, "u", 0)[1..], ["1 ['a'='x' '\\xff'=-] 'k' -", "2 [] 'k' '\\x80\\x81'"]);
     let wrong = send(&broker, &["--input=json"], b"{\"topic\":\"u\",\"value\":\"good\"}\n{\"topic\":\"u\",\"vale\":\"x\"}\n").await;
     assert_eq!(printed(&wrong), "! kafka-console-producer: line 2: unknown field 'vale'; did you mean 'value'?\nexit code 1\n");

@@ -22,7 +22,7 @@ async fn records_go_by_file_and_by_flags() {
             "kafka-delete-records --topic t --before-offset 3",
             "kafka-get-offsets --topic t --time earliest",
             "kafka-delete-records --topic t:0 --before-offset 3 --yes --output json",
-            "kafka-delete-records --topic t --before-time 2100-01-01 --yes --quiet",
+            "kafka-delete-records --topic t --before-time now --yes --quiet",
             "kafka-get-offsets --topic t --time earliest",
         ],
     )
@@ -46,7 +46,7 @@ async fn records_go_by_file_and_by_flags() {
          [{\"topic\":\"t\",\"partition\":0,\"lowWatermark\":3,\"error\":null}]\n\
          ! TOPIC  PARTITION  FIRST-OFFSET  NEW-FIRST-OFFSET  DELETED-RECORDS\n\
          ! t              0             1                 3                2\n\
-         $ kafka-delete-records --topic t --before-time 2100-01-01 --yes --quiet\n\
+         $ kafka-delete-records --topic t --before-time now --yes --quiet\n\
          Executing records delete operation\n\
          Records delete operation completed:\n\
          partition: t-0\tlow_watermark: 4\n\

@@ -81,6 +81,7 @@ async fn what_does_not_exist_is_said_and_the_rest_is_shown() {
          ! Try 'kafka-get-offsets --help' for the options.\n\
          exit code 1\n\
          $ kafka-get-offsets --topic orders --time 1769848200\n\
-         ! kafka-get-offsets: 1769848200 milliseconds since 1970 are 1970-01-21T11:37:28Z; if these are seconds, add 000\n"
+         ! kafka-get-offsets: 1769848200 looks like seconds, but a number counts milliseconds since 1970; did you mean 1769848200000 \
+         (2026-01-31T08:30:00Z)?\n"
     );
 }

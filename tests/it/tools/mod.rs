@@ -15,6 +15,7 @@ mod console_consumer;
 mod console_producer;
 mod console_share_consumer;
 mod consumer_groups;
+mod copying;
 mod delegation_tokens;
 mod delete_records;
 mod dry_run;
@@ -23,8 +24,10 @@ mod features;
 mod generated;
 mod get_offsets;
 mod groups;
+mod guesses;
 mod leader_election;
 mod log_dirs;
+mod looking;
 mod lost_brokers;
 mod metadata_quorum;
 mod metadata_shell;
@@ -145,6 +148,27 @@ async fn session(broker: &Broker, lines: &[&str]) -> String {
     }
     let ids = regex::Regex::new("(TopicId: |id |\"topicId\":\")[A-Za-z0-9_-]{22}").expect("a pattern");
     ids.replace_all(&transcripts, "${1}ID").into_owned()
+}
+
+/// A call with the broker's address. Its words have `|` between them, so that they may contain blanks.
+fn at(broker: &Broker, words: &str) -> Call {
+    let mut words = words.split('|');
+    let call = call(&format!("{} --bootstrap-server {}", words.next().expect("a command"), broker.address));
+    words.fold(call, Call::argument)
+}
+
+/// Runs a call that must succeed, and returns its standard output.
+async fn done(mut call: Call) -> String {
+    let output = call.output().await;
+    assert!(output.status.success(), "{}: {output:?}", call.line);
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Runs a call that must fail with these words.
+async fn refused(mut call: Call, words: &str) {
+    let output = call.output().await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && said.contains(words) && said.len() < 1000, "{}: not '{words}': {said:.1000}", call.line);
 }
 
 /// Writes these lines to a topic.

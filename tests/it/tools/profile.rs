@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use super::call;
+use super::{Call, call, done, refused};
 use crate::broker::Broker;
 
 /// A call in which the user's folder for configurations is `home`; its transcript, without the program's address and folder.
@@ -88,4 +88,99 @@ async fn what_a_profile_forbids_no_tool_does() {
     }
     assert_eq!(run(home, &broker, "kafka-topics --create --topic u --profile careful --yes").await, "Created topic u.\n");
     assert_eq!(run(home, &broker, "kafka-topics --list --profile prod").await, "t\nu\n");
+}
+
+fn at_home(home: &Path, line: &str) -> Call {
+    call(line).variable("XDG_CONFIG_HOME", &home.to_string_lossy())
+}
+
+#[tokio::test]
+async fn the_command_line_wins_and_a_login_stays_at_its_address() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (home, prod, test) = (home.path(), Broker::start(), Broker::start());
+    prod.connect().create_topic("of-prod", 1);
+    test.connect().create_topic("of-test", 1);
+    let (at_prod, at_test) = (prod.address.to_string(), test.address.to_string());
+    done(at_home(home, &format!("ottla profile create test --bootstrap-server {at_test}"))).await;
+    let exported = |line: &str| at_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &at_prod);
+    for line in [
+        "kafka-topics --describe --topic of-test",
+        "kafka-get-offsets --topic of-test",
+        "kafka-console-consumer --topic of-test --exit-at-end",
+        "kafka-console-producer --topic of-test",
+        "kafka-replica-verification --topics-include of-test --exit-at-end",
+        "kafka-streams-application-reset --application-id a --input-topics of-test --dry-run",
+    ] {
+        done(exported(&format!("{line} --profile test")).input(b"a\n")).await;
+        refused(exported(line).variable("KAFKA_PROFILE", "test"), "unset one of them").await;
+    }
+    assert_eq!(done(exported("kafka-topics --list")).await, "of-prod\n");
+    for line in ["ottla profile use test", "ottla profile list"] {
+        let said = exported(line).transcript().await;
+        assert!(said.contains(&format!("KAFKA_BOOTSTRAP_SERVERS={at_prod} overrides profile 'test'")), "{said}");
+    }
+
+    let login = "--command-property security.protocol=SASL_PLAINTEXT --command-property sasl.mechanism=PLAIN \
+                 --command-property sasl.username=u --command-property sasl.password=p";
+    done(at_home(home, &format!("ottla profile create secured --bootstrap-server {at_prod} {login}"))).await;
+    let file = home.join("client.properties");
+    std::fs::write(&file, format!("bootstrap.servers={at_test}\n")).expect("a file");
+    let (by_flag, by_file) = (format!("--bootstrap-server {at_test}"), format!("--command-config {}", file.display()));
+    for address in [&by_flag, &by_file, &format!("--bootstrap-controller {at_test}")] {
+        refused(at_home(home, &format!("kafka-cluster cluster-id --profile secured {address}")), "the login of profile 'secured' is for")
+            .await;
+    }
+    for address in [by_flag, by_file] {
+        // This broker knows no logins, so the call works only without one.
+        assert_eq!(
+            done(at_home(home, &format!("kafka-topics --list --exclude-internal {address}")).variable("KAFKA_PROFILE", "secured")).await,
+            "of-test\n"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_guard_holds_however_the_address_is_given() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (home, prod, test) = (home.path(), Broker::start(), Broker::start());
+    prod.connect().create_topic("t", 1);
+    // The profile reaches the cluster through a port that the cluster does not know.
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (front, behind) = (listener.local_addr().expect("an address"), prod.address);
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut broker = tokio::net::TcpStream::connect(behind).await.expect("a broker");
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut broker).await });
+        }
+    });
+    done(at_home(home, &format!("ottla profile create prod --bootstrap-server {front} --read-only"))).await;
+    done(at_home(home, &format!("ottla profile create test --bootstrap-server {}", test.address))).await;
+    let file = home.join("client.properties");
+    for address in [front.to_string(), format!("PLAINTEXT://LOCALHOST:{}", front.port()), behind.to_string()] {
+        std::fs::write(&file, format!("bootstrap.servers={address}\n")).expect("a file");
+        for line in [
+            "kafka-topics --delete --topic t",
+            "kafka-console-producer --topic new",
+            "kafka-console-consumer --topic t --group g --exit-at-end",
+        ] {
+            let by_flag = || at_home(home, &format!("{line} --bootstrap-server {address}"));
+            for call in [
+                by_flag(),
+                by_flag().argument("--profile=test"),
+                by_flag().variable("KAFKA_PROFILE", "test"),
+                at_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &address),
+                at_home(home, &format!("{line} --command-config {}", file.display())),
+            ] {
+                refused(call.input(b"a\n"), "profile 'prod' is read-only").await;
+            }
+        }
+        let as_kafka = at_home(home, &format!("kafka-topics --delete --topic t --bootstrap-server {address}"));
+        refused(as_kafka.variable("KAFKA_CLI_COMPAT", "4.3"), "profile 'prod' is read-only").await;
+    }
+    assert_eq!(done(at_home(home, "kafka-topics --list --profile prod")).await, "t\n");
+    let create = || at_home(home, &format!("kafka-topics --create --topic u --bootstrap-server {behind}"));
+    refused(create().variable("KAFKA_PROFILE", "test"), "profile 'prod' is read-only").await;
+    done(create()).await;
+    let elsewhere = format!("kafka-topics --create --topic u --bootstrap-server {}", test.address);
+    done(at_home(home, &elsewhere).variable("KAFKA_PROFILE", "prod")).await;
 }

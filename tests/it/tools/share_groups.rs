@@ -14,7 +14,7 @@ async fn groups_are_described_reset_and_deleted() {
     let shown = session(
         &broker,
         &[
-            "kafka-console-share-consumer --topic t --group workers --max-messages 3 --quiet",
+            "kafka-console-share-consumer --topic t --group workers --max-messages 3 --command-property max.poll.records=3 --quiet",
             "kafka-share-groups --list --state",
             "kafka-share-groups --list --state stable",
             "kafka-share-groups --describe --group workers --output json",
@@ -35,7 +35,7 @@ async fn groups_are_described_reset_and_deleted() {
     .await;
     assert_eq!(
         shown,
-        "$ kafka-console-share-consumer --topic t --group workers --max-messages 3 --quiet\n\
+        "$ kafka-console-share-consumer --topic t --group workers --max-messages 3 --command-property max.poll.records=3 --quiet\n\
          a\nb\nc\n\
          $ kafka-share-groups --list --state\n\
          GROUP           STATE\n\

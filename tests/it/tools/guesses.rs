@@ -1,0 +1,164 @@
+//! What deletes or moves never guesses: times, names and files, in every tool that takes them.
+
+use std::path::Path;
+
+use super::{at, done, produce, refused};
+use crate::broker::Broker;
+
+/// Every call that deletes or moves by a time, which follows it.
+const BY_TIME: [&str; 5] = [
+    "kafka-delete-records --topic t --yes|--before-time",
+    "kafka-consumer-groups --group g --topic t --reset-offsets --execute|--to-datetime",
+    "kafka-share-groups --group s --topic t --reset-offsets --execute|--to-datetime",
+    "kafka-streams-groups --group g --input-topic t --reset-offsets --execute|--to-datetime",
+    "kafka-streams-application-reset --application-id g --input-topics t|--to-datetime",
+];
+
+/// Every other call that takes a time.
+const WITH_TIME: [&str; 3] = [
+    "kafka-console-consumer --topic t --exit-at-end|--from",
+    "kafka-console-consumer --topic t --exit-at-end|--to",
+    "kafka-console-producer --topic t|--timestamp",
+];
+
+/// Every call that takes a file of offsets for group `g`.
+const BY_OFFSETS: [&str; 3] = [
+    "kafka-consumer-groups --group g --reset-offsets --execute|--from-file",
+    "kafka-streams-groups --group g --reset-offsets --execute|--from-file",
+    "kafka-streams-application-reset --application-id g --input-topics t|--from-file",
+];
+
+fn file(dir: &Path, text: &str) -> String {
+    let path = dir.join("file");
+    std::fs::write(&path, text).expect("room");
+    path.display().to_string()
+}
+
+#[tokio::test]
+async fn a_time_that_could_mean_something_else_is_refused() {
+    let broker = Broker::start();
+    for age in ["-3h", "-1h", "-1m"] {
+        done(at(&broker, &format!("kafka-console-producer --topic t --timestamp={age}")).input(age.as_bytes())).await;
+    }
+    for line in BY_TIME.iter().chain(&WITH_TIME) {
+        for (time, meant) in [
+            ("-2h ago", "did you mean -2h"),
+            ("--2h", "did you mean -2h"),
+            ("+2h", "did you mean -2h"),
+            ("1769848200", "looks like seconds"),
+            ("1769848200000000", "looks like microseconds"),
+            ("1769848200000000000", "looks like nanoseconds"),
+            ("20260131083000", "did you mean 2026-01-31T08:30:00?"),
+            ("202601310830", "did you mean 2026-01-31T08:30:00?"),
+        ] {
+            refused(at(&broker, &format!("{line}|{time}")), meant).await;
+        }
+    }
+    for line in BY_TIME {
+        refused(at(&broker, &format!("{line}|2200-01-01T00:00:00.000")), "is in the future").await;
+        refused(at(&broker, &format!("{line}|-1d|12h")), "put a value with blanks in quotes").await;
+    }
+    for line in [BY_TIME[1], BY_TIME[3], BY_TIME[4]] {
+        for length in ["-90m", "-PT1H", "PT-1H", "-90m ago"] {
+            let line = line.replace("--to-datetime", "--by-duration");
+            refused(at(&broker, &format!("{line}|{length}")), "duration").await;
+        }
+    }
+    for line in ["kafka-topics --alter --topic t|--config", "kafka-configs --alter --topic t|--add-config"] {
+        refused(at(&broker, &format!("{line}|retention.ms=500us")), "not a whole number").await;
+        refused(at(&broker, &format!("{line}|retention.ms=1ms ago")), "negative duration").await;
+    }
+    refused(at(&broker, "kafka-topics --alter --topic t --config retention.ms=1,000h"), "can mean 1000h or 1.000h").await;
+    refused(at(&broker, "kafka-configs --alter --topic t --add-config retention.ms=7d,retention.ms=1"), "two values").await;
+    refused(at(&broker, "kafka-delete-records --topic t --yes --before-offset -1"), "use --all").await;
+
+    let reset = "kafka-consumer-groups --group g --topic t --reset-offsets --dry-run --export|--by-duration|90m ago";
+    assert_eq!(done(at(&broker, reset)).await, "t,0,1\n\n");
+    done(at(&broker, &format!("{}|1969-12-31T23:59:59.999", BY_TIME[0]))).await;
+    done(at(&broker, &format!("{}|2h ago", BY_TIME[0]))).await;
+    let read = at(&broker, "kafka-console-consumer --topic t --exit-at-end --from 2001-01-01T13:58").transcript().await;
+    assert!(read.contains("\n-1h\n-1m\n! kafka-console-consumer: reading from 2001-01-01T13:58:00Z, local time "), "{read}");
+    assert!(!read.contains("-3h"), "{read}");
+}
+
+#[tokio::test]
+async fn a_name_is_never_a_pattern_for_a_change() {
+    let broker = Broker::start();
+    broker.connect().create_topic("pay-v1", 1);
+    for line in ["kafka-topics --delete", "kafka-topics --alter --partitions 2", "kafka-reassign-partitions --execute --yes --to-brokers 1"]
+    {
+        for name in ["pay.v1", "pay.v1,other", "pay.v1,tmp-.*", "\"pay.v1\""] {
+            refused(at(&broker, &format!("{line} --topic {name}")), "does not exist").await;
+        }
+    }
+    done(at(&broker, "kafka-topics --delete --if-exists --topic pay.v1")).await;
+    refused(at(&broker, "kafka-topics --delete --topic pay-v1 old"), "in quotes").await;
+    assert_eq!(done(at(&broker, "kafka-topics --list")).await, "pay-v1\n");
+    done(at(&broker, "kafka-topics --delete --topic pay.*")).await;
+    assert_eq!(done(at(&broker, "kafka-topics --list")).await, "\n");
+
+    produce(&broker, "shop-v2-counts-changelog", "a\n").await;
+    done(at(&broker, "kafka-consumer-groups --group shop-v2 --topic shop-v2-counts-changelog --reset-offsets --to-latest --execute")).await;
+    refused(at(&broker, "kafka-streams-application-reset --application-id shop --yes"), "may belong to application 'shop-v2'").await;
+}
+
+#[tokio::test]
+async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    broker.connect().create_topic("t", 2);
+    done(at(&broker, "kafka-console-producer --topic t --partition 0").input(b"a\nb\nc\n")).await;
+    let with = |line: &str, text: &str| at(&broker, &format!("{line}|{}", file(dir.path(), text)));
+    for line in BY_OFFSETS {
+        for (text, reason) in [
+            ("t,0,1,500\nt,1,20\n", "the file begins with 4 columns, and this row has 3"),
+            ("t,1,20\nt,0,1,500\n", "the file begins with 3 columns, and this row has 4"),
+            ("topic,partition,offset,note\nt,0,1,500,\n", "the file begins with 4 columns, and this row has 5"),
+            ("t,0,1\nt,0,2\n", "a second offset for t-0"),
+            ("t,0,-1\n", "'-1' is not an offset"),
+            ("g,t,0,1\nG,t,1,0\n", "did you mean 'g'?"),
+            ("topic,partition,current-offset,log-end-offset\nt,0,1,3\n", "several columns could be the offset"),
+            (&"x".repeat(100_000), "xx…"),
+        ] {
+            refused(with(line, text), reason).await;
+        }
+    }
+    refused(with("kafka-consumer-groups --group g --topic t:1 --reset-offsets --execute|--from-file", "t,0,1\n"), "does not name").await;
+    let both = "kafka-consumer-groups --group g --group h --reset-offsets --execute|--from-file";
+    refused(with(both, "g,t,0,1\nh,t,7,1\n"), "has no partition 7").await;
+    assert_eq!(done(at(&broker, "kafka-consumer-groups --list")).await.trim(), "");
+
+    let export = "kafka-consumer-groups --group g --reset-offsets --dry-run --export|--from-file";
+    assert_eq!(done(with(export, "Offset;Note;Partition;Topic\n2;;0;t\n")).await, "t,0,2\n\n");
+    let said = with(export, "g,t,0,1\nh,t,0,2\nh,t,1,0\n").transcript().await;
+    assert!(
+        said.ends_with("\nt,0,1\n\n! kafka-consumer-groups: 2 rows of the file are for other groups, such as 'h', and not used\n"),
+        "{said}"
+    );
+}
+
+#[tokio::test]
+async fn every_json_file_is_read_by_the_same_rules() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    produce(&broker, "orders", "a\n").await;
+    let with = |line: &str, text: &str| at(&broker, &format!("{line}|{}", file(dir.path(), text)));
+    let partitions = r#"{"Partitions":[{"TOPIC":"orders","partition":"0","offset":0,"replicas":[1]}]}"#;
+    for (line, text) in [
+        ("kafka-delete-records|--offset-json-file", partitions),
+        ("kafka-leader-election --election-type preferred|--path-to-json-file", partitions),
+        ("kafka-reassign-partitions --verify|--reassignment-json-file", partitions),
+        ("kafka-reassign-partitions --generate --broker-list 1|--topics-to-move-json-file", r#"{"topics":[{"TOPIC":"orders"}]}"#),
+    ] {
+        done(with(line, text)).await;
+        for (text, reason) in [
+            (text.replace("\"TOPIC\"", "\"TOPIC\":\"other\",\"TOPIC\""), "'TOPIC' is there twice"),
+            (text.replace("\"TOPIC\"", "\"topic\":\"other\",\"TOPIC\""), "'TOPIC' is there twice"),
+            (text.replace("TOPIC", "topik"), "did you mean 'topic'?"),
+            (text.replace("orders", "oders"), "did you mean 'orders'?"),
+            (text.replace("orders", "my orders"), "\"my orders\" cannot be the name of a topic"),
+            (format!("// plan\n{text}"), "remove the comment"),
+            (format!("```json\n{text}\n```"), "remove the lines with ```"),
+        ] {
+            refused(with(line, &text), reason).await;
+        }
+    }
+}
