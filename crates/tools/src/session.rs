@@ -161,9 +161,14 @@ impl Session {
 
     /// Writes the client's log messages to standard error if `KAFKA_LOG` selects some, for example
     /// with `debug`.
-    pub(crate) fn log_to_stderr(&self) {
+    pub(crate) fn log_to_stderr(&mut self) {
         let Some(filter) = self.variable("KAFKA_LOG").filter(|filter| !filter.is_empty()) else { return };
-        let Ok(filter) = tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(filter)) else { return };
+        let parse =
+            |filter: String| tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(&filter)).map_err(|it| it.to_string());
+        let filter = match loggers::checked_filter(filter).and_then(parse) {
+            Ok(filter) => filter,
+            Err(problem) => return self.warn(format_args!("KAFKA_LOG has no effect: {problem}")),
+        };
         let logging = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(self.terminals.stderr);
         // A test process may call this twice. The second subscriber is refused, and the first
         // continues. Errors while writing are ignored, because reporting them on standard error

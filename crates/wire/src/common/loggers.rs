@@ -105,6 +105,33 @@ pub fn with_module_paths(filter: &str) -> String {
     directives.collect::<Vec<_>>().join(",")
 }
 
+/// Returns a filter such as `WARN,ottla::broker=debug` with log4j's levels replaced by those of
+/// `tracing`, or what is wrong with it. Unchecked, a misspelt level would count as a logger's name,
+/// and turn all other loggers off.
+#[doc(hidden)]
+pub fn checked_filter(filter: &str) -> Result<String, String> {
+    let level = |word: &str| {
+        let level = word.trim().to_ascii_lowercase();
+        match level.as_str() {
+            "off" | "error" | "warn" | "info" | "debug" | "trace" | "0" | "1" | "2" | "3" | "4" | "5" => Ok(level),
+            "fatal" => Ok("error".to_owned()),
+            "warning" => Ok("warn".to_owned()),
+            "all" => Ok("trace".to_owned()),
+            _ => Err(format!("{word:?} is not a log level; the levels are off, error, warn, info, debug and trace")),
+        }
+    };
+    let directive = |text: &str| match text.rsplit_once('=') {
+        Some((name, word)) => Ok(format!("{}={}", name.trim(), level(word)?)),
+        // A logger without a level writes everything.
+        None if text.contains("::") || text == "ottla" || text.starts_with("ottla_") || text == "kafka.authorizer.logger" => {
+            Ok(text.to_owned())
+        }
+        None => level(text),
+    };
+    let directives: Result<Vec<String>, String> = filter.split(',').map(str::trim).filter(|text| !text.is_empty()).map(directive).collect();
+    Ok(directives?.join(","))
+}
+
 /// Formats an event as a readable line: time, level, logger and message.
 pub struct Line;
 

@@ -24,7 +24,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
 use super::load_bar::LogLines;
-use crate::common::loggers::{Line, logger_name, module_path};
+use crate::common::loggers::{Line, checked_filter, logger_name, module_path};
 
 /// The logger that contains all others.
 pub(crate) const ROOT: &str = "root";
@@ -204,13 +204,12 @@ impl<S: Subscriber> Layer<S> for Seeing {
 }
 
 /// Begins to write the log to standard error, with the levels of `KAFKA_LOG`. A second call in the
-/// same process, as in tests, has no effect.
-pub(crate) fn start(format: LogFormat) {
+/// same process, as in tests, has no effect. Returns what is wrong with the variable, if anything is.
+pub(crate) fn start(format: LogFormat) -> Result<(), String> {
     let text = std::env::var("KAFKA_LOG").unwrap_or_default();
-    let wanted = if text.trim().is_empty() { Ok(Targets::new().with_default(LevelFilter::INFO)) } else { text.parse::<Targets>() };
-    let (targets, complaint) = match wanted {
-        Ok(targets) => (targets, None),
-        Err(error) => (Targets::new().with_default(LevelFilter::INFO), Some(error)),
+    let targets = match checked_filter(&text).map_err(|problem| format!("KAFKA_LOG: {problem}"))?.as_str() {
+        "" => Targets::new().with_default(LevelFilter::INFO),
+        filter => filter.parse().map_err(|error| format!("KAFKA_LOG={text}: {error}; an example is warn,ottla::broker=debug"))?,
     };
     let root = targets.default_level().map_or("OFF", level_name);
     {
@@ -231,9 +230,7 @@ pub(crate) fn start(format: LogFormat) {
         LogFormat::Json => (None, Some(json::Lines)),
     };
     let _ = tracing_subscriber::registry().with(filter).with(plain).with(objects).with(Seeing).try_init();
-    if let Some(error) = complaint {
-        warn!("KAFKA_LOG={text} is not understood ({error}); the level is INFO");
-    }
+    Ok(())
 }
 
 #[cfg(test)]

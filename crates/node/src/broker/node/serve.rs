@@ -4,7 +4,7 @@
 //! a second one that says how to connect. Everything else goes to standard error. If the node cannot
 //! start, it prints the reason there in one line and exits with code 1.
 
-mod advice;
+pub(super) mod advice;
 mod command_line;
 mod environment;
 mod nodes;
@@ -46,8 +46,8 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text });
-    match run(options) {
+    let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text });
+    match logging.map_err(anyhow::Error::msg).and_then(|()| run(options)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "ottla serve: {}", one_line(&error));
