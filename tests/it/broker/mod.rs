@@ -16,6 +16,7 @@ pub(crate) mod metrics;
 mod quotas;
 mod refusals;
 mod restart;
+mod settings;
 mod sole_node;
 mod start;
 pub(crate) mod transactions;

@@ -30,8 +30,8 @@ fn a_sole_node_starts_without_the_keys_of_its_controllers_listener() {
 
 #[test]
 fn the_log_warns_of_security_that_was_meant_and_is_not_there() {
-    let node = Secured::start("listener.name.SSL.ssl.client.auth=required");
-    node.logged("settings with listener.name.SSL. have no effect");
+    let node = Secured::start("listener.name.SSL.ssl.keystore.type=PEM");
+    node.logged("listener.name.SSL.ssl.keystore.type has no effect");
     node.write("other-certificates", "");
     let mut open = command(&["server.properties", "--data", "other", "--listen", "127.0.0.1:0", "--until-stdin-ends"]);
     let output =

@@ -286,7 +286,7 @@ impl ClientConfigBuilder {
                 }
             }
         }
-        let references = providers::resolve(&mut merged)?;
+        let references = providers::resolve(&mut merged, is_known)?;
         ClientConfig::from_merged(self.kind, self.of_share_group, merged, references)
     }
 }

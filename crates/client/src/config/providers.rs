@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use super::{ConfigError, Source};
 use crate::common::config_providers::{self, ProviderError};
 
-/// Replaces the references in all values. Returns those behind which certificates may be renewed.
-pub(super) fn resolve(values: &mut BTreeMap<String, (String, Source)>) -> Result<BTreeMap<String, String>, ConfigError> {
+/// Replaces the references in all values, and returns those behind which certificates may be renewed.
+/// One that stays in a key that `matters` is an error.
+pub(super) fn resolve(values: &mut BTreeMap<String, (String, Source)>, matters: fn(&str) -> bool) -> Result<BTreeMap<String, String>, ConfigError> {
     if !values.contains_key("config.providers") {
         return Ok(BTreeMap::new());
     }
     let mut texts = values.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
     let references = config_providers::renewable(&texts);
-    config_providers::resolve(&mut texts).map_err(|error| match error {
+    config_providers::resolve_strictly(&mut texts, matters).map_err(|error| match error {
         ProviderError::NoClass { key } => ConfigError::Missing { key },
         ProviderError::Invalid { key, value, reason } => ConfigError::Invalid { key, value, reason },
         ProviderError::Failed { ref key, .. } => ConfigError::rule(key, error.to_string()),
@@ -29,7 +30,7 @@ mod tests {
     use super::super::{ClientConfig, ClientKind};
 
     #[test]
-    fn a_file_provider_answers_and_an_unknown_key_stays() {
+    fn a_file_provider_answers() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("secrets.properties");
         std::fs::write(&file, "id=alice\n").expect("written");
@@ -37,10 +38,10 @@ mod tests {
             .flag("bootstrap.servers", "a:1")
             .property("config.providers", "f")
             .property("config.providers.f.class", "org.apache.kafka.common.config.provider.FileConfigProvider")
-            .property("client.id", format!("x-${{f:{0}:id}}-${{f:{0}:none}}", file.display()))
+            .property("client.id", format!("x-${{f:{}:id}}", file.display()))
             .build()
             .expect("valid");
-        assert_eq!(config.string("client.id"), Some(format!("x-alice-${{f:{}:none}}", file.display()).as_str()));
+        assert_eq!(config.string("client.id"), Some("x-alice"));
         assert!(config.warnings().is_empty());
     }
 

@@ -32,8 +32,13 @@ impl NodeConfig {
     pub(super) fn read(session: &mut Session, path: &Path) -> anyhow::Result<NodeConfig> {
         let name = || path.display().to_string();
         let mut file = properties::read(&std::fs::read(path).with_context(name)?).with_context(name)?;
-        let unresolved = config_providers::resolve(&mut file.properties).map_err(|error| Failure::new(error.to_string()))?;
-        for warning in file.warnings.iter().chain(&unresolved) {
+        let mut doubts = config_providers::resolve(&mut file.properties).map_err(|error| Failure::new(error.to_string()))?;
+        match config::directory_names::check(&file.properties) {
+            Ok(warnings) => doubts.extend(warnings),
+            Err(error) if session.compat() => doubts.push(error.to_string()),
+            Err(error) => return Err(Failure::new(error.to_string()).into()),
+        }
+        for warning in file.warnings.iter().chain(&doubts) {
             session.warn(format_args!("{}: {warning}", path.display()));
         }
         Ok(NodeConfig::from_properties(&file.properties)?)

@@ -2,8 +2,9 @@
 //! variable, a key in a properties file, or a file in a directory. Nodes, clients and
 //! `kafka-storage` resolve them in the same way.
 //!
-//! Invariant: without `config.providers` no value changes. As in Kafka, a reference that no
-//! provider can resolve stays as it is. Source: KIP-297, KIP-421,
+//! Invariant: without `config.providers` no value changes. Differs: Kafka keeps a reference that no
+//! provider can resolve, so its text becomes, for example, a password. [`resolve_strictly`] refuses
+//! it. Source: KIP-297, KIP-421,
 //! `AbstractConfig.resolveConfigVariables`, `ConfigTransformer`, `EnvVarConfigProvider`,
 //! `FileConfigProvider`, `DirectoryConfigProvider`, `AllowedPaths`.
 
@@ -44,9 +45,22 @@ type Providers = BTreeMap<String, Provider>;
 /// Replaces the references in all values. Returns a message for each reference that stays
 /// unresolved.
 pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<Vec<String>, ProviderError> {
+    resolve_strictly(values, |_| false)
+}
+
+/// As [`resolve`], but fails if a reference stays in a key that `matters`. So it does for `${NAME}`,
+/// which a shell or a template should have replaced. What a provider returns is not looked at, so a
+/// value that really has such a text can come from one.
+#[doc(hidden)]
+pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(&str) -> bool) -> Result<Vec<String>, ProviderError> {
     let providers = providers(values)?;
     let mut kept = Vec::new();
     for (key, value) in values.iter_mut().filter(|(key, _)| !key.starts_with("config.providers")) {
+        // In the rules for principals, `${name}` is a group of a regular expression.
+        if let Some(text) = placeholder(value).filter(|_| matters(key) && !key.ends_with(".rules")) {
+            let reason = format!("{text} has not been replaced: write the value, or ${{env:NAME}} with config.providers");
+            return Err(ProviderError::Failed { key: key.clone(), reason });
+        }
         let mut resolved = String::new();
         let mut rest = value.as_str();
         while let Some(reference) = Reference::find(rest) {
@@ -63,6 +77,9 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<Vec<String>, Pro
                         true => format!("the provider '{}' has no such value", reference.provider),
                         false => format!("config.providers names no provider '{}'", reference.provider),
                     };
+                    if matters(key) {
+                        return Err(ProviderError::Failed { key: key.clone(), reason: format!("{text} cannot be resolved: {reason}") });
+                    }
                     kept.push(format!("{key} keeps the text {text}: {reason}"));
                     resolved.push_str(text);
                 }
@@ -73,6 +90,15 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<Vec<String>, Pro
         *value = resolved;
     }
     Ok(kept)
+}
+
+/// Returns the first `${NAME}` in `text`.
+fn placeholder(text: &str) -> Option<&str> {
+    text.match_indices("${").find_map(|(start, _)| {
+        let rest = &text[start + 2..];
+        let length = rest.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?;
+        (length > 0 && rest[length..].starts_with('}')).then(|| &text[start..start + length + 3])
+    })
 }
 
 fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderError> {

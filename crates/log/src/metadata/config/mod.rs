@@ -11,6 +11,10 @@
 
 mod broker;
 mod client_metrics;
+#[doc(hidden)]
+pub mod container;
+#[doc(hidden)]
+pub mod directory_names;
 pub mod documentation;
 mod effect;
 mod group;

@@ -4,7 +4,7 @@
 //!
 //! Source: Kafka's `KafkaDockerWrapper`.
 
-use super::broker;
+use super::{broker, dynamic_broker, synonyms};
 
 /// Variables with the same prefix that set no property: those of Apache's scripts, then our own.
 const OTHERS: [&str; 24] = [
@@ -34,6 +34,21 @@ const OTHERS: [&str; 24] = [
     "KAFKA_ORACLE",
 ];
 
+/// The SASL mechanisms, as they are written in the name of a property.
+const MECHANISMS: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
+
+/// The properties that a listener reads, although Kafka does not define them for a broker. Most
+/// are librdkafka's.
+const BEYOND_KAFKA: [&str; 7] = [
+    "sasl.oauthbearer.header.urlencode",
+    "ssl.ca.location",
+    "ssl.ca.pem",
+    "ssl.certificate.location",
+    "ssl.certificate.pem",
+    "ssl.key.location",
+    "ssl.key.pem",
+];
+
 /// The variables for the cluster id, which is not a property. The first that is set counts.
 pub const CLUSTER_ID: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
@@ -58,10 +73,16 @@ pub fn property_from_file(variable: &str) -> Option<String> {
 
 /// Returns whether this is a property of a node or of one of its listeners.
 pub fn is_known(property: &str) -> bool {
-    let of_listener = property.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map(|(_, name)| name);
-    let name = of_listener.unwrap_or(property);
-    // `listener.name.client.scram-sha-256.sasl.jaas.config`
-    broker().get(name).is_some() || of_listener.is_some_and(|name| name.contains(".sasl."))
+    let name = without_prefixes(property);
+    broker().get(name).or_else(|| dynamic_broker().get(name)).is_some() || BEYOND_KAFKA.contains(&name)
+}
+
+/// Returns `sasl.jaas.config` for `listener.name.client.scram-sha-256.sasl.jaas.config`.
+#[doc(hidden)]
+pub fn without_prefixes(property: &str) -> &str {
+    let Some(name) = synonyms::without_listener_prefix(property) else { return property };
+    let is_of_mechanism = |rest: &str| rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
+    name.split_once('.').filter(|(mechanism, rest)| MECHANISMS.contains(mechanism) && is_of_mechanism(rest)).map_or(name, |(_, rest)| rest)
 }
 
 #[cfg(test)]

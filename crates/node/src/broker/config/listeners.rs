@@ -132,15 +132,6 @@ pub(crate) fn connections_max_idle(config: &BrokerConfig) -> Duration {
     Duration::from_millis(u64::try_from(config.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000))
 }
 
-/// Returns a warning for each `listener.name.X.` whose X is not a listener, because the listener that
-/// was meant is less secured without those settings.
-pub(super) fn unknown_prefixes(config: &BrokerConfig) -> BTreeSet<String> {
-    let known: Vec<String> = config.protocols.keys().map(|name| name.to_lowercase()).collect();
-    let named = config.originals.keys().filter_map(|key| key.strip_prefix("listener.name.")?.split('.').next());
-    let warning = |name| format!("settings with listener.name.{name}. have no effect: the name must be one of {}", known.join(", "));
-    named.filter(|name| !known.iter().any(|known| known == name)).map(warning).collect()
-}
-
 /// Checks that the roles and the listeners of a node fit together.
 ///
 /// Differs: if the properties do not set `process.roles`, the node is a quorum of its own that no

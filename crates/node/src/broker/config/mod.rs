@@ -12,8 +12,10 @@ pub(crate) mod endpoint;
 mod group_bounds;
 mod listeners;
 mod log_config;
+mod prefixes;
 mod references;
 mod schema;
+mod structured;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,10 +27,11 @@ pub(crate) use dynamic::{Reconfigurable, is_reconfigurable};
 pub use endpoint::{Endpoint, SecurityProtocol};
 pub(crate) use listeners::connections_max_idle;
 pub use schema::NodeConfigSchema;
+pub(crate) use structured::connection_overrides;
 
 use crate::broker::access::settings as access_settings;
 use crate::common::config_providers;
-use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, synonyms};
+use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, synonyms, variables};
 use crate::security::acl::Authorizer;
 use crate::security::settings::{BEYOND_KAFKA, Settings};
 use crate::storage::config::LogConfig;
@@ -54,7 +57,7 @@ pub enum ProcessRole {
 }
 
 /// A cluster of one node sets these configs to 1, because it has no brokers for more replicas.
-const ONE_REPLICA: [&str; 5] = [
+pub(crate) const ONE_REPLICA: [&str; 5] = [
     "offsets.topic.replication.factor",
     "share.coordinator.state.topic.min.isr",
     "share.coordinator.state.topic.replication.factor",
@@ -186,7 +189,10 @@ impl BrokerConfig {
     /// Kafka's example file.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<BrokerConfig, ConfigError> {
         let mut originals = properties.clone();
-        let unresolved = config_providers::resolve(&mut originals).map_err(|error| ConfigError::Config(error.to_string()))?;
+        // The start checks the names of directories, because it accepts those that exist.
+        let matters = |name: &str| is_known(name) && !directory_names::CONFIGS.contains(&name);
+        let unresolved =
+            config_providers::resolve_strictly(&mut originals, matters).map_err(|error| ConfigError::Config(error.to_string()))?;
         // The id is checked before it is copied to the other name, so that an error contains the
         // name from the properties.
         if let (Some(definition), Some(id)) = (config::broker().get("node.id"), originals.get("node.id")) {
@@ -215,7 +221,10 @@ impl BrokerConfig {
         if !unresolved.is_empty() {
             config.warnings.push(unresolved.join("; "));
         }
-        config.warnings.extend(listeners::unknown_prefixes(&config));
+        // A dynamic config may belong to a listener that a later change adds, and one that is stored
+        // must not keep all others from being applied. So only the properties are checked for these.
+        config.warnings.extend(prefixes::check(&config)?);
+        structured::check_properties(&config)?;
         parse_trust(&config.originals)?;
         // Only the properties are checked for this, because Kafka accepts any lags in a change at
         // runtime.
@@ -582,6 +591,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, DEATH_WATCH_ENABLE].contains(&name)
+        || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()
         || BEYOND_KAFKA.iter().map(|(known, _)| *known).chain([FIRST_MESSAGE_TIMEOUT]).any(|known| known == without_prefixes(name))
@@ -616,6 +626,10 @@ fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
     let without_effect: Vec<String> = without_effect.collect();
     if !without_effect.is_empty() {
         warnings.push(format!("these settings have no effect: {}", without_effect.join(", ")));
+    }
+    let selector = originals.get("replica.selector.class").map(|class| class.trim());
+    if let Some(class) = selector.filter(|class| !class.is_empty() && !class.ends_with(".RackAwareReplicaSelector")) {
+        warnings.push(format!("replica.selector.class={class} has no effect: ottla has only Kafka's RackAwareReplicaSelector"));
     }
     warnings.extend(access_settings::warnings(originals));
     warnings
@@ -755,7 +769,7 @@ mod tests {
 
     #[test]
     fn unknown_keys_are_warnings() {
-        let config = parse(&[("num.partitons", "3"), ("listener.name.ssl.ssl.keystore.type", "PEM")]).expect("valid");
+        let config = parse(&[("num.partitons", "3"), ("listener.name.plaintext.max.connections", "9")]).expect("valid");
         assert_eq!(config.warnings(), ["unknown configuration 'num.partitons' is ignored; did you mean 'num.partitions'?"]);
         let config = parse(&[("num.partitons", "3"), ("foo", "1"), ("log.preallocate", "true")]).expect("valid");
         let said = [

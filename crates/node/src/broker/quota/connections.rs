@@ -13,7 +13,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 
 use super::rate::{Rate, Windows};
-use crate::broker::config::BrokerConfig;
+use crate::broker::config::{BrokerConfig, connection_overrides};
 
 /// A rate that means "no limit".
 const UNLIMITED: i64 = i32::MAX as i64;
@@ -64,7 +64,7 @@ impl ConnectionLimits {
         ConnectionLimits {
             total: count(i64::from(config.max_connections)),
             per_ip: count(i64::from(config.max_connections_per_ip)),
-            per_ip_overrides: overrides(config.value("max.connections.per.ip.overrides").as_str().unwrap_or_default()),
+            per_ip_overrides: overrides(config),
             rate: rate(config.long("max.connection.creation.rate")),
             listeners,
             protected: (client_listeners > 1).then(|| config.inter_broker_listener_name.clone()),
@@ -84,13 +84,12 @@ impl ConnectionLimits {
     }
 }
 
-/// Parses `host:count,host:count`. The host may be an IPv6 address, which itself contains colons.
-fn overrides(text: &str) -> HashMap<IpAddr, usize> {
-    let pairs = text.split(',').filter_map(|pair| pair.trim().rsplit_once(':'));
-    pairs.filter_map(|(host, number)| Some((resolve(host.trim())?, number.trim().parse().ok()?))).collect()
+/// Returns the limits of single addresses. A host of a dynamic config may have no address.
+fn overrides(config: &BrokerConfig) -> HashMap<IpAddr, usize> {
+    connection_overrides(config).into_iter().filter_map(|limit| limit.inspect_err(|error| tracing::error!("{error}")).ok()).collect()
 }
 
-/// Returns the address for a name in a config.
+/// Returns the address for a name in a quota.
 fn resolve(host: &str) -> Option<IpAddr> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     // Only a name needs a request to the network, and this happens only when the configs change.

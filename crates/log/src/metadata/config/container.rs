@@ -1,0 +1,105 @@
+//! The variables of a container that are not properties: the first voters, and the users of
+//! `bitnami/kafka`. Both the program that writes a container's properties and the one that formats
+//! its directories read them.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use crate::storage::fs;
+
+/// The variable that tells `ottla serve` that its properties have all that the variables say.
+pub const IN_CONTAINER: &str = "OTTLA_CONTAINER";
+/// The voters of a new dynamic quorum, as `kafka-storage format --initial-controllers` takes them.
+pub const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
+/// Forbids formatting.
+pub const SKIP_FORMAT: &str = "KAFKA_SKIP_KRAFT_STORAGE_INIT";
+/// The variables of [`Accounts`].
+pub const ACCOUNTS: [&str; 6] = [
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_INTER_BROKER_USER",
+    "KAFKA_INTER_BROKER_PASSWORD",
+    "KAFKA_CONTROLLER_USER",
+    "KAFKA_CONTROLLER_PASSWORD",
+];
+
+/// The environment of a container.
+#[derive(Clone, Copy)]
+pub struct Variables<'a>(pub &'a BTreeMap<String, String>);
+
+impl Variables<'_> {
+    /// Returns the contents of the file that `NAME_FILE` names, or else the value of `NAME`. An empty
+    /// variable counts as not set.
+    pub fn get(self, name: &str) -> Result<Option<String>, String> {
+        let set = |name: &str| self.0.get(name).filter(|value| !value.trim().is_empty());
+        let Some(path) = set(&format!("{name}_FILE")) else { return Ok(set(name).cloned()) };
+        let bytes = fs::read_if_exists(Path::new(path)).map_err(|error| format!("{name}_FILE: {error}"))?;
+        let bytes = bytes.ok_or_else(|| format!("{name}_FILE: {path} does not exist"))?;
+        match String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']) {
+            "" => Err(format!("{name}_FILE: {path} is empty")),
+            text => Ok(Some(text.to_owned())),
+        }
+    }
+
+    /// Returns a variable that is yes or no.
+    pub fn flag(self, name: &str) -> Result<Option<bool>, String> {
+        let parse = |text: String| match text.trim().to_lowercase().as_str() {
+            "yes" | "true" | "1" => Ok(true),
+            "no" | "false" | "0" => Ok(false),
+            _ => Err(format!("{name}={text}: expected yes or no")),
+        };
+        self.get(name)?.map(parse).transpose()
+    }
+}
+
+/// A user with a password.
+pub struct Account {
+    pub name: String,
+    pub password: String,
+}
+
+/// The users that the variables of `bitnami/kafka` describe. Differs: that image has a default
+/// password, which everybody knows. Here a user without a password does not exist.
+pub struct Accounts {
+    pub clients: Vec<Account>,
+    pub inter_broker: Option<Account>,
+    pub controller: Option<Account>,
+}
+
+impl Accounts {
+    pub fn read(variables: Variables<'_>) -> Result<Accounts, String> {
+        let [users, passwords, inter_broker_user, inter_broker_password, controller_user, controller_password] = ACCOUNTS;
+        let list = |name: &str| -> Result<Vec<String>, String> {
+            let text = variables.get(name)?.unwrap_or_default();
+            Ok(text.split([',', ';', ' ', '\n']).filter(|item| !item.is_empty()).map(str::to_owned).collect())
+        };
+        let (mut names, secrets) = (list(users)?, list(passwords)?);
+        if names.is_empty() && secrets.len() == 1 {
+            names.push("user".to_owned());
+        }
+        if names.len() != secrets.len() {
+            return Err(format!("{users} has {} entries and {passwords} has {}; give each user a password", names.len(), secrets.len()));
+        }
+        let single = |user: &str, password: &str, default: &str| match (variables.get(user)?, variables.get(password)?) {
+            (None, None) => Ok(None),
+            (Some(_), None) => Err(format!("{user} is set, and {password} is not; this image has no default password")),
+            (name, Some(password)) => account(user, name.unwrap_or_else(|| default.to_owned()), password).map(Some),
+        };
+        Ok(Accounts {
+            clients: names.into_iter().zip(secrets).map(|(name, password)| account(users, name, password)).collect::<Result<_, _>>()?,
+            inter_broker: single(inter_broker_user, inter_broker_password, "user")?,
+            controller: single(controller_user, controller_password, "controller_user")?,
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.clients.is_empty() && self.inter_broker.is_none() && self.controller.is_none()
+    }
+}
+
+fn account(variable: &str, name: String, password: String) -> Result<Account, String> {
+    if !name.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) {
+        return Err(format!("{variable}: the name {name:?} may have only letters, digits and the characters -_.@"));
+    }
+    Ok(Account { name, password })
+}

@@ -1,0 +1,129 @@
+//! Finds the settings that reach no listener because their name is slightly wrong: in the listener,
+//! in the SASL mechanism or in the config itself.
+//!
+//! Differs: Kafka ignores them. Here one that would keep somebody out is refused, and the log names
+//! the others. Nodes often share a file, so the settings of a listener that only
+//! `listener.security.protocol.map` knows are never refused.
+
+use super::{BrokerConfig, Endpoint, SecurityProtocol, is_known};
+use crate::common::suggest;
+use crate::metadata::config::{self, ConfigError, variables};
+
+/// The beginnings of the configs without which a listener lets in more clients.
+const GUARDS: [&str; 15] = [
+    "connections.max.reauth.ms",
+    "max.connection",
+    "sasl.enabled.mechanisms",
+    "sasl.jaas.config",
+    "sasl.oauthbearer.expected.",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "sasl.server.callback.handler.class",
+    "ssl.ca.",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.crl",
+    "ssl.enabled.protocols",
+    "ssl.principal.mapping.rules",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+];
+
+/// The configs whose absence nobody notices, because every client still gets in. A name that is
+/// nearly one of these is refused.
+const SILENT_GUARDS: [&str; 6] = [
+    "authorizer.class.name",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "ssl.client.auth",
+    "ssl.truststore.location",
+];
+
+/// The configs that each listener has for itself, besides those of TLS and SASL.
+const PER_LISTENER: [&str; 5] =
+    ["connections.max.reauth.ms", "max.connection.creation.rate", "max.connections", "num.network.threads", "principal.builder.class"];
+
+/// Returns a warning for each setting that reaches no listener, or refuses it.
+pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
+    let mut warnings = Vec::new();
+    for (name, value) in config.originals() {
+        let Some(Stray { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
+        if may_be_meant && !["", "none"].contains(&value.trim()) {
+            return Err(ConfigError::Config(format!("{name} would keep nobody out: {problem}; correct the name, or remove the setting")));
+        }
+        warnings.push(format!("{name} has no effect: {problem}"));
+    }
+    Ok(warnings)
+}
+
+/// A setting that reaches no listener.
+struct Stray {
+    problem: String,
+    /// Whether it may be meant to keep somebody out of a listener of this node.
+    may_be_meant: bool,
+}
+
+/// Recognises an unknown name that is nearly that of a guard which is not set.
+fn misspelt(config: &BrokerConfig, name: &str) -> Option<Stray> {
+    let base = variables::without_prefixes(name);
+    if is_known(name) {
+        return None;
+    }
+    let near = config::suggestion(base, config::broker()).filter(|near| SILENT_GUARDS.contains(near))?;
+    let meant = format!("{}{near}", &name[..name.len() - base.len()]);
+    let is_set = config.originals().contains_key(&meant);
+    (!is_set).then(|| Stray { problem: format!("it is unknown, and probably means {meant}"), may_be_meant: true })
+}
+
+/// Recognises a name whose prefix leads to no listener that reads the config.
+fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
+    let lower = name.to_lowercase();
+    if !lower.starts_with("listener") {
+        return None;
+    }
+    let guard = GUARDS.into_iter().find(|guard| lower.contains(&format!(".{guard}")));
+    let could_read = |endpoint: &&Endpoint| guard.is_some_and(|guard| reads(endpoint.security_protocol, guard));
+    let readers: Vec<&Endpoint> = config.listeners.iter().filter(could_read).collect();
+    let Some((listener, rest)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
+        let problem = "the settings of a listener begin with listener.name.NAME. in lower case".to_owned();
+        return guard.map(|_| Stray { problem, may_be_meant: !readers.is_empty() });
+    };
+    let own = config.listeners.iter().map(|endpoint| &endpoint.listener).chain(&config.controller_listener_names);
+    let mut own: Vec<String> = own.map(|name| name.to_lowercase()).collect();
+    own.sort();
+    own.dedup();
+    if !own.iter().any(|name| name == listener) {
+        let hint = suggest::closest(listener, own.iter().map(String::as_str)).map(|near| format!(" (did you mean {near}?)"));
+        let problem = format!("'{listener}' is not one of this node's listeners, {}{}", own.join(", "), hint.unwrap_or_default());
+        // The map usually has the protocols' own names, whether or not a listener is called so.
+        let is_of_other_node = match SecurityProtocol::from_name(&listener.to_uppercase()) {
+            Some(_) => readers.iter().all(|endpoint| SecurityProtocol::from_name(&endpoint.listener).is_some()),
+            None => config.protocols.contains_key(&listener.to_uppercase()),
+        };
+        let is_of_other_node = is_of_other_node && listener == listener.to_lowercase() && is_known(name);
+        return Some(Stray { problem, may_be_meant: !readers.is_empty() && !is_of_other_node });
+    }
+    let base = variables::without_prefixes(name);
+    let protocol = config.security_protocol(listener);
+    let is_read = guard.is_some_and(|guard| reads(protocol, guard));
+    if !is_known(base) {
+        // Without a guard in it, the name is listed with the other unknown ones.
+        let problem = format!("a listener has no setting '{rest}'; the name of a SASL mechanism is in lower case, as in scram-sha-256");
+        return (is_known(name) || guard.is_some()).then_some(Stray { problem, may_be_meant: is_read });
+    }
+    if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER.contains(&base) {
+        return Some(Stray { problem: format!("{base} counts only for the whole node, without a prefix"), may_be_meant: is_read });
+    }
+    (!reads(protocol, base)).then(|| Stray { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
+}
+
+/// Returns whether a listener with this protocol reads a config.
+fn reads(protocol: SecurityProtocol, config: &str) -> bool {
+    if config.starts_with("ssl.") {
+        matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+    } else if config.starts_with("sasl.") || config == "connections.max.reauth.ms" {
+        matches!(protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    } else {
+        true
+    }
+}
