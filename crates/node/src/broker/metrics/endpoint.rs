@@ -1,12 +1,13 @@
 //! The HTTP endpoint of `metrics.listener`. It serves `/metrics` for Prometheus, and `/health` (the
 //! process works) and `/ready` (the node serves clients) for programs that start and watch brokers.
-//! `/health` and `/ready` answer with one line and with status 200 or 503.
+//! `/health` and `/ready` answer with one line and with status 200 or 503, from the beginning of the
+//! node's start.
 //!
 //! Invariant: clients of this port never slow Kafka's clients down. So there are only a few
 //! connections at once, the requests are short, and each has a time limit.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +24,7 @@ use tracing::{debug, warn};
 
 use super::exposition::Format;
 use super::scrape;
-use crate::broker::context::Broker;
+use crate::broker::context::{Broker, Node};
 
 const MAX_CONNECTIONS: usize = 16;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,16 +32,23 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
+/// The parts of a node that the endpoint reports on. Each is set once it has started.
+#[derive(Default)]
+pub(crate) struct Observed {
+    pub(crate) node: OnceLock<Arc<Node>>,
+    pub(crate) broker: OnceLock<Arc<Broker>>,
+}
+
 /// Serves the endpoint until the task is dropped.
-pub(crate) async fn serve(broker: Arc<Broker>, listener: TcpListener) {
+pub(crate) async fn serve(observed: Arc<Observed>, listener: TcpListener) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, address)) => {
-                let broker = Arc::clone(&broker);
+                let observed = Arc::clone(&observed);
                 tokio::spawn(async move {
-                    match tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(broker, stream)).await {
+                    match tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(observed, stream)).await {
                         Ok(Ok(())) => {}
                         Ok(Err(failure)) => debug!(%address, "a metrics connection failed: {failure}"),
                         Err(_) => debug!(%address, "a metrics connection took too long"),
@@ -56,27 +64,31 @@ pub(crate) async fn serve(broker: Arc<Broker>, listener: TcpListener) {
     }
 }
 
-async fn serve_connection(broker: Arc<Broker>, stream: TcpStream) -> hyper::Result<()> {
+async fn serve_connection(observed: Arc<Observed>, stream: TcpStream) -> hyper::Result<()> {
     let service = service_fn(move |request| {
-        let broker = Arc::clone(&broker);
-        async move { Ok::<_, Infallible>(answer(&broker, &request).await) }
+        let observed = Arc::clone(&observed);
+        async move { Ok::<_, Infallible>(answer(&observed, &request).await) }
     });
     http1::Builder::new().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).serve_connection(TokioIo::new(stream), service).await
 }
 
-async fn answer(broker: &Arc<Broker>, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+async fn answer(observed: &Observed, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return line(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }
     match request.uri().path() {
         "/metrics" => {
             let format = accepted(request.headers().get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
-            let mut response = Response::new(Full::from(scrape::scrape(broker, format).await));
+            let page = match observed.broker.get() {
+                Some(broker) => scrape::scrape(broker, format).await,
+                None => scrape::of_process(format),
+            };
+            let mut response = Response::new(Full::from(page));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
             response
         }
-        "/health" => verdict(unhealthy(broker)),
-        "/ready" => verdict(unhealthy(broker).or_else(|| unready(broker))),
+        "/health" => verdict(unhealthy(observed)),
+        "/ready" => verdict(unhealthy(observed).or_else(|| unready(observed))),
         "/" => line(StatusCode::OK, "/metrics /health /ready"),
         _ => line(StatusCode::NOT_FOUND, "not found; there are /metrics, /health and /ready"),
     }
@@ -100,20 +112,27 @@ fn accepted<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
 }
 
 /// Returns the reason why the node should be restarted, if there is one.
-fn unhealthy(broker: &Broker) -> Option<&'static str> {
-    let directories = broker.replicas.log_dirs().directories();
-    if directories.iter().all(|dir| !dir.online) {
+fn unhealthy(observed: &Observed) -> Option<&'static str> {
+    if observed.broker.get().is_some_and(|broker| broker.replicas.log_dirs().directories().iter().all(|dir| !dir.online)) {
         return Some("every log directory has failed");
     }
-    broker.controller.has_failed().then_some("the controller has failed")
+    observed.node.get()?.controller.has_failed().then_some("the controller has failed")
 }
 
 /// Returns the reason why clients should use another node for now, if there is one.
-fn unready(broker: &Broker) -> Option<&'static str> {
-    if broker.is_stopping() {
+fn unready(observed: &Observed) -> Option<&'static str> {
+    let Some(node) = observed.node.get() else { return Some("starting: loading the logs") };
+    if node.is_stopping() {
         return Some("shutting down");
     }
-    (!broker.image().cluster.is_active(broker.node_id())).then_some("fenced: not registered with the controller")
+    if !node.config().is_broker() {
+        let leader = node.controller.leader().borrow().id;
+        return (leader < 0).then_some("no active controller is known");
+    }
+    if observed.broker.get().is_none() {
+        return Some("starting: waiting for the active controller");
+    }
+    (!node.image().cluster.is_active(node.node_id())).then_some("fenced: not registered with the controller")
 }
 
 fn verdict(objection: Option<&'static str>) -> Response<Full<Bytes>> {

@@ -73,7 +73,7 @@ impl Acceptors {
 
     async fn open(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Bound>, StartError> {
         let gate = self.role.node().authentication.gate(endpoint, config).await.map_err(|error| StartError::Config(error.0))?;
-        endpoints::open_one(endpoint, gate, config, &self.ports).await
+        endpoints::open_one(endpoint, gate, config, &self.ports).await?.map(Bound::listen).transpose()
     }
 
     /// Closes the listeners that only `old` has, and opens those that only `new` has. It tries again

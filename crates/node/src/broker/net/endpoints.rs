@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use super::host_name;
-use super::ports::{self, SocketOptions, host_and_port, is_wildcard};
+use super::ports::{self, Reserved, SocketOptions, host_and_port, is_wildcard};
 use crate::broker::authentication::{Authentication, Gate};
 use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER};
 use crate::broker::node::start_error::StartError;
@@ -16,26 +17,42 @@ use crate::broker::request_context::ListenerKind;
 use crate::metadata::image;
 use crate::raft::voters::VoterEndpoint;
 
-/// A listener whose port is open.
-pub(crate) struct Bound {
+/// A listener that has its port. Its sockets listen, or are only [`Reserved`].
+pub(crate) struct Bound<Socket = TcpListener> {
     pub(crate) name: Arc<str>,
     pub(crate) kind: ListenerKind,
     /// `None` if the listener is PLAINTEXT.
     pub(crate) gate: Option<Arc<Gate>>,
-    pub(crate) sockets: Vec<TcpListener>,
+    pub(crate) sockets: Vec<Socket>,
     pub(crate) port: u16,
+}
+
+impl Bound<Reserved> {
+    /// Begins to take connections.
+    pub(crate) fn listen(self) -> Result<Bound, StartError> {
+        let Bound { name, kind, gate, sockets, port } = self;
+        Ok(Bound { name, kind, gate, sockets: listen(sockets)?, port })
+    }
+}
+
+fn listen(sockets: Vec<Reserved>) -> Result<Vec<TcpListener>, StartError> {
+    let one = |socket: Reserved| {
+        let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
+        socket.listen().map_err(|source| StartError::Listen { address, source })
+    };
+    sockets.into_iter().map(one).collect()
 }
 
 /// The open ports, by the names of their listeners.
 pub(crate) type Ports = BTreeMap<Arc<str>, u16>;
 
-/// Opens every listener of the node, so that the ports are known before they are advertised.
+/// Reserves the port of every listener, so that the ports are known before they are advertised.
 /// `is_alone` says that the node is a broker and the only controller.
 pub(crate) async fn open(
     configs: &DynamicConfig,
     authentication: &Authentication,
     is_alone: bool,
-) -> Result<(Vec<Bound>, Ports), StartError> {
+) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
     let config = configs.static_config();
     let (mut bound, mut ports) = (Vec::new(), Ports::new());
     for endpoint in &config.listeners {
@@ -60,15 +77,15 @@ pub(crate) async fn open(
     Ok((bound, ports))
 }
 
-/// Opens one listener. `others` are the ports that are open already.
+/// Reserves the port of one listener. `others` are the ports that the node has already.
 pub(crate) async fn open_one(
     endpoint: &Endpoint,
     gate: Option<Arc<Gate>>,
     config: &BrokerConfig,
     others: &Ports,
-) -> Result<Option<Bound>, StartError> {
+) -> Result<Option<Bound<Reserved>>, StartError> {
     let kind = kind(endpoint, config);
-    let (sockets, port) = match listen(endpoint.host.as_deref().unwrap_or_default(), endpoint.port, config, others).await {
+    let (sockets, port) = match reserve(endpoint.host.as_deref().unwrap_or_default(), endpoint.port, config, others).await {
         Err(error) if kind == ListenerKind::Controller => {
             // Several nodes on one machine may share a properties file and differ only in --listen
             // and --data. Then they have the same controller port, and only one of them can open
@@ -89,7 +106,7 @@ pub(super) fn kind(endpoint: &Endpoint, config: &BrokerConfig) -> ListenerKind {
 }
 
 /// Opens the endpoint for metrics if one is configured, and logs its address.
-pub(crate) async fn open_metrics(config: &BrokerConfig, others: &Ports) -> Result<Vec<TcpListener>, StartError> {
+pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListener>, StartError> {
     let Some(address) = config.originals().get(METRICS_LISTENER).filter(|address| !address.is_empty()) else {
         return Ok(Vec::new());
     };
@@ -97,14 +114,22 @@ pub(crate) async fn open_metrics(config: &BrokerConfig, others: &Ports) -> Resul
     let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let (listeners, port) = listen(host, port, config, others).await?;
+    // This port opens before the others, and must not take one of theirs.
+    let address_of = |host: &str| host.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
+    let is_apart = |other: &Endpoint| address_of(host).zip(other.host.as_deref().and_then(address_of)).is_some_and(|(a, b)| a != b);
+    if let Some(other) = config.listeners.iter().find(|other| port != 0 && other.port == port && !is_apart(other)) {
+        let source = io::Error::new(ErrorKind::AddrInUse, format!("this node's listener {} has the port already", other.listener));
+        return Err(StartError::Listen { address: address.clone(), source });
+    }
+    let (sockets, port) = reserve(host, port, config, &Ports::new()).await?;
+    let listeners = listen(sockets)?;
     info!("metrics on http://{}/metrics", host_and_port(if is_wildcard(host) { "localhost" } else { host }, port));
     Ok(listeners)
 }
 
-/// Opens `port` at every address of `host`. If another listener of this node uses the port, the
+/// Reserves `port` at every address of `host`. If another listener of this node uses the port, the
 /// error says so.
-async fn listen(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -> Result<(Vec<TcpListener>, u16), StartError> {
+async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -> Result<(Vec<Reserved>, u16), StartError> {
     let failed = |source: io::Error| {
         let own = others.iter().find(|&(_, &taken)| taken == port).filter(|_| source.kind() == ErrorKind::AddrInUse);
         let source = match own {

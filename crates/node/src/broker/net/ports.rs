@@ -47,11 +47,31 @@ pub(crate) fn host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Listens on every address of `host`. For port 0 it chooses a port that is free on all of them. It
+/// A socket that keeps its port from other programs, and refuses connections until it listens.
+#[derive(Debug)]
+pub(crate) struct Reserved {
+    socket: TcpSocket,
+    backlog: u32,
+}
+
+impl Reserved {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    pub(crate) fn listen(self) -> io::Result<TcpListener> {
+        // Java does the same. It lets a broker start again while connections of the previous process
+        // are still closing.
+        self.socket.set_reuseaddr(true)?;
+        self.socket.listen(self.backlog)
+    }
+}
+
+/// Reserves every address of `host`. For port 0 it chooses a port that is free on all of them. It
 /// ignores an address that the machine does not have if another one is left, because `localhost`
 /// may have an IPv6 address although IPv6 is off. The text of an error names the cause and, if
 /// possible, what to do.
-pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::Result<Vec<TcpListener>> {
+pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::Result<Vec<Reserved>> {
     let addresses = addresses(host, port).await?;
     let mut attempts = if port == 0 { FREE_PORT_ATTEMPTS } else { 1 };
     loop {
@@ -83,14 +103,14 @@ async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<TcpListener>> {
-    let mut listeners: Vec<TcpListener> = Vec::new();
+fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<Reserved>> {
+    let mut listeners: Vec<Reserved> = Vec::new();
     let mut failure = None;
     for &(mut address) in addresses {
         if let Some(first) = listeners.first() {
             address.set_port(first.local_addr()?.port());
         }
-        match listen(address, options) {
+        match reserve(address, options) {
             Ok(listener) => listeners.push(listener),
             Err(error) if error.kind() == ErrorKind::AddrInUse => return Err(explained(&error, address, addresses.len() == 1)),
             Err(error) => drop(failure.get_or_insert_with(|| explained(&error, address, addresses.len() == 1))),
@@ -115,7 +135,23 @@ fn explained(error: &io::Error, address: SocketAddr, is_only: bool) -> io::Error
     io::Error::new(error.kind(), text)
 }
 
-fn listen(address: SocketAddr, options: SocketOptions) -> io::Result<TcpListener> {
+/// Sockets with `SO_REUSEADDR` share a port until one of them listens, so a reserved socket does not
+/// have that option.
+fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<Reserved> {
+    let socket = match bind(address, options, false) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            // Perhaps only connections of the previous process are left. An attempt to listen tells.
+            drop(bind(address, options, true)?.listen(1)?);
+            let socket = bind(address, options, true)?;
+            socket.set_reuseaddr(false)?;
+            socket
+        }
+        bound => bound?,
+    };
+    Ok(Reserved { socket, backlog: options.backlog })
+}
+
+fn bind(address: SocketAddr, options: SocketOptions, reuses_address: bool) -> io::Result<TcpSocket> {
     let socket = match address.ip() {
         IpAddr::V4(_) => TcpSocket::new_v4()?,
         IpAddr::V6(_) => {
@@ -125,9 +161,7 @@ fn listen(address: SocketAddr, options: SocketOptions) -> io::Result<TcpListener
             socket
         }
     };
-    // Java does the same. It lets a broker start again while connections of the previous process
-    // are still closing.
-    socket.set_reuseaddr(true)?;
+    socket.set_reuseaddr(reuses_address)?;
     if let Some(size) = options.send_buffer_bytes {
         socket.set_send_buffer_size(size)?;
     }
@@ -135,7 +169,7 @@ fn listen(address: SocketAddr, options: SocketOptions) -> io::Result<TcpListener
         socket.set_recv_buffer_size(size)?;
     }
     socket.bind(address)?;
-    socket.listen(options.backlog)
+    Ok(socket)
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, warn};
 
 use super::parts::NodeParts;
+use super::start_error::StartError;
 use super::{housekeeping, replication};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Broker, Node, Role};
@@ -23,11 +23,11 @@ use crate::broker::coordinators::streams_topics::StreamsTopics;
 use crate::broker::coordinators::transaction::TransactionCoordinator;
 use crate::broker::fetch_session::FetchSessions;
 use crate::broker::inter_broker::InterBroker;
-use crate::broker::metrics;
 use crate::broker::metrics::telemetry::Telemetry;
 use crate::broker::net::acceptors;
 use crate::broker::net::endpoints::Bound;
 use crate::broker::net::listener::Admissions;
+use crate::broker::net::ports::Reserved;
 use crate::broker::quorum::{BrokerOptions, QuorumError};
 use crate::broker::share::SharePartitions;
 use crate::common::clock::Clock;
@@ -129,22 +129,25 @@ impl BrokerParts {
         ]
     }
 
-    /// Registers the broker, and returns when clients can connect on the listeners in `bound`.
+    /// Registers the broker, and returns when clients can connect on the listeners in `reserved`.
+    /// Until then they refuse connections, because probes take an open port for a broker that serves.
     pub(super) async fn start(
         self,
         node: Arc<Node>,
-        bound: Vec<Bound>,
-        metrics_listeners: Vec<TcpListener>,
+        reserved: Vec<Bound<Reserved>>,
         admissions: Arc<Admissions>,
-    ) -> Result<BrokerRole, QuorumError> {
+    ) -> Result<BrokerRole, StartError> {
         let config = self.config;
         let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
         tokio::select! {
             biased;
             // Without its metadata log the broker would never catch up.
-            reason = node.controller.failed() => return Err(RaftLogError::Failed(format!("the controller failed: {reason}")).into()),
+            reason = node.controller.failed() => {
+                return Err(QuorumError::from(RaftLogError::Failed(format!("the controller failed: {reason}"))).into());
+            }
             unfenced = lifecycle.unfenced() => unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
         }
+        let bound = reserved.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let broker = Arc::new(Broker {
             streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
@@ -165,11 +168,7 @@ impl BrokerParts {
         });
         let accepting = tokio::spawn(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions));
         let housekeeping = housekeeping::start(&config, &broker);
-        let mut metrics = JoinSet::new();
-        for listener in metrics_listeners {
-            metrics.spawn(metrics::endpoint::serve(Arc::clone(&broker), listener));
-        }
-        Ok(BrokerRole { broker, lifecycle, accepting, housekeeping, _metrics: metrics })
+        Ok(BrokerRole { broker, lifecycle, accepting, housekeeping })
     }
 }
 
@@ -179,8 +178,6 @@ pub(super) struct BrokerRole {
     lifecycle: Lifecycle,
     accepting: JoinHandle<()>,
     pub(super) housekeeping: JoinSet<()>,
-    /// Serves the metrics until the node has ended.
-    _metrics: JoinSet<()>,
 }
 
 impl BrokerRole {

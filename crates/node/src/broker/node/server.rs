@@ -1,10 +1,10 @@
 //! Builds a node from its parts, starts it and stops it. Sources: `KafkaRaftServer`,
 //! `SharedServer`, `ControllerServer`.
 //!
-//! A start has this order: log directories (formatted if new, locked, checked), metadata log,
-//! partitions' logs, ports, quorum, connections of other controllers, and last the broker: it is
-//! registered and unfenced before clients can connect, so they find every topic. A node that is its
-//! whole cluster leads at once and does all of that in one commit.
+//! A start has this order: the endpoint for metrics and probes, log directories (formatted if new,
+//! locked, checked), metadata log, partitions' logs, ports, quorum, connections of other controllers,
+//! and last the broker: it is registered and unfenced before clients can connect, so they find every
+//! topic. A node that is its whole cluster leads at once and does all of that in one commit.
 //!
 //! A stop has the reverse order: the broker hands its partitions over, clients' connections end, the
 //! quorum is closed, then the logs.
@@ -24,15 +24,17 @@ use super::{directories, founding, full_disks};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::delegation_tokens;
+use crate::broker::metrics::endpoint::{self, Observed};
 use crate::broker::net::acceptors;
 use crate::broker::net::endpoints::{self, Advertised, Bound, Ports};
 use crate::broker::net::listener::{self, Admissions};
-use crate::broker::net::ports::host_and_port;
+use crate::broker::net::ports::{Reserved, host_and_port};
 use crate::broker::quorum::{BrokerOptions, METADATA_DIR, Quorum};
 use crate::broker::request_context::ListenerKind;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
+use crate::metadata::config::directory_names;
 use crate::metadata::format::format_if_new;
 use crate::metadata::image::MetadataImage;
 use crate::storage::load_progress::LoadProgress;
@@ -56,8 +58,8 @@ pub struct Server {
     address: String,
     /// Serves the controllers' listeners.
     controllers: JoinHandle<()>,
-    /// Closes connections above the limit, reloads certificates and removes expired tokens, until
-    /// the node has ended.
+    /// Serves the metrics, closes connections above the limit, reloads certificates and removes
+    /// expired tokens, until the node has ended.
     _chores: JoinSet<()>,
 }
 
@@ -80,6 +82,12 @@ impl Server {
         stop: impl Future<Output = T>,
     ) -> Result<Result<Server, T>, StartError> {
         check_config(&config)?;
+        // Loading the logs and finding the other nodes can take minutes, and a probe without an answer
+        // would have the node restarted.
+        let (mut chores, observed) = (JoinSet::new(), Arc::new(Observed::default()));
+        for listener in endpoints::open_metrics(&config).await? {
+            chores.spawn(endpoint::serve(Arc::clone(&observed), listener));
+        }
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);
         let is_new = format_if_new(&format, &mut random)?;
@@ -118,7 +126,8 @@ impl Server {
         }
 
         let (bound, ports) = open_listeners(&parts, &quorum).await?;
-        let metrics_listeners = endpoints::open_metrics(&config, &ports).await?;
+        let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
+        let for_controllers = for_controllers.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let Advertised { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
         let address = advertised.first().map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
         let address = address.or_else(|| controller.as_ref().map(|endpoint| host_and_port(&endpoint.host, endpoint.port)));
@@ -141,15 +150,14 @@ impl Server {
         let publishers = broker.as_ref().map(BrokerParts::publishers).unwrap_or_default();
         let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers)?;
+        observed.node.get_or_init(|| Arc::clone(&node));
 
         // The other controllers can elect a leader only with this one's vote, so it listens to them
         // before it knows any leader.
         let admissions = Admissions::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
-        let mut chores = JoinSet::new();
         chores.spawn(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock));
         chores.spawn(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions)));
         chores.spawn(delegation_tokens::remove_expired(Arc::clone(&node)));
-        let (for_controllers, for_brokers) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let role = Role::Controller(Arc::clone(&node));
         let controllers = tokio::spawn(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions)));
         let mut server = Server {
@@ -165,11 +173,14 @@ impl Server {
             let replicas = Arc::clone(broker.replicas());
             let started = tokio::select! {
                 biased;
-                started = broker.start(Arc::clone(&server.node), for_brokers, metrics_listeners, admissions) => Ok(started?),
+                started = broker.start(Arc::clone(&server.node), for_brokers, admissions) => Ok(started?),
                 stopped = stop => Err(stopped),
             };
             match started {
-                Ok(broker) => server.broker = Some(broker),
+                Ok(role) => {
+                    observed.broker.get_or_init(|| Arc::clone(&role.broker));
+                    server.broker = Some(role);
+                }
                 Err(stopped) => {
                     replicas.stop_fetching().await;
                     server.shutdown().await;
@@ -262,8 +273,8 @@ impl Server {
     }
 }
 
-/// Opens the listeners, and checks that the node has the credentials for those of other nodes.
-async fn open_listeners(parts: &NodeParts, quorum: &Quorum) -> Result<(Vec<Bound>, Ports), StartError> {
+/// Reserves the ports, and checks that the node has the credentials for those of other nodes.
+async fn open_listeners(parts: &NodeParts, quorum: &Quorum) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
     let config = parts.dynamic_config().current();
     let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), quorum.is_alone() && config.is_broker()).await?;
     match parts.authentication().load(&config, quorum.stored_users()) {
@@ -289,6 +300,9 @@ fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
              start an empty cluster"
                 .to_owned(),
         );
+    }
+    for warning in directory_names::check(config.originals()).map_err(|error| StartError::Config(error.to_string()))? {
+        warn!("{warning}");
     }
     founding::check(config, config.metadata_log_dir.join(META_PROPERTIES).exists())?;
     let misplaced = config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir).map(|dir| dir.join(METADATA_DIR));
