@@ -3,6 +3,7 @@
 mod access;
 mod authentication;
 mod cluster;
+mod ends;
 mod groups;
 mod node;
 mod partitions;
@@ -50,6 +51,13 @@ pub(super) async fn scrape(broker: &Arc<Broker>, format: Format) -> String {
     authentication::logins(&mut out, broker);
     authentication::certificates(&mut out, broker);
     node::idleness(&mut out, &now, &earlier);
+    node::process(&mut out);
+    out.into_text()
+}
+
+/// Returns the metrics of a node on which no broker serves.
+pub(super) fn of_process(format: Format) -> String {
+    let mut out = Exposition::new(format);
     node::process(&mut out);
     out.into_text()
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::ends;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::group::GroupSize;
 use crate::broker::metrics::exposition::{Exposition, Labels};
@@ -62,14 +63,9 @@ async fn offsets(out: &mut Exposition, broker: &Broker) {
         .iter()
         .map(|it| Labels::new([("consumergroup", it.group_id.as_str()), ("topic", &it.topic), ("partition", &it.partition.to_string())]))
         .collect();
-    // Only the leader of a partition knows where its log ends.
-    let lags: Vec<Option<i64>> = offsets
-        .iter()
-        .map(|it| {
-            let log = broker.replicas.partition(&it.topic, it.partition).ok()?.leader_log(-1).ok()?;
-            Some((log.high_watermark() - it.offset).max(0))
-        })
-        .collect();
+    let ends = ends::high_watermarks(broker, &offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect()).await;
+    let lags: Vec<Option<i64>> =
+        offsets.iter().map(|it| Some(ends.get(&(it.topic.as_str(), it.partition))?.saturating_sub(it.offset).max(0))).collect();
     out.gauge(
         "kafka_consumergroup_current_offset",
         "The offset that a group has committed.",
@@ -77,16 +73,17 @@ async fn offsets(out: &mut Exposition, broker: &Broker) {
     );
     out.gauge(
         "kafka_consumergroup_lag",
-        "Records that a group has not read yet, of partitions led here.",
+        "Records that a group has not read yet.",
         labels.iter().zip(&lags).filter_map(|(labels, lag)| Some((labels, (*lag)? as f64))),
     );
-    let mut sums: BTreeMap<(&str, &str), (i64, i64)> = BTreeMap::new();
+    // A sum with an unknown part is left out, because it would look as if the group had caught up.
+    let mut sums: BTreeMap<(&str, &str), (i64, Option<i64>)> = BTreeMap::new();
     for (it, lag) in offsets.iter().zip(&lags) {
-        let (offset, total_lag) = sums.entry((&it.group_id, &it.topic)).or_default();
-        *offset += it.offset;
-        *total_lag += lag.unwrap_or(0);
+        let (offset, total_lag) = sums.entry((&it.group_id, &it.topic)).or_insert((0, Some(0)));
+        *offset = offset.saturating_add(it.offset);
+        *total_lag = total_lag.zip(*lag).map(|(total, lag)| total.saturating_add(lag));
     }
-    let by_topic: Vec<(Labels, (i64, i64))> =
+    let by_topic: Vec<(Labels, (i64, Option<i64>))> =
         sums.into_iter().map(|((group, topic), sums)| (Labels::new([("consumergroup", group), ("topic", topic)]), sums)).collect();
     out.gauge(
         "kafka_consumergroup_current_offset_sum",
@@ -96,7 +93,7 @@ async fn offsets(out: &mut Exposition, broker: &Broker) {
     out.gauge(
         "kafka_consumergroup_lag_sum",
         "Records of a topic that a group has not read yet.",
-        by_topic.iter().map(|(labels, (_, lag))| (labels, *lag as f64)),
+        by_topic.iter().filter_map(|(labels, (_, lag))| Some((labels, (*lag)? as f64))),
     );
 }
 
