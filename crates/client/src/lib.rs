@@ -28,6 +28,8 @@ pub mod pool;
 pub mod producer;
 pub mod retry;
 pub mod share_consumer;
+#[doc(hidden)]
+pub mod troubles;
 
 pub use admin::Admin;
 pub use cluster::Cluster;

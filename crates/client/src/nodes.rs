@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, Disconnect, RequestError};
 use super::pool::{self, connect_any};
+use super::troubles::Troubles;
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::security::settings::SettingError;
@@ -60,6 +61,7 @@ pub struct NodeConnections {
     options: ConnectionOptions,
     credentials: NodeCredentials,
     warned_at: Mutex<Option<Instant>>,
+    unreachable: Troubles,
     slots: Mutex<HashMap<(Purpose, String, u16), Slot>>,
 }
 
@@ -70,7 +72,7 @@ impl NodeConnections {
     }
 
     pub fn with_credentials(options: ConnectionOptions, credentials: NodeCredentials) -> NodeConnections {
-        NodeConnections { options, credentials, warned_at: Mutex::default(), slots: Mutex::default() }
+        NodeConnections { options, credentials, warned_at: Mutex::default(), unreachable: Troubles::default(), slots: Mutex::default() }
     }
 
     /// Returns the open connection to `host:port` for this purpose, or makes one.
@@ -93,10 +95,16 @@ impl NodeConnections {
             let failure = ConnectFailure { server: pool::text(&server), address: None, error: ConnectError::Io(error.0) };
             self.warned(ConnectFailures { failures: vec![failure] })
         })?;
-        match connect_any(&[server], &self.options, &credentials).await {
-            Ok((connection, _)) => Ok(connection),
+        match connect_any(std::slice::from_ref(&server), &self.options, &credentials).await {
+            Ok((connection, _)) => {
+                self.unreachable.succeeded((&server.0, server.1));
+                Ok(connection)
+            }
             Err(failures) if failures.failures.iter().any(is_about_security) => Err(self.warned(failures)),
-            Err(failures) => Err(failures),
+            Err(failures) => {
+                self.unreachable.failed((&server.0, server.1), format!("this node {failures}"));
+                Err(failures)
+            }
         }
     }
 

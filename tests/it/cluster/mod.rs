@@ -5,6 +5,7 @@ mod coordinators;
 mod failover;
 mod flush;
 mod placement;
+mod probes;
 mod secured;
 mod start;
 mod tokens;

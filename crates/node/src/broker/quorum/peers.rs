@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::handle::Message;
 use super::messages::{Address, AnswerContent, NoAnswer, PeerAnswer, RaftMessage};
 use crate::client::nodes::{NodeConnections, NodeError, Purpose};
+use crate::client::troubles::Troubles;
 use crate::protocol::codec::{Message as _, Request};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::VoteRequest;
@@ -73,6 +74,8 @@ struct Delivery {
 struct Line {
     options: PeerOptions,
     connections: Arc<NodeConnections>,
+    /// The nodes that take connections, but do not answer or refuse this node.
+    unhelpful: Troubles,
     thread: Weak<Sender<Message>>,
 }
 
@@ -86,7 +89,11 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn new(runtime: Handle, options: PeerOptions, connections: Arc<NodeConnections>, thread: Weak<Sender<Message>>) -> Peers {
-        Peers { runtime, line: Arc::new(Line { options, connections, thread }), deliveries: BTreeMap::new() }
+        Peers {
+            runtime,
+            line: Arc::new(Line { options, connections, unhelpful: Troubles::default(), thread }),
+            deliveries: BTreeMap::new(),
+        }
     }
 
     /// Delivers a notice. If the voter cannot be reached, it is tried again for `patience`.
@@ -107,14 +114,11 @@ impl Peers {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(async move {
             let request = forms::fetch_request(&line.options, &asked, high_watermark);
-            let response = line.connections.call(Purpose::Metadata, (&host, port), &request, line.options.request_timeout).await;
+            let response = line.exchange(Purpose::Metadata, (&host, port), &request).await;
             let (leader, answer) = match response {
                 Ok(response) => forms::fetch_answer(response).map_or((None, Err(NoAnswer::Lost)), |(leader, answer)| (leader, Ok(answer))),
                 Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoAnswer::Refused)),
-                Err(error) => {
-                    tracing::debug!(%error, "no answer to a fetch of metadata");
-                    (None, Err(NoAnswer::Lost))
-                }
+                Err(_) => (None, Err(NoAnswer::Lost)),
             };
             line.tell(leader, AnswerContent::Fetch { number, asked, answer });
         });
@@ -214,13 +218,7 @@ impl Line {
         (host, port): (&str, u16),
         asked: &VoteAsked,
     ) -> Option<(Option<(i32, Address)>, AnswerContent)> {
-        let connection = match self.connections.connection(Purpose::Votes, host, port).await {
-            Ok(connection) => connection,
-            Err(error) => {
-                tracing::debug!(%error, host, port, "a voter cannot be reached");
-                return None;
-            }
-        };
+        let connection = self.connections.connection(Purpose::Votes, host, port).await.ok()?;
         let answer = |(leader, answer)| {
             let VoteAsked { epoch, pre_vote, .. } = *asked;
             (leader, AnswerContent::Vote { from: to.id, epoch, pre_vote, answer })
@@ -230,18 +228,41 @@ impl Line {
             return Some(answer((None, unsupported)));
         }
         let request = forms::vote_request(&self.options, to, asked);
-        match connection.send_within(&request, self.options.request_timeout).await {
-            Ok(response) => forms::vote_answer(response).map(answer),
-            Err(error) => {
-                tracing::debug!(%error, "a voter did not answer");
-                None
-            }
-        }
+        let answered = connection.send_within(&request, self.options.request_timeout).await.map_err(NodeError::from);
+        self.note::<VoteRequest>((host, port), &answered);
+        forms::vote_answer(answered.ok()?).map(answer)
     }
 
     async fn call<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Option<R::Response> {
-        let answered: Result<R::Response, NodeError> = self.connections.call(purpose, address, request, self.options.request_timeout).await;
-        answered.inspect_err(|error| tracing::debug!(%error, api = R::KEY.name(), "no answer")).ok()
+        self.exchange(purpose, address, request).await.ok()
+    }
+
+    async fn exchange<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Result<R::Response, NodeError> {
+        let answered = self.connections.call(purpose, address, request, self.options.request_timeout).await;
+        self.note::<R>(address, &answered);
+        answered
+    }
+
+    /// Has the log say why a node that takes connections is of no use. The connections themselves
+    /// report a node that takes none.
+    fn note<R: Request>(&self, (host, port): (&str, u16), answered: &Result<R::Response, NodeError>) {
+        let mut cause = None;
+        match answered {
+            Err(NodeError::Unreachable(_)) => return,
+            Err(NodeError::Request(error)) => cause = Some(error.to_string()),
+            Ok(response) => response.each_error_code(&mut |code| match ErrorCode::from_code(code) {
+                ErrorCode::InconsistentClusterId => cause = Some("it has another cluster.id".to_owned()),
+                ErrorCode::ClusterAuthorizationFailed => cause = Some("it denies this node CLUSTER_ACTION".to_owned()),
+                ErrorCode::InvalidVoterKey => cause = Some("it has another node.id or directory than the voter at that address".to_owned()),
+                _ => {}
+            }),
+        }
+        match cause {
+            Some(cause) => {
+                self.unhelpful.failed((host, port), format!("this node cannot work with the controller at {host}:{port}: {cause}"))
+            }
+            None => self.unhelpful.succeeded((host, port)),
+        }
     }
 
     fn tell(&self, leader: Option<(i32, Address)>, content: AnswerContent) {

@@ -17,7 +17,7 @@ use crate::storage::log_dirs::OpenError;
 use crate::storage::meta_properties::META_PROPERTIES;
 
 /// Returns what to change in invalid `properties`.
-pub(super) fn for_config(error: &ConfigError, properties: &BTreeMap<String, String>) -> Option<String> {
+pub(crate) fn for_config(error: &ConfigError, properties: &BTreeMap<String, String>) -> Option<String> {
     let text = error.to_string();
     let refused = properties.iter().find(|(key, _)| text.contains(&format!("for configuration {key}:")));
     match refused {
@@ -54,7 +54,10 @@ pub(super) fn for_data_below_reference(properties: &BTreeMap<String, String>, lo
 pub(super) fn explained(error: StartError) -> anyhow::Error {
     let storage = match &error {
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::DuplicateBrokerRegistration }) => {
-            return anyhow::anyhow!("another running broker of the cluster has the same node.id; give each node its own");
+            return anyhow::anyhow!(
+                "a registered broker has the same node.id: either another running broker, and each node needs its own id, or an earlier \
+                 process of this one, whose session had not expired within initial.broker.registration.timeout.ms, and a new start works"
+            );
         }
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::RequestTimedOut | ErrorCode::NotController }) => {
             return anyhow::anyhow!(

@@ -1,0 +1,81 @@
+//! What probes, dashboards and the log say about the nodes of a cluster.
+
+use std::io::{BufRead, BufReader};
+use std::net::TcpStream;
+use std::process::{Child, Stdio};
+
+use super::*;
+use crate::broker::metrics::get;
+
+/// Gives a node an endpoint for metrics, and returns its address.
+fn with_metrics(node: &Node) -> String {
+    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port").to_string();
+    let text = std::fs::read_to_string(&node.properties).expect("read");
+    std::fs::write(&node.properties, format!("{text}metrics.listener={address}\n")).expect("written");
+    address
+}
+
+struct Waiting(Child);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
+    let mut cluster = Cluster::planned();
+    (1..=3).for_each(|id| cluster.format(id));
+    let (metrics, clients) = (with_metrics(&cluster.nodes[0]), format!("127.0.0.1:{}", cluster.nodes[0].port));
+    let file = cluster.nodes[0].properties.display().to_string();
+    let mut first = command(&["--config", &file]);
+    let mut first = Waiting(first.env("KAFKA_LOG", "warn").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started"));
+
+    // Without the others the node ends after a minute, and so does its log.
+    let properties = ottla::common::properties::parse(&std::fs::read_to_string(&file).expect("read")).expect("properties");
+    let mut unnamed: Vec<&str> = properties["controller.quorum.voters"].split(',').skip(1).map(|voter| &voter[2..]).collect();
+    let mut log = BufReader::new(first.0.stderr.take().expect("piped")).lines();
+    while !unnamed.is_empty() {
+        let line = log.next().expect("a warning for each voter").expect("text");
+        unnamed.retain(|voter| !(line.contains(&format!("could not connect to {voter}")) && line.contains("refused")));
+    }
+    assert!(TcpStream::connect(&clients).is_err(), "the clients' port is closed");
+    assert!(get(&metrics, "GET /health").0.contains("200") && get(&metrics, "GET /ready").0.contains("503"));
+    let second = command(&["--ephemeral", "--listen", &clients, "--until-stdin-ends"]).output().expect("runs");
+    assert!(String::from_utf8_lossy(&second.stderr).contains("is in use"), "the port is taken all the same: {second:?}");
+
+    cluster.start_nodes(&[2, 3]);
+    let ready = BufReader::new(first.0.stdout.take().expect("piped")).lines().next();
+    assert!(ready.is_some() && TcpStream::connect(&clients).is_ok());
+    assert!(get(&metrics, "GET /ready").0.contains("200"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_lag_covers_the_partitions_of_all_leaders() {
+    let mut cluster = Cluster::planned();
+    (1..=3).for_each(|id| cluster.format(id));
+    let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    cluster.start_nodes(&[1, 2, 3]);
+    let servers = cluster.bootstrap();
+    // The coordinator has no replica of two of them.
+    let assignment = ["--replica-assignment", "1,2,3", "--config", "min.insync.replicas=1"];
+    tool("kafka-topics", &[&["--bootstrap-server", &servers, "--create", "--topic", "t"][..], &assignment].concat());
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    for partition in [0, 1, 1, 2, 2, 2, 2] {
+        send(&producer, "t", partition, "x").await;
+    }
+    let reset = ["--bootstrap-server", &servers, "--group", "g", "--topic", "t", "--reset-offsets", "--to-earliest", "--execute"];
+    let sum = |name: &str| -> f64 {
+        let pages: Vec<String> = endpoints.iter().map(|endpoint| get(endpoint, "GET /metrics").1).collect();
+        let series = pages.iter().flat_map(|page| page.lines()).filter(|line| line.starts_with(&format!("{name}{{")));
+        series.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+    };
+    let end = Instant::now() + PATIENCE;
+    while !run("kafka-consumer-groups", &reset).status.success()
+        || [sum("kafka_consumergroup_lag"), sum("kafka_consumergroup_lag_sum")] != [7.0; 2]
+    {
+        assert!(Instant::now() < end, "the lag is {}", sum("kafka_consumergroup_lag"));
+    }
+}
