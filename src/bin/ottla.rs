@@ -1,6 +1,11 @@
 //! All programs in one: `ottla serve` is the broker, and the other commands are tools.
 
-use ottla::broker::serve;
+use ottla::broker::{container, serve};
 use ottla::tools::{self, OwnCommand};
 
-ottla::executable!(tools::ottla(std::env::args_os(), &[OwnCommand { command: serve::command, run: |words| serve::main(words) }]));
+const OF_NODE: [OwnCommand; 2] = [
+    OwnCommand { command: serve::command, run: |words| serve::main(words) },
+    OwnCommand { command: container::command, run: container::main },
+];
+
+ottla::executable!(tools::ottla(std::env::args_os(), &OF_NODE));

@@ -5,6 +5,7 @@ mod batch;
 mod broker;
 mod client;
 mod cluster;
+mod container;
 mod exactly_once;
 mod fuzz;
 mod groups;

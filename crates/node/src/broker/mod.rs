@@ -62,4 +62,6 @@ mod reply;
 pub mod request_context;
 mod share;
 
+#[doc(hidden)]
+pub use node::container;
 pub use node::{serve, server};

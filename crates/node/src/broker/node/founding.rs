@@ -45,31 +45,44 @@ pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), Oth
 }
 
 /// Returns the setting that names other nodes, and the options for `kafka-storage format` that fit.
-fn other_nodes(config: &BrokerConfig) -> Option<(String, &'static str)> {
-    let ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect();
-    if ids.iter().any(|&id| id != config.node_id) {
-        let names: Vec<String> = ids.iter().map(i32::to_string).collect();
-        return Some((
-            format!("controller.quorum.voters names {} {}", if ids.len() == 1 { "node" } else { "nodes" }, names.join(", ")),
-            "",
-        ));
+pub(super) fn other_nodes(config: &BrokerConfig) -> Option<(String, &'static str)> {
+    if let Some(found) = other_voters(config) {
+        return Some((found, ""));
     }
     if !config.is_controller() {
         return Some(("process.roles=broker leaves the controller to other nodes".to_owned(), " --no-initial-controllers"));
     }
-    if !config.is_broker() && ids.is_empty() {
+    if !config.is_broker() && config.quorum_voters().next().is_none() {
         return Some(("process.roles=controller leaves the topics to other nodes".to_owned(), " --standalone"));
     }
+    Some((other_bootstrap_server(config)?, " --initial-controllers LIST (or --no-initial-controllers to join a cluster)"))
+}
+
+/// Returns the setting that names another controller.
+pub(super) fn other_controllers(config: &BrokerConfig) -> Option<String> {
+    other_voters(config).or_else(|| other_bootstrap_server(config))
+}
+
+fn other_voters(config: &BrokerConfig) -> Option<String> {
+    let ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect();
+    let names: Vec<String> = ids.iter().map(i32::to_string).collect();
+    let nodes = if ids.len() == 1 { "node" } else { "nodes" };
+    ids.iter().any(|&id| id != config.node_id).then(|| format!("controller.quorum.voters names {nodes} {}", names.join(", ")))
+}
+
+fn other_bootstrap_server(config: &BrokerConfig) -> Option<String> {
     let servers = config.value("controller.quorum.bootstrap.servers").as_list().unwrap_or_default();
     let ports = controller_ports(config);
     let is_own = |server: &&String| {
+        if config.quorum_voters().any(|(_, own)| own.eq_ignore_ascii_case(server)) {
+            return true;
+        }
         let Some((host, port)) = server_address(server) else { return false };
         let is_of_neighbour = servers.len() > 1 && listens_elsewhere(&host, config);
         (ports.contains(&port) || ports.contains(&0)) && is_this_machine(&host, config) && !is_of_neighbour
     };
     let other = servers.iter().find(|server| !is_own(server))?;
-    let found = format!("controller.quorum.bootstrap.servers names {other}, which is not this node's controller");
-    Some((found, " --initial-controllers LIST (or --no-initial-controllers to join a cluster)"))
+    Some(format!("controller.quorum.bootstrap.servers names {other}, which is not this node's controller"))
 }
 
 /// Returns whether `host` is an address, and this node's controller listens only on others. Several

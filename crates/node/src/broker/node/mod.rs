@@ -2,6 +2,8 @@
 //! files contain its regular work and its log.
 
 mod broker_role;
+#[doc(hidden)]
+pub mod container;
 mod directories;
 pub(crate) mod founding;
 mod full_disks;

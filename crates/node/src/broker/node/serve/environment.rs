@@ -5,10 +5,16 @@
 //! The names are those of the images `apache/kafka` and `confluentinc/cp-kafka` (`KAFKA_LOG_DIRS`
 //! means `log.dirs`) and `bitnami/kafka` (`KAFKA_CFG_LOG_DIRS`).
 
+use crate::metadata::config::container::IN_CONTAINER;
 use crate::metadata::config::variables;
 
-/// Returns a warning if any of these variables sets a property in such an image.
+/// Returns a warning if any of these variables sets a property in such an image, unless this is our
+/// image, whose properties have them all.
 pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String> {
+    let names: Vec<String> = names.into_iter().collect();
+    if names.iter().any(|name| name == IN_CONTAINER) {
+        return None;
+    }
     let mut unread: Vec<(String, Option<String>)> = names
         .into_iter()
         .filter_map(|name| match name.as_str() {

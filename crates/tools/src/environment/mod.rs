@@ -4,21 +4,31 @@
 //! The variables take precedence over a file that the user has mounted, and both take precedence
 //! over the image's defaults. The defaults that say where the node listens are used only all
 //! together, because a mixture with the user's own settings would make a node that nobody can
-//! reach. Source: Kafka's `KafkaDockerWrapper` and `docker/resources/common-scripts/configure`.
+//! reach. Those for a single node are not used in a cluster. `ottla container` starts the node.
+//!
+//! Source: Kafka's `KafkaDockerWrapper` and `docker/resources/common-scripts/configure`.
+
+mod bitnami;
+mod cluster;
+mod names;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
 
-use anyhow::Context;
+use anyhow::{Context, Error, bail};
 use clap::{Arg, Command, ValueHint};
 
 use super::connect;
 use super::exit::Exit;
 use super::session::Session;
-use crate::common::properties;
+use crate::common::{config_providers, properties};
+use crate::metadata::config::container::Variables;
 use crate::metadata::config::variables;
+
+type Properties = BTreeMap<String, String>;
 
 /// The directory for the keys and passwords whose file names the variables contain.
 const SECRETS: &str = "/etc/kafka/secrets";
@@ -46,16 +56,52 @@ pub(super) fn command() -> Command {
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     let Some(words) = super::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let (defaults, file) = (words[0].to_string_lossy().into_owned(), words[1].to_string_lossy().into_owned());
-    let defaults = connect::properties_file(session, &defaults)?;
-    let mounted = if Path::new(&file).exists() { connect::properties_file(session, &file)? } else { BTreeMap::new() };
-    let set = set_by(session.variables(), |path| std::fs::read_to_string(path).with_context(|| format!("cannot read {path}")))?;
-    if set.keys().any(|name| name.starts_with("zookeeper.")) {
-        session.warn("a node of Kafka 4 needs no ZooKeeper: KAFKA_ZOOKEEPER_CONNECT is ignored");
+    let environment = session.variables().clone();
+    let variables = Variables(&environment);
+    let mut defaults = connect::properties_file(session, &defaults)?;
+    let file = [file, bitnami::properties_file(variables)].into_iter().find(|file| Path::new(file).exists());
+    let mounted = with_newer_names(file.map(|file| connect::properties_file(session, &file)).transpose()?.unwrap_or_default());
+
+    let mut set = set_by(&property_variables(&environment, &mounted), |path| {
+        std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
+    })?;
+    set.extend(bitnami::computed(variables)?);
+    let mut set = with_newer_names(set);
+    volumes::choose(session, &mut defaults, &mounted, &mut set);
+    let node = resolved(&merged(defaults.clone(), mounted.clone(), set.clone()));
+    let mut set = names::of_listeners(set, &node)?;
+    bitnami::secure(session, variables, &names::listeners(&node), &mounted, &mut set)?;
+
+    let given = resolved(&mounted.clone().into_iter().chain(set.clone()).collect());
+    if cluster::has_other_nodes(&given, variables).map_err(Error::msg)? {
+        defaults.retain(|name, _| !cluster::is_for_sole_node(name));
     }
-    for (name, value) in merged(defaults, mounted, set).into_iter().filter(|(name, _)| !name.starts_with("zookeeper.")) {
+    let all = merged(defaults, mounted, set);
+    cluster::check_zookeeper(session, &given, volumes::is_formatted(&resolved(&all)))?;
+    for (name, value) in all.into_iter().filter(|(name, _)| !name.starts_with("zookeeper.")) {
         writeln!(session.out, "{name}={}", escaped(&value))?;
     }
     Ok(Exit::SUCCESS)
+}
+
+/// Returns the properties as the node will see them. The node reports references that fail.
+fn resolved(properties: &Properties) -> Properties {
+    let mut resolved = properties.clone();
+    config_providers::resolve(&mut resolved).map_or_else(|_| properties.clone(), |_| resolved)
+}
+
+/// Returns the variables without those that only look like properties: those of Bitnami's scripts,
+/// and those that exist for a reference such as `${env:KAFKA_APP_PASSWORD}`.
+fn property_variables(environment: &Properties, mounted: &Properties) -> Properties {
+    let is_referred_to = |variable: &str| {
+        let end = format!(":{variable}}}");
+        mounted.values().chain(environment.values()).any(|value| value.contains(&end))
+    };
+    let is_property = |variable: &str| {
+        variables::property(variable).is_some_and(|name| variables::is_known(&name) || !is_referred_to(variable))
+            && !bitnami::reads(variable)
+    };
+    environment.iter().filter(|(variable, _)| is_property(variable)).map(|(variable, value)| (variable.clone(), value.clone())).collect()
 }
 
 /// Returns the properties that these variables set. `read` returns the contents of a file that a
@@ -67,6 +113,12 @@ fn set_by(variables: &BTreeMap<String, String>, read: impl Fn(&str) -> anyhow::R
         if let Some(name) = variables::property_from_file(variable) {
             all.insert(name, secret(value)?);
         } else if let Some(name) = variables::property(variable) {
+            let is_about_security =
+                ["ssl.", "sasl.", "authorizer.", "protocol.map", "super.users", ".acl."].iter().any(|it| name.contains(it));
+            let twin = variable.strip_prefix("KAFKA_CFG_").map(|rest| format!("KAFKA_{rest}"));
+            if let Some(twin) = twin.filter(|twin| is_about_security && variables.get(twin).is_some_and(|other| other != value)) {
+                bail!("{variable} and {twin} give {name} different values; remove one of them");
+            }
             all.entry(name).or_insert_with(|| written_to_a_file(value));
         }
     }

@@ -1,0 +1,105 @@
+//! `ottla container` starts the node of our container image, and tells whether it is healthy. Both
+//! read the file that `ottla environment` has written, with the parser and the checks of the node.
+
+mod format;
+mod health;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{self, ExitCode};
+
+use anyhow::{Context, anyhow};
+use clap::{Arg, Command, value_parser};
+
+use super::loggers::AUTHORIZER;
+use super::serve::advice;
+use crate::broker::config::{BrokerConfig, ONE_REPLICA};
+use crate::common::errors::one_line;
+use crate::common::loggers::checked_filter;
+use crate::common::properties;
+use crate::metadata::config::container::{IN_CONTAINER, Variables};
+
+/// Returns the command line. It is hidden, because only the scripts of the image use it.
+pub fn command() -> Command {
+    Command::new("container")
+        .about("Format and run the node of a container, or check its health")
+        .hide(true)
+        .arg(Arg::new("action").value_name("ACTION").required(true).value_parser(["launch", "health"]))
+        .arg(Arg::new("file").value_name("FILE").required(true).value_parser(value_parser!(PathBuf)))
+}
+
+/// Runs the command with the arguments after `ottla container`.
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    let matches = command().get_matches_from(std::iter::once(OsString::from("ottla container")).chain(words));
+    let file = matches.get_one::<PathBuf>("file").cloned().unwrap_or_default();
+    let is_launch = matches.get_one::<String>("action").is_some_and(|action| action == "launch");
+    let result = if is_launch { launch(&file) } else { read(&health::properties_file(&file)).and_then(health::check) };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            say(&one_line(&error));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn say(text: &str) {
+    let _ = writeln!(std::io::stderr(), "ottla container: {text}");
+}
+
+fn read(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    Ok(properties::read(&bytes).with_context(|| format!("{} is malformed", file.display()))?.properties)
+}
+
+/// Formats new directories, and replaces this process with the node. The node keeps the whole
+/// environment, because its properties may refer to any variable.
+fn launch(file: &Path) -> anyhow::Result<()> {
+    let environment: BTreeMap<String, String> =
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect();
+    let variables = Variables(&environment);
+    let filter = log_filter(variables).map_err(anyhow::Error::msg)?;
+    let written = read(file)?;
+    let config = BrokerConfig::from_properties(&written).map_err(|error| match advice::for_config(&error, &written) {
+        Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
+        None => error.into(),
+    })?;
+    let program = std::env::current_exe().context("cannot find this program")?;
+    let others = format::other_nodes(&config, variables)?;
+    format::if_new(&program, file, &config, variables, others.as_deref())?;
+    if let Err(error) = health::note_addresses(file, &config) {
+        say(&format!("the health check may not find this node: {error}"));
+    }
+    let mut node = process::Command::new(program);
+    node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER, "1").env("KAFKA_LOG", filter);
+    // Only now is it known whether a single bootstrap server is this node itself.
+    if others.is_none() && config.is_broker() {
+        let defaults = ONE_REPLICA.into_iter().map(|name| (name, 1)).chain([("group.initial.rebalance.delay.ms", 0)]);
+        for (name, value) in defaults.filter(|(name, _)| !config.originals().contains_key(*name)) {
+            node.arg("--override").arg(format!("{name}={value}"));
+        }
+    }
+    Err(node.exec()).context("cannot run the node")
+}
+
+/// Returns the value for `KAFKA_LOG`: its own, or else what the variables for log4j say.
+fn log_filter(variables: Variables<'_>) -> Result<String, String> {
+    let checked = |name: &str| {
+        let text = variables.0.get(name).map_or("", String::as_str);
+        checked_filter(text).map_err(|problem| format!("{name}: {problem}"))
+    };
+    let own = checked("KAFKA_LOG")?;
+    if !own.is_empty() {
+        return Ok(own);
+    }
+    let (root, loggers) = (checked("KAFKA_LOG4J_ROOT_LOGLEVEL")?, checked("KAFKA_LOG4J_LOGGERS")?);
+    let exists = |logger: &&str| logger.starts_with("ottla") || logger.split('=').next() == Some(AUTHORIZER);
+    let (ours, of_java): (Vec<&str>, Vec<&str>) = loggers.split(',').filter(|logger| !logger.is_empty()).partition(exists);
+    if !of_java.is_empty() {
+        say(&format!("KAFKA_LOG4J_LOGGERS: these loggers of Java do not exist here: {}", of_java.join(", ")));
+    }
+    Ok(std::iter::once(if root.is_empty() { "info" } else { &root }).chain(ours).collect::<Vec<_>>().join(","))
+}

@@ -1,0 +1,247 @@
+//! Turns the variables and files of `bitnami/kafka` that are not properties into properties: its
+//! users, its certificates, and the commands that compute an id.
+//!
+//! Invariant: what keeps a client out of that image keeps it out of ours, or the node does not start.
+//! A variable for the property itself takes precedence, as it does there.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Error, bail};
+
+use super::Properties;
+use super::names::Listener;
+use crate::metadata::config::container::{ACCOUNTS, Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
+use crate::metadata::config::variables::{self, CLUSTER_ID};
+use crate::session::Session;
+
+const CONFIG_DIR: &str = "KAFKA_MOUNTED_CONF_DIR";
+const CLIENT_AUTH: &str = "KAFKA_TLS_CLIENT_AUTH";
+const STORE_TYPE: &str = "KAFKA_TLS_TYPE";
+const TRUSTSTORE: &str = "KAFKA_TLS_TRUSTSTORE_FILE";
+const STORE_PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
+
+/// Variables with a command whose output is the value of a property.
+const COMMANDS: [(&str, &str); 4] = [
+    ("BROKER_ID_COMMAND", "node.id"),
+    ("KAFKA_BROKER_ID_COMMAND", "node.id"),
+    ("KAFKA_NODE_ID_COMMAND", "node.id"),
+    ("KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "controller.quorum.voters"),
+];
+
+/// Variables of older releases of that image, each with the one that has replaced it.
+const FORMER: [(&str, &str); 2] = [("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"), ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS")];
+
+/// Returns whether the image reads this variable as something other than a property.
+pub(super) fn reads(variable: &str) -> bool {
+    let own = [CONFIG_DIR, CLIENT_AUTH, STORE_TYPE, TRUSTSTORE, STORE_PASSWORD, INITIAL_CONTROLLERS, SKIP_FORMAT];
+    let mut names = own.into_iter().chain(ACCOUNTS).chain(CLUSTER_ID).chain(COMMANDS.map(|(name, _)| name));
+    names.any(|name| variable.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest == "_FILE"))
+        || client_auth_of(variable).is_some()
+}
+
+/// Returns `CLIENT` for `KAFKA_TLS_CLIENT_CLIENT_AUTH`.
+fn client_auth_of(variable: &str) -> Option<&str> {
+    variable.strip_prefix("KAFKA_TLS_")?.strip_suffix("_CLIENT_AUTH")
+}
+
+/// Returns the directories into which users mount their files.
+fn config_dirs(variables: Variables<'_>) -> [PathBuf; 2] {
+    [variables.0.get(CONFIG_DIR).map_or("/bitnami/kafka/config", String::as_str), "/opt/bitnami/kafka/config"].map(PathBuf::from)
+}
+
+fn mounted_file(variables: Variables<'_>, name: &str) -> Option<String> {
+    config_dirs(variables).into_iter().map(|dir| dir.join(name)).find(|path| path.exists()).map(|path| path.display().to_string())
+}
+
+/// Returns where a `server.properties` is mounted for that image.
+pub(super) fn properties_file(variables: Variables<'_>) -> String {
+    let [dir, _] = config_dirs(variables);
+    dir.join("server.properties").display().to_string()
+}
+
+/// Runs the commands in the variables, and returns the properties that they print.
+pub(super) fn computed(variables: Variables<'_>) -> anyhow::Result<Properties> {
+    let mut all = Properties::new();
+    for (variable, property) in COMMANDS {
+        let Some(line) = variables.get(variable).map_err(Error::msg)? else { continue };
+        let output = Command::new("bash").args(["-c", &line]).stdin(Stdio::null()).stderr(Stdio::inherit()).output();
+        let output = output.with_context(|| format!("cannot run {variable}"))?;
+        let value = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        if !output.status.success() || value.is_empty() {
+            bail!("{variable} has printed no value for {property} ({})", output.status);
+        }
+        all.insert(property.to_owned(), value);
+    }
+    Ok(all)
+}
+
+/// The properties from variables, to which more are added, and those of the mounted file.
+struct Layers<'a> {
+    set: &'a mut Properties,
+    mounted: &'a Properties,
+}
+
+impl Layers<'_> {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.set.get(name).or_else(|| self.mounted.get(name)).map(|value| value.trim())
+    }
+
+    /// Returns whether one of these configs is set for a listener, with or without its prefix.
+    fn has_any(&self, listener: &Listener, configs: &[&str]) -> bool {
+        configs.iter().any(|name| self.get(name).or_else(|| self.get(&format!("listener.name.{}.{name}", listener.name))).is_some())
+    }
+
+    /// Adds what a variable says. It takes precedence over the file.
+    fn add(&mut self, name: &str, value: &str) {
+        self.set.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
+
+    fn add_default(&mut self, name: &str, value: &str) {
+        if self.get(name).is_none() {
+            self.add(name, value);
+        }
+    }
+}
+
+/// Adds the properties for TLS and SASL to `set`.
+pub(super) fn secure(
+    session: &mut Session,
+    variables: Variables<'_>,
+    listeners: &[Listener],
+    mounted: &Properties,
+    set: &mut Properties,
+) -> anyhow::Result<()> {
+    let is_secured = |listener: &Listener| listener.protocol.contains("SSL") || listener.protocol.contains("SASL");
+    if variables.flag("ALLOW_PLAINTEXT_LISTENER").map_err(Error::msg)? == Some(false) && !listeners.iter().any(is_secured) {
+        bail!("ALLOW_PLAINTEXT_LISTENER forbids it, but no listener has TLS or SASL; see KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP");
+    }
+    let is_property = |variable: &str| variables::property(variable).is_some_and(|name| set.contains_key(&name));
+    if let Some((former, current)) = FORMER.into_iter().find(|(former, _)| is_property(former) && listeners.iter().any(is_secured)) {
+        bail!("{former} is a variable of older images; set {current} instead");
+    }
+    let mut layers = Layers { set, mounted };
+    tls(variables, listeners, &mut layers)?;
+    let accounts = Accounts::read(variables).map_err(Error::msg)?;
+    if accounts.is_empty() {
+        return Ok(());
+    }
+    if !listeners.iter().any(|listener| listener.protocol.starts_with("SASL")) {
+        session.warn("the users in the variables have no effect on this node, because no listener has SASL_PLAINTEXT or SASL_SSL");
+    }
+    layers.add_default("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+    // A JAAS file replaces the variables.
+    if mounted_file(variables, "kafka_jaas.conf").is_none() {
+        for listener in listeners.iter().filter(|listener| listener.protocol.starts_with("SASL")) {
+            logins(listener, &accounts, &mut layers);
+        }
+    }
+    Ok(())
+}
+
+fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>) -> anyhow::Result<()> {
+    let get = |name: &str| variables.get(name).map_err(Error::msg);
+    let client_auth = |variable: &str| -> anyhow::Result<Option<String>> {
+        match get(variable)? {
+            Some(value) if !["none", "requested", "required"].contains(&value.as_str()) => {
+                bail!("{variable}={value}: expected none, requested or required")
+            }
+            value => Ok(value),
+        }
+    };
+    let mut is_asked_for = false;
+    for (variable, name) in variables.0.keys().filter_map(|variable| Some((variable, client_auth_of(variable)?.to_lowercase()))) {
+        let Some(value) = client_auth(variable)? else { continue };
+        // The node judges a name that is not a listener's.
+        let name = listeners.iter().find(|listener| listener.name.replace('-', "_") == name).map_or(&name, |listener| &listener.name);
+        layers.add(&format!("listener.name.{name}.ssl.client.auth"), &value);
+        is_asked_for = true;
+    }
+    if let Some(value) = client_auth(CLIENT_AUTH)? {
+        layers.add("ssl.client.auth", &value);
+        is_asked_for = true;
+    }
+    let secured: Vec<&Listener> = listeners.iter().filter(|listener| listener.protocol.ends_with("SSL")).collect();
+    if secured.is_empty() {
+        return Ok(());
+    }
+    let store_type = get(STORE_TYPE)?.map_or_else(|| "JKS".to_owned(), |text| text.to_uppercase());
+    if !["JKS", "PEM"].contains(&store_type.as_str()) {
+        bail!("{STORE_TYPE}={store_type}: expected JKS or PEM");
+    }
+    let ending = store_type.to_lowercase();
+    let lack = |layers: &Layers<'_>, configs: &[&str]| secured.iter().any(|listener| !layers.has_any(listener, configs));
+    if let Some(keystore) = mounted_file(variables, &format!("certs/kafka.keystore.{ending}")) {
+        // That image wants certificates from clients unless it is told otherwise.
+        layers.add_default("ssl.client.auth", "required");
+        is_asked_for = true;
+        if lack(layers, &["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"]) {
+            layers.add_default("ssl.keystore.type", &store_type);
+            if store_type == "PEM" {
+                layers.add("ssl.key.location", &Path::new(&keystore).with_extension("key").display().to_string());
+                layers.add("ssl.certificate.location", &keystore);
+            } else {
+                layers.add("ssl.keystore.location", &keystore);
+            }
+        }
+    }
+    let trusted = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
+    let truststore = get(TRUSTSTORE)?.or_else(|| mounted_file(variables, &format!("certs/kafka.truststore.{ending}")));
+    if let Some(truststore) = truststore.filter(|_| lack(layers, &trusted)) {
+        layers.add_default("ssl.truststore.type", &store_type);
+        layers.add("ssl.truststore.location", &truststore);
+    }
+    if let Some(password) = get(STORE_PASSWORD)? {
+        layers.add("ssl.key.password", &password);
+        if store_type == "JKS" {
+            layers.add("ssl.keystore.password", &password);
+            layers.add("ssl.truststore.password", &password);
+        }
+    }
+    // Without a truststore the node would admit every client of a public authority.
+    let wants_certificate = |listener: &Listener| {
+        let own = layers.get(&format!("listener.name.{}.ssl.client.auth", listener.name));
+        own.or_else(|| layers.get("ssl.client.auth").filter(|_| listener.protocol == "SSL")).is_some_and(|value| value != "none")
+    };
+    if let Some(listener) =
+        secured.iter().find(|listener| is_asked_for && wants_certificate(listener) && !layers.has_any(listener, &trusted))
+    {
+        bail!(
+            "listener {} wants certificates from clients and has no truststore; mount certs/kafka.truststore.{ending}, set {TRUSTSTORE}, or \
+             set {CLIENT_AUTH}=none",
+            listener.name.to_uppercase()
+        );
+    }
+    Ok(())
+}
+
+/// Adds the JAAS entries of a listener. `ottla container` creates the users for SCRAM.
+fn logins(listener: &Listener, accounts: &Accounts, layers: &mut Layers<'_>) {
+    let prefix = format!("listener.name.{}.", listener.name);
+    let enabled = format!("{prefix}sasl.enabled.mechanisms");
+    let (own, clients) = if listener.is_for_controllers {
+        if let Some(mechanism) = layers.get("sasl.mechanism.controller.protocol").map(str::to_owned) {
+            layers.add_default(&enabled, &mechanism);
+        }
+        (accounts.controller.as_ref(), &[][..])
+    } else {
+        (accounts.inter_broker.as_ref().filter(|_| listener.is_for_brokers), &accounts.clients[..])
+    };
+    let login = own.map(|own| format!(" username={} password={}", quoted(&own.name), quoted(&own.password))).unwrap_or_default();
+    let user = |account: &Account| format!(" {}={}", quoted(&format!("user_{}", account.name)), quoted(&account.password));
+    let users: String = clients.iter().chain(own).map(user).collect();
+    let mechanisms = layers.get(&enabled).or_else(|| layers.get("sasl.enabled.mechanisms")).unwrap_or_default().to_lowercase();
+    for mechanism in mechanisms.split(',').map(str::trim) {
+        let module = match mechanism {
+            "plain" if !users.is_empty() => format!("plain.PlainLoginModule required{login}{users}"),
+            "scram-sha-256" | "scram-sha-512" if own.is_some() => format!("scram.ScramLoginModule required{login}"),
+            _ => continue,
+        };
+        layers.add(&format!("{prefix}{mechanism}.sasl.jaas.config"), &format!("org.apache.kafka.common.security.{module};"));
+    }
+}
+
+/// Returns a text in the quotes of JAAS.
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r"))
+}

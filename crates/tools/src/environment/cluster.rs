@@ -1,0 +1,62 @@
+//! Tells from what the user has set whether a container is one of several.
+
+use anyhow::bail;
+
+use super::Properties;
+use crate::metadata::config;
+use crate::metadata::config::container::{INITIAL_CONTROLLERS, Variables};
+use crate::session::Session;
+
+/// Returns whether this config is a number of replicas, which needs as many brokers.
+fn counts_replicas(name: &str) -> bool {
+    config::broker().get(name).is_some() && [".replication.factor", ".min.isr", "min.insync.replicas"].iter().any(|end| name.ends_with(end))
+}
+
+/// Returns whether a default of the image is right only for a node that is its whole cluster.
+pub(super) fn is_for_sole_node(name: &str) -> bool {
+    counts_replicas(name) || name == "group.initial.rebalance.delay.ms"
+}
+
+/// Returns whether the settings may name other nodes. A bootstrap server may be the node itself,
+/// which only `ottla container` can tell.
+pub(super) fn has_other_nodes(given: &Properties, variables: Variables<'_>) -> Result<bool, String> {
+    let count = |list: Option<&String>| list.map_or(0, |list| list.split(',').filter(|item| !item.trim().is_empty()).count());
+    let voters = count(given.get("controller.quorum.voters"));
+    Ok(voters > 1
+        || count(given.get("process.roles")) == 1
+        || count(given.get("controller.quorum.bootstrap.servers")) > voters
+        || count(variables.get(INITIAL_CONTROLLERS)?.as_ref()) > 1)
+}
+
+/// Refuses a broker from the time of ZooKeeper that is one of several. Such brokers found each other
+/// there, so each would now become a cluster of its own.
+pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_formatted: bool) -> anyhow::Result<()> {
+    let text = |name: &str| given.get(name).map_or("", |value| value.trim());
+    if text("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
+        bail!("zookeeper.metadata.migration.enable=true: migrate to KRaft with Kafka 3.9 first");
+    }
+    let has_zookeeper = !text("zookeeper.connect").is_empty();
+    if text("process.roles").is_empty() {
+        let number = |name: &str| text(name).parse::<i64>().unwrap_or(0);
+        // Without ZooKeeper the only sign is a number of replicas with which no group could work.
+        let counts =
+            |name: &str| if has_zookeeper { counts_replicas(name) } else { name == "offsets.topic.replication.factor" && !is_formatted };
+        let replicas = given.keys().find(|name| counts(name) && number(name) > 1).map(|name| format!("{name}={}", text(name)));
+        // First brokers have ids such as 0, 1, 101 and 1001.
+        let id = (has_zookeeper && !is_formatted && number("node.id") % 100 > 1).then(|| format!("the id {}", text("node.id")));
+        if let Some(sign) = replicas.or(id) {
+            let (cause, remedy) = match has_zookeeper {
+                true => ("Kafka 4 has no ZooKeeper through which to find them", "KAFKA_ZOOKEEPER_CONNECT, and ask for one replica"),
+                false => ("nothing says where they are", "that setting"),
+            };
+            bail!(
+                "{sign} shows that this broker is one of several, and {cause}; set KAFKA_PROCESS_ROLES and KAFKA_CONTROLLER_QUORUM_VOTERS \
+                 on each. For a single broker, remove {remedy}"
+            );
+        }
+    }
+    if given.keys().any(|name| name.starts_with("zookeeper.")) {
+        session.warn("a node of Kafka 4 needs no ZooKeeper: KAFKA_ZOOKEEPER_CONNECT is ignored");
+    }
+    Ok(())
+}

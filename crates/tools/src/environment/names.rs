@@ -1,0 +1,75 @@
+//! Finds the listeners of a container, and mends the names of their properties. A variable has an
+//! underscore where the property has a dot, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` reads as
+//! if it were for a listener called `sasl`.
+
+use anyhow::Context;
+
+use super::Properties;
+use crate::metadata::config::variables;
+
+/// A listener of this node, or one of the controllers to which it connects.
+pub(super) struct Listener {
+    /// In lower case, as in the names of properties.
+    pub(super) name: String,
+    /// In upper case.
+    pub(super) protocol: String,
+    pub(super) is_for_controllers: bool,
+    pub(super) is_for_brokers: bool,
+}
+
+pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
+    let list = |name: &str| -> Vec<String> {
+        let items = properties.get(name).into_iter().flat_map(|list| list.split(','));
+        items.map(|item| item.trim().to_lowercase()).filter(|item| !item.is_empty()).collect()
+    };
+    let (controllers, protocols) = (list("controller.listener.names"), list("listener.security.protocol.map"));
+    let inter_broker = [list("inter.broker.listener.name"), list("security.inter.broker.protocol")].concat();
+    let mut names: Vec<String> = list("listeners").iter().filter_map(|listener| Some(listener.split_once("://")?.0.to_owned())).collect();
+    names.extend(controllers.iter().cloned());
+    names.sort();
+    names.dedup();
+    let listener = |name: String| {
+        let mapped = protocols.iter().filter_map(|pair| pair.rsplit_once(':')).find(|(listener, _)| listener.trim() == name);
+        Listener {
+            protocol: mapped.map_or(name.as_str(), |(_, protocol)| protocol.trim()).to_uppercase(),
+            is_for_controllers: controllers.contains(&name),
+            is_for_brokers: inter_broker.first() == Some(&name),
+            name,
+        }
+    };
+    names.into_iter().map(listener).collect()
+}
+
+/// Returns the properties from variables, with the listeners and mechanisms as the node names them.
+/// `node` has all its properties. Nodes share variables, so the listeners of others count too.
+pub(super) fn of_listeners(set: Properties, node: &Properties) -> anyhow::Result<Properties> {
+    let mapped = node.get("listener.security.protocol.map").into_iter().flat_map(|map| map.split(','));
+    let mapped = mapped.filter_map(|pair| Some(pair.rsplit_once(':')?.0.trim().to_lowercase()));
+    let listeners: Vec<String> = listeners(node).into_iter().map(|listener| listener.name).chain(mapped).collect();
+    let mut all = Properties::new();
+    for (name, value) in set {
+        if let Some(whole) = mended(&name, &listeners).filter(|whole| *whole != name) {
+            all.entry(whole).or_insert(value);
+        } else if let Some(stem) = name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| mended(it, &listeners))
+        {
+            let text = std::fs::read_to_string(&value).with_context(|| format!("cannot read {value}"))?;
+            all.insert(stem, text.trim_end_matches(['\r', '\n']).to_owned());
+        } else {
+            all.insert(name, value);
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the property that `name` stands for, of the listener with the longest name that fits.
+fn mended(name: &str, listeners: &[String]) -> Option<String> {
+    let written = name.strip_prefix("listener.name.")?.replace(".scram.sha.", ".scram-sha-");
+    let is_setting =
+        |whole: &str| variables::is_known(whole) || variables::without_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file");
+    let of = |listener: &String| {
+        let spellings = [listener.clone(), listener.replace(['_', '-'], ".")];
+        let rest = spellings.iter().find_map(|spelling| written.strip_prefix(spelling.as_str())?.strip_prefix('.'))?;
+        Some((listener.len(), format!("listener.name.{listener}.{rest}"))).filter(|(_, whole)| is_setting(whole))
+    };
+    listeners.iter().filter_map(of).max().map(|(_, whole)| whole)
+}

@@ -1,0 +1,40 @@
+//! Puts a container's data into a volume that is mounted where another image keeps its data.
+
+use std::path::Path;
+
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+
+use super::Properties;
+use crate::metadata::config::directory_names;
+use crate::session::Session;
+
+/// Where volumes are mounted for other images, each with the directory for the data. The last one
+/// that is mounted counts.
+const VOLUMES: [(&str, &str); 5] = [
+    ("/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs"),
+    ("/tmp/kafka-logs", "/tmp/kafka-logs"),
+    ("/bitnami", "/bitnami/kafka/data"),
+    ("/bitnami/kafka", "/bitnami/kafka/data"),
+    ("/bitnami/kafka/data", "/bitnami/kafka/data"),
+];
+
+/// Makes such a volume the default of `log.dirs`. Former releases preferred it to the directory in a
+/// mounted file, so a volume that has data already stays in use.
+pub(super) fn choose(session: &mut Session, defaults: &mut Properties, mounted: &Properties, set: &mut Properties) {
+    let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
+    let is_mounted = |place: &str| mounts.lines().any(|line| line.split(' ').nth(1) == Some(place));
+    let Some((_, dir)) = VOLUMES.into_iter().rfind(|(place, _)| is_mounted(place)) else { return };
+    let Some(default) = defaults.get_mut("log.dirs").filter(|_| !set.contains_key("log.dirs")) else { return };
+    *default = dir.to_owned();
+    if mounted.get("log.dirs").is_some_and(|named| named.trim() != dir) && Path::new(dir).join(META_PROPERTIES).exists() {
+        session.warn(format_args!(
+            "the data stays in the volume {dir}, although the mounted file names another; KAFKA_LOG_DIRS overrides both"
+        ));
+        set.insert("log.dirs".to_owned(), dir.to_owned());
+    }
+}
+
+/// Returns whether a node has run on the directories in these properties.
+pub(super) fn is_formatted(properties: &Properties) -> bool {
+    directory_names::named(properties).into_iter().any(|(_, dir)| Path::new(dir).join(META_PROPERTIES).exists())
+}

@@ -1,0 +1,96 @@
+//! A container whose settings name any other node joins it or refuses.
+
+use std::time::{Duration, Instant};
+
+use super::*;
+
+fn start_all(containers: &[Container]) -> Vec<Broker> {
+    std::thread::scope(|scope| {
+        let starting: Vec<_> = containers.iter().map(|container| scope.spawn(|| container.start())).collect();
+        starting.into_iter().map(|node| node.join().expect("started")).collect()
+    })
+}
+
+#[test]
+fn only_a_sole_node_gets_one_replica() {
+    for (variables, is_sole) in [
+        ("", true),
+        ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093", true),
+        ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093", false),
+        ("KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_QUORUM_VOTERS=2@a:9093", false),
+        ("KAFKA_PROCESS_ROLES=controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093", false),
+        ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=a:9093,b:9093", false),
+    ] {
+        let properties = Container::new().with(variables).configure().expect("configured");
+        let ones = properties.lines().filter(|line| line.ends_with("replication.factor=1") || line.ends_with("min.isr=1"));
+        assert_eq!(ones.count(), if is_sole { 5 } else { 0 }, "{variables}");
+    }
+}
+
+#[test]
+fn a_container_that_cannot_join_the_others_refuses() {
+    let (other, id) = (Container::new().controller, "sB2uZnh5TGWkQnRvM7cFWA");
+    let old = || Container::new().with("KAFKA_LISTENERS=PLAINTEXT://{clients}");
+    let zookeeper = || old().with("KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181");
+    let sole_voter = || Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller}");
+    let (bootstrap, initial) =
+        (format!("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={other}"), format!("KAFKA_INITIAL_CONTROLLERS=2@{other}:{id}"));
+    for (container, words) in [
+        (zookeeper().with("KAFKA_BROKER_ID=1 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3"), "offsets.topic.replication.factor=3 shows"),
+        (zookeeper().with("KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=2"), "default.replication.factor=2 shows"),
+        (zookeeper().with("KAFKA_MIN_INSYNC_REPLICAS=2"), "min.insync.replicas=2 shows"),
+        (zookeeper().with("KAFKA_BROKER_ID=2 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"), "the id 2 shows"),
+        (zookeeper().set("KAFKA_BROKER_ID_COMMAND", "echo 1003"), "the id 1003 shows"),
+        (zookeeper().with("KAFKA_ZOOKEEPER_METADATA_MIGRATION_ENABLE=true"), "migrate to KRaft"),
+        (old().with("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3"), "nothing says where they are"),
+        (old().with(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS=2@{other}")), "process.roles is not set"),
+        (old().with(&bootstrap), "process.roles is not set"),
+        (old().with(&initial), "process.roles is not set"),
+        (sole_voter().with(&bootstrap), "would found a cluster of its own"),
+        (sole_voter().with(&initial), "would found a cluster of its own"),
+    ] {
+        container.refuses(words);
+    }
+}
+
+#[test]
+fn a_sole_node_founds_its_cluster() {
+    let zookeeper = "KAFKA_LISTENERS=PLAINTEXT://{clients} KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181 KAFKA_BROKER_ID=1";
+    for container in [
+        Container::new().with(zookeeper),
+        Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller}"),
+        Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={controller}"),
+    ] {
+        let container = container.with("CLUSTER_ID=-k3OEYBSD34fcwNTJENDM2");
+        let node = container.start();
+        assert!(node.ready.contains("-k3OEYBSD34fcwNTJENDM2") && container.is_healthy(), "{}", node.ready);
+        assert_eq!(container.config("1", "offsets.topic.replication.factor"), "1");
+    }
+}
+
+#[test]
+fn a_dynamic_quorum_begins_with_its_initial_controllers_and_others_join() {
+    let [first, second, late] = [1, 2, 3].map(Container::with_roles);
+    let servers = format!("KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={}", first.controller);
+    let initial =
+        format!("KAFKA_INITIAL_CONTROLLERS=1@{}:sB2uZnh5TGWkQnRvM7cFWA,2@{}:tB2uZnh5TGWkQnRvM7cFWA", first.controller, second.controller);
+    let containers = [first.with(&initial), second.with(&initial), late].map(|container| container.with(&servers));
+    let _nodes = start_all(&containers);
+    for (id, container) in ["1", "2", "3"].into_iter().zip(&containers) {
+        let quorum = tool("kafka-metadata-quorum", &["--bootstrap-server", &container.clients, "describe", "--status"]);
+        assert!(quorum.contains("sB2uZnh5TGWkQnRvM7cFWA") && quorum.contains("tB2uZnh5TGWkQnRvM7cFWA"), "{quorum}");
+        assert_eq!(container.config(id, "offsets.topic.replication.factor"), "3");
+    }
+}
+
+#[test]
+fn a_controller_is_healthy_without_the_others() {
+    let other = Container::new().controller;
+    let container = Container::with_roles(1).with(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{{controller}},2@{other}"));
+    container.configure().expect("configured");
+    let mut waiting = container.launch().spawn().expect("started");
+    let end = Instant::now() + Duration::from_secs(50);
+    let is_healthy = std::iter::repeat_with(|| container.is_healthy()).take_while(|_| Instant::now() < end).any(|is_healthy| is_healthy);
+    waiting.kill().and_then(|()| waiting.wait()).expect("ended");
+    assert!(is_healthy && !container.is_healthy());
+}

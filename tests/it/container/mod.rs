@@ -1,0 +1,147 @@
+//! What the container image decides, by the two commands that its scripts run. `tests/interop/containers` runs the image itself.
+
+mod clusters;
+mod secured;
+
+use std::net::TcpListener;
+use std::process::{Command, Output, Stdio};
+
+use tempfile::TempDir;
+
+use crate::broker::Broker;
+use crate::cluster::tool;
+
+const DEFAULTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/image/server.properties");
+
+/// A container: its files, its variables, and two free ports.
+struct Container {
+    dir: TempDir,
+    variables: Vec<(String, String)>,
+    clients: String,
+    controller: String,
+}
+
+impl Container {
+    fn new() -> Container {
+        let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+        let [clients, controller] = free.each_ref().map(|port| port.local_addr().expect("bound").to_string());
+        let container = Container { dir: tempfile::tempdir().expect("a directory"), variables: Vec::new(), clients, controller };
+        container.with("KAFKA_LOG_DIRS={dir}/data KAFKA_MOUNTED_CONF_DIR={dir}/bitnami")
+    }
+
+    /// A container that is told its roles and its listeners, but not its quorum.
+    fn with_roles(id: usize) -> Container {
+        Container::new().with(&format!("KAFKA_NODE_ID={id}")).with(
+            "KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER \
+             KAFKA_LISTENERS=controller://{controller},plaintext://{clients}",
+        )
+    }
+
+    /// Adds variables, with blanks between them.
+    fn with(self, assignments: &str) -> Container {
+        assignments
+            .split_whitespace()
+            .map(|it| it.split_once('=').expect("NAME=VALUE"))
+            .fold(self, |all, (name, value)| all.set(name, value))
+    }
+
+    fn set(mut self, name: &str, value: &str) -> Container {
+        self.variables.push((name.to_owned(), self.filled(value)));
+        self
+    }
+
+    fn filled(&self, text: &str) -> String {
+        text.replace("{dir}", &self.dir.path().display().to_string())
+            .replace("{clients}", &self.clients)
+            .replace("{controller}", &self.controller)
+    }
+
+    fn mount(&self, name: &str, text: &str) -> String {
+        let path = self.dir.path().join(name);
+        std::fs::create_dir_all(path.parent().expect("a directory")).expect("created");
+        std::fs::write(&path, self.filled(text)).expect("written");
+        path.display().to_string()
+    }
+
+    fn ottla(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.args(words).current_dir(&self.dir).stdin(Stdio::null()).env_clear().env("PATH", "/usr/bin:/bin");
+        command.env("KAFKA_LOG4J_ROOT_LOGLEVEL", "ERROR").envs(self.variables.iter().cloned());
+        command
+    }
+
+    /// Does what the script `configure` does, and returns the properties.
+    fn configure(&self) -> Result<String, String> {
+        let Output { status, stdout, stderr } = self.ottla(&["environment", DEFAULTS, "mounted.properties"]).output().expect("runs");
+        std::fs::write(self.dir.path().join("server.properties"), &stdout).expect("written");
+        if status.success() { Ok(String::from_utf8(stdout).expect("text")) } else { Err(String::from_utf8(stderr).expect("text")) }
+    }
+
+    fn launch(&self) -> Command {
+        self.ottla(&["container", "launch", "server.properties"])
+    }
+
+    fn start(&self) -> Broker {
+        self.configure().expect("configured");
+        Broker::start_command(&mut self.launch())
+    }
+
+    /// Asserts that the container ends with these words before it has formatted anything.
+    fn refuses(&self, words: &str) {
+        let error = self.configure().err().unwrap_or_else(|| {
+            let mut node = self.launch().stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started");
+            while node.try_wait().expect("a child").is_none() && !self.dir.path().join("data/.lock").exists() {
+                std::thread::sleep(std::time::Duration::from_millis(10));
+            }
+            node.kill().expect("killed");
+            String::from_utf8(node.wait_with_output().expect("ended").stderr).expect("text")
+        });
+        assert!(error.contains(words) && !self.dir.path().join("data").exists(), "{:?}\n{error}", self.variables);
+    }
+
+    /// The check runs without the node's variables.
+    fn is_healthy(&self) -> bool {
+        self.ottla(&["container", "health", "server.properties"]).env_clear().output().expect("runs").status.success()
+    }
+
+    fn config(&self, node: &str, name: &str) -> String {
+        let all = tool("kafka-configs", &["--bootstrap-server", &self.clients, "--describe", "--broker", node, "--all"]);
+        let value = all.split_whitespace().find_map(|word| word.strip_prefix(&format!("{name}=")));
+        value.unwrap_or_else(|| panic!("{all}")).to_owned()
+    }
+}
+
+#[test]
+fn the_node_sees_the_variables_to_which_its_file_refers() {
+    let mut container = Container::new();
+    container.variables.clear();
+    let container = container.with("KAFKA_ZONE=zone-1 DATA={dir}/data ADDRESS={clients}");
+    container.mount(
+        "mounted.properties",
+        "config.providers=env\nconfig.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+         broker.rack=${env:KAFKA_ZONE}\nlog.dirs=${env:DATA}\nlisteners=PLAINTEXT://${env:ADDRESS}",
+    );
+    assert!(!container.configure().expect("configured").contains("zone="));
+    for _ in 0..2 {
+        assert!(!container.is_healthy());
+        let node = container.start();
+        assert!(node.ready.contains("5L6g3nShT-eMCtK--X86sw") && container.is_healthy(), "{}", node.ready);
+        assert_eq!(container.config("1", "broker.rack"), "zone-1");
+        assert_eq!(node.terminate(), Some(0));
+    }
+}
+
+#[test]
+fn a_variable_that_cannot_be_obeyed_is_refused() {
+    for (variables, words) in [
+        ("KAFKA_LOG4J_ROOT_LOGLEVEL=WRAN", "KAFKA_LOG4J_ROOT_LOGLEVEL: \"WRAN\" is not a log level"),
+        ("KAFKA_SSL_KEY_PASSWORD=${KEY_PASSWORD}", "${KEY_PASSWORD} has not been replaced"),
+        ("KAFKA_LISTENERS=OUT://{clients}", "add OUT:PLAINTEXT to listener.security.protocol.map"),
+        ("KAFKA_LOG_DIRS=~/data", "only a shell replaces ~"),
+        ("KAFKA_SKIP_KRAFT_STORAGE_INIT=true", "KAFKA_SKIP_KRAFT_STORAGE_INIT forbids it"),
+        ("KAFKA_NODE_ID_COMMAND=false", "KAFKA_NODE_ID_COMMAND has printed no value"),
+        ("KAFKA_CLUSTER_ID_FILE={dir}/none", "KAFKA_CLUSTER_ID_FILE"),
+    ] {
+        Container::new().with("KAFKA_LISTENERS=PLAINTEXT://{clients}").with(variables).refuses(words);
+    }
+}

@@ -1,0 +1,98 @@
+//! A variable that keeps somebody out of another image keeps them out of ours, or the container ends.
+
+use ottla::security::certificates::{Authority, Validity};
+
+use super::*;
+
+fn with_listener(name: &str, protocol: &str) -> Container {
+    Container::new().with(&format!(
+        "KAFKA_CFG_LISTENERS={name}://{{clients}} KAFKA_CFG_INTER_BROKER_LISTENER_NAME={name} \
+         KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP={name}:{protocol}"
+    ))
+}
+
+fn gets_in(container: &Container, properties: &str) -> bool {
+    let file = container.mount("client.properties", &format!("{properties}\ndefault.api.timeout.ms=5000\nrequest.timeout.ms=5000"));
+    let words = ["topics", "--list", "--bootstrap-server", &container.clients, "--command-config", &file];
+    container.ottla(&words).output().expect("runs").status.success()
+}
+
+fn logs_in(container: &Container, mechanism: &str, user: &str, password: &str) -> bool {
+    gets_in(
+        container,
+        &format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}"),
+    )
+}
+
+#[test]
+fn bitnamis_users_log_in_and_its_default_user_does_not() {
+    let container = with_listener("CLIENT", "SASL_PLAINTEXT").with(
+        "KAFKA_CLIENT_USERS=ann,bob KAFKA_CLIENT_PASSWORDS_FILE={dir}/passwords KAFKA_INTER_BROKER_USER=node \
+         KAFKA_INTER_BROKER_PASSWORD=a\"b,c] KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512",
+    );
+    container.mount("passwords", "one,two\n");
+    let _node = container.start();
+    assert!(container.is_healthy());
+    for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
+        assert!(logs_in(&container, mechanism, "bob", "two") && logs_in(&container, mechanism, "node", "a\"b,c]"), "{mechanism}");
+        assert!(!logs_in(&container, mechanism, "bob", "one") && !logs_in(&container, mechanism, "user", "bitnami"), "{mechanism}");
+    }
+}
+
+#[test]
+fn bitnamis_certificates_keep_out_clients_without_one() {
+    let authority = Authority::new("CN=ca", Validity::days(9)).expect("an authority");
+    let keystore = authority.issue("CN=broker", &["127.0.0.1"], Validity::days(9)).expect("a certificate").keystore();
+    let trusting = "security.protocol=SSL\nssl.ca.location={dir}/bitnami/certs/kafka.truststore.pem";
+    for (variables, needs_certificate) in [
+        ("", true),
+        ("KAFKA_TLS_CLIENT_AUTH=required", true),
+        ("KAFKA_TLS_CLIENT_AUTH=none", false),
+        ("KAFKA_TLS_CLIENT_AUTH=none KAFKA_TLS_OUT_SIDE_CLIENT_AUTH=required", true),
+        ("KAFKA_TLS_CLIENT_AUTH=none KAFKA_LISTENER_NAME_OUT_SIDE_SSL_CLIENT_AUTH=required", true),
+    ] {
+        let container = with_listener("OUT_SIDE", "SSL").with("KAFKA_TLS_TYPE=PEM").with(variables);
+        container.mount("bitnami/certs/kafka.keystore.key", &keystore);
+        let store = container.mount("bitnami/certs/kafka.keystore.pem", &keystore);
+        if !variables.contains("LISTENER_NAME") && needs_certificate {
+            container.refuses("has no truststore");
+        }
+        container.mount("bitnami/certs/kafka.truststore.pem", authority.certificate());
+        let _node = container.start();
+        assert!(gets_in(&container, &format!("{trusting}\nssl.keystore.type=PEM\nssl.keystore.location={store}")), "{variables}");
+        assert_eq!(gets_in(&container, trusting), !needs_certificate, "{variables}");
+    }
+}
+
+#[test]
+fn a_guard_that_cannot_be_obeyed_is_refused() {
+    for (protocol, variables, words) in [
+        ("SASL_PLAINTEXT", "KAFKA_CLIENT_USERS=ann,bob KAFKA_CLIENT_PASSWORDS=one", "give each user a password"),
+        ("SASL_PLAINTEXT", "KAFKA_CONTROLLER_USER=node", "KAFKA_CONTROLLER_PASSWORD is not"),
+        ("SASL_PLAINTEXT", "KAFKA_BROKER_USER=ann", "set KAFKA_CLIENT_USERS instead"),
+        ("SSL", "KAFKA_TLS_CLIENT_AUTH=yes", "KAFKA_TLS_CLIENT_AUTH=yes"),
+        ("SSL", "KAFKA_TLS_CLEINT_CLIENT_AUTH=required", "listener.name.cleint.ssl.client.auth would keep nobody out"),
+        ("SSL", "KAFKA_SSL_CLIENT_AUTH=required KAFKA_CFG_SSL_CLIENT_AUTH=none", "different values"),
+        ("PLAINTEXT", "ALLOW_PLAINTEXT_LISTENER=no", "ALLOW_PLAINTEXT_LISTENER"),
+        ("PLAINTEXT", "KAFKA_AUTHORIZER_CLASSNAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "authorizer.class.name"),
+    ] {
+        with_listener("CLIENT", protocol).with(variables).refuses(words);
+    }
+}
+
+#[test]
+fn variables_and_files_reach_the_listener_that_they_mean() {
+    let container = with_listener("SASL_SSL", "SASL_SSL").with(
+        "KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH=required KAFKA_LISTENER_NAME_SASL_SSL_SCRAM_SHA_256_SASL_JAAS_CONFIG_FILE={dir}/jaas",
+    );
+    container.mount("jaas", "M required;\n");
+    container.mount("bitnami/server.properties", "super.users=User:admin");
+    let properties = container.configure().expect("configured");
+    for line in [
+        "listener.name.sasl_ssl.ssl.client.auth=required",
+        "listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config=M required;",
+        "super.users=User:admin",
+    ] {
+        assert!(properties.lines().any(|written| written == line), "{line}\n{properties}");
+    }
+}
