@@ -106,6 +106,10 @@ fn the_log_names_what_has_no_effect_and_nothing_else() {
         let log = warnings(dir.path(), &format!("{map}{setting}"));
         assert!(log.contains(name) && log.contains("has no effect"), "{log}");
     }
+    let generated =
+        command(&["--secure", "--ephemeral", "--listen", "127.0.0.1:0", "--until-stdin-ends"]).env("KAFKA_LOG", "warn").output();
+    let generated = generated.expect("runs");
+    assert!(generated.status.success() && !String::from_utf8_lossy(&generated.stderr).contains("no effect"), "{generated:?}");
     let obeyed = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
                   listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.sub.claim.name=user\nssl.key.location=tls.key\n\
                   listener.name.plaintext.max.connections=5";

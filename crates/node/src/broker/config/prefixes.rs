@@ -43,10 +43,16 @@ const SILENT_GUARDS: [&str; 6] = [
 const PER_LISTENER: [&str; 5] =
     ["connections.max.reauth.ms", "max.connection.creation.rate", "max.connections", "num.network.threads", "principal.builder.class"];
 
+/// The properties of `ottla certificates` and `--secure` have this map, and prepare a listener SSL
+/// that a node need not open. That is not worth a warning.
+const GENERATED_MAP: &str = "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL";
+const GENERATED_SPARE: &str = "listener.name.ssl.ssl.client.auth";
+
 /// Returns a warning for each setting that reaches no listener, or refuses it.
 pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
-    for (name, value) in config.originals() {
+    let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_MAP);
+    for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_SPARE) {
         let Some(Stray { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
         if may_be_meant && !["", "none"].contains(&value.trim()) {
             return Err(ConfigError::Config(format!("{name} would keep nobody out: {problem}; correct the name, or remove the setting")));
@@ -95,9 +101,12 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
     if !own.iter().any(|name| name == listener) {
         let hint = suggest::closest(listener, own.iter().map(String::as_str)).map(|near| format!(" (did you mean {near}?)"));
         let problem = format!("'{listener}' is not one of this node's listeners, {}{}", own.join(", "), hint.unwrap_or_default());
-        // The map usually has the protocols' own names, whether or not a listener is called so.
+        // The map usually has the protocols' own names, whether or not a listener is called so. Such a
+        // name is probably meant for a listener with a name of its own that lacks the setting.
+        let has_its_own =
+            |endpoint: &Endpoint| config.originals().contains_key(&format!("listener.name.{}.{rest}", endpoint.listener.to_lowercase()));
         let is_of_other_node = match SecurityProtocol::from_name(&listener.to_uppercase()) {
-            Some(_) => readers.iter().all(|endpoint| SecurityProtocol::from_name(&endpoint.listener).is_some()),
+            Some(_) => readers.iter().all(|endpoint| SecurityProtocol::from_name(&endpoint.listener).is_some() || has_its_own(endpoint)),
             None => config.protocols.contains_key(&listener.to_uppercase()),
         };
         let is_of_other_node = is_of_other_node && listener == listener.to_lowercase() && is_known(name);
