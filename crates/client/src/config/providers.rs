@@ -8,7 +8,10 @@ use crate::common::config_providers::{self, ProviderError};
 
 /// Replaces the references in all values, and returns those behind which certificates may be renewed.
 /// One that stays in a key that `matters` is an error.
-pub(super) fn resolve(values: &mut BTreeMap<String, (String, Source)>, matters: fn(&str) -> bool) -> Result<BTreeMap<String, String>, ConfigError> {
+pub(super) fn resolve(
+    values: &mut BTreeMap<String, (String, Source)>,
+    matters: fn(&str) -> bool,
+) -> Result<BTreeMap<String, String>, ConfigError> {
     if !values.contains_key("config.providers") {
         return Ok(BTreeMap::new());
     }

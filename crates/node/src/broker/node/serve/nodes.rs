@@ -21,8 +21,8 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::Options;
 use super::secure::Secured;
-use crate::common::inert::shell_word;
 use super::stays_secure;
+use crate::common::inert::shell_word;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::format::{Formatting, NewDirectory, bootstrap_records};
