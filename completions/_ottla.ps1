@@ -29,10 +29,11 @@ $ottlaPrograms = [ordered]@{
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--principal' = @{ Help = 'With --list: only ACLs of this principal. With --explain: who asks. May be repeated'; Values = @() }
             '--producer' = @{ Help = 'What a producer needs: Write, Describe and Create on the topics, Write and Describe on transactional ids'; Values = $null }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--remove' = @{ Help = 'Remove ACLs; all of a resource if no principal is named'; Values = $null }
             '--resource-pattern-type' = @{ Help = 'literal, or prefixed for all names that begin so [default: literal]'; Values = @('literal', 'prefixed', 'any', 'match') }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'A topic, or ''*'' for all; may be repeated'; Values = 'topics' }
             '--transactional-id' = @{ Help = 'A transactional id, or ''*'' for all; may be repeated'; Values = @() }
             '--user-principal' = @{ Help = 'A user whose tokens others may create or describe; may be repeated'; Values = @() }
@@ -49,8 +50,9 @@ $ottlaPrograms = [ordered]@{
             '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -65,6 +67,8 @@ $ottlaPrograms = [ordered]@{
             '--host' = @{ Help = 'A name or IP address of a node, besides localhost and this machine''s name; may be repeated'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--revoke' = @{ Help = 'Revoke all certificates of this user, and remove the user; with --user NAME, make new ones; may be repeated'; Values = @() }
+            '--timeout' = @{ Help = 'Changes nothing here, because this tool waits for no cluster'; Values = @() }
             '--user' = @{ Help = 'A user who gets a password and a certificate, besides admin; may be repeated'; Values = 'users' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
@@ -80,6 +84,7 @@ $ottlaPrograms = [ordered]@{
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--repair' = @{ Help = 'Do what recovery does after a crash to every log that needs it; the broker must not be running'; Values = $null }
             '--restore' = @{ Help = 'Put committed records that a follower has cut back into their log; the broker must not be running'; Values = 'files' }
+            '--timeout' = @{ Help = 'Changes nothing here, because this tool waits for no cluster'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -101,8 +106,9 @@ $ottlaPrograms = [ordered]@{
             '--num-cluster-nodes' = @{ Help = 'Wait until there are so many brokers, and fail if there are more'; Values = @() }
             '--offsets-for-times-supported' = @{ Help = 'Can offsets be looked up by time?'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'A new topic to send two records to; it is created if the brokers allow that'; Values = 'topics' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
@@ -127,8 +133,9 @@ $ottlaPrograms = [ordered]@{
             '--metrics' = @{ Help = 'The beginnings of the metrics'' names, such as org.apache.kafka.producer.'; Values = @() }
             '--name' = @{ Help = 'The subscription'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -146,8 +153,9 @@ $ottlaPrograms = [ordered]@{
             '--id' = @{ Help = 'The broker to forget (unregister; -i)'; Values = @() }
             '--include-fenced-brokers' = @{ Help = 'Also brokers that are registered but do not serve (list-endpoints)'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -189,9 +197,10 @@ $ottlaPrograms = [ordered]@{
             '--ip-defaults' = @{ Help = 'The defaults of all addresses'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--password-file' = @{ Help = 'A file with nothing but the password of the SCRAM credentials to set'; Values = 'files' }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--subtract-config' = @{ Help = 'Take values out of configs that are lists'; Values = 'new-configs' }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'A topic; this flag and the next may be repeated'; Values = 'topics' }
             '--user' = @{ Help = 'A user: quotas and SCRAM credentials; with --client the quotas of both together'; Values = 'users' }
             '--user-defaults' = @{ Help = 'The defaults of all users'; Values = $null }
@@ -214,7 +223,7 @@ $ottlaPrograms = [ordered]@{
             '--format' = @{ Help = 'What to print of a record, as with kcat -f: ''%t [%p] %o: %k = %s\n'''; Values = @() }
             '--formatter' = @{ Help = 'What prints the records [default: DefaultMessageFormatter]'; Values = @() }
             '--formatter-config' = @{ Help = 'Properties file for the formatter; --formatter-property overrides it'; Values = 'files' }
-            '--formatter-property' = @{ Help = 'A property of the formatter; may be repeated'; Values = @() }
+            '--formatter-property' = @{ Help = 'A property of the formatter; may be repeated'; Values = 'formatter-properties' }
             '--from' = @{ Help = 'Start at the first record of this time or later'; Values = @() }
             '--from-beginning' = @{ Help = 'Start at the first record instead of after the last; a group that has committed goes on from there'; Values = $null }
             '--group' = @{ Help = 'Read as a member of this consumer group, and commit what was printed'; Values = 'groups' }
@@ -226,7 +235,7 @@ $ottlaPrograms = [ordered]@{
             '--offset' = @{ Help = 'Start --partition at this offset, or at ''earliest'' or ''latest'''; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partition' = @{ Help = 'Only this partition of the topic'; Values = @() }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--skip-message-on-error' = @{ Help = 'Go on after a record that cannot be printed'; Values = $null }
             '--tail' = @{ Help = 'Start with the last N records'; Values = @() }
@@ -259,10 +268,10 @@ $ottlaPrograms = [ordered]@{
             '--metadata-expiry-ms' = @{ Help = 'How often to refresh metadata even when nothing has changed (metadata.max.age.ms)'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partition' = @{ Help = 'The partition of every record [default: by key, else spread]'; Values = @() }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reader-config' = @{ Help = 'Properties file for the line reader; --reader-property overrides it'; Values = 'files' }
-            '--reader-property' = @{ Help = 'How a line becomes a record, such as parse.key=true; may be repeated'; Values = @() }
+            '--reader-property' = @{ Help = 'How a line becomes a record, such as parse.key=true; may be repeated'; Values = 'reader-properties' }
             '--repartition' = @{ Help = 'With --input json: choose partitions by key, in place of the records'' own'; Values = $null }
             '--request-required-acks' = @{ Help = 'Which replicas must have a record before it counts as sent: all, 1 (the leader) or 0 (acks)'; Values = @('all', '1') }
             '--request-timeout-ms' = @{ Help = 'How long to wait for an answer (request.timeout.ms)'; Values = @() }
@@ -285,23 +294,20 @@ $ottlaPrograms = [ordered]@{
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
             '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
             '--command-property' = @{ Help = 'A property of the consumer, which overrides --command-config; may be repeated'; Values = @() }
-            '--filter-header' = @{ Help = 'Only records with such a header; NAME alone takes any value, ! before it means none'; Values = @() }
-            '--filter-key' = @{ Help = 'Only records whose key matches somewhere; with ! before it, those whose key does not'; Values = @() }
-            '--filter-value' = @{ Help = 'Only records whose value matches, as with --filter-key'; Values = @() }
             '--format' = @{ Help = 'What to print of a record, as with kafka-console-consumer: ''%t [%p] %o: %k = %s\n'''; Values = @() }
             '--formatter' = @{ Help = 'What prints the records [default: DefaultMessageFormatter]'; Values = @() }
             '--formatter-config' = @{ Help = 'Properties file for the formatter; --formatter-property overrides it'; Values = 'files' }
-            '--formatter-property' = @{ Help = 'A property of the formatter; may be repeated'; Values = @() }
+            '--formatter-property' = @{ Help = 'A property of the formatter; may be repeated'; Values = 'formatter-properties' }
             '--group' = @{ Help = 'The share group [default: console-share-consumer]'; Values = 'groups' }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--key-deserializer' = @{ Help = 'How to read keys, such as long or string'; Values = @() }
             '--max-messages' = @{ Help = 'End after this many records'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reject' = @{ Help = 'Reject the records that are printed, so that the group does not get them again [default: accept them]'; Values = $null }
             '--reject-message-on-error' = @{ Help = 'Reject a record that cannot be printed, and go on'; Values = $null }
-            '--release' = @{ Help = 'Release the records that are printed, so that the group gets them again'; Values = $null }
+            '--release' = @{ Help = 'Release the records that are printed, so that the group gets them again; that uses up one of their deliveries'; Values = $null }
             '--timeout-ms' = @{ Help = 'End when no record has come for this long'; Values = @() }
             '--topic' = @{ Help = 'The topic'; Values = 'topics' }
             '--value-deserializer' = @{ Help = 'How to read values, such as long or string'; Values = @() }
@@ -332,7 +338,7 @@ $ottlaPrograms = [ordered]@{
             '--members' = @{ Help = 'With --describe: the members and how many partitions each has'; Values = $null }
             '--offsets' = @{ Help = 'With --describe: offsets and lag of each partition (the default)'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reset-offsets' = @{ Help = 'Set a group''s offsets; the group must have no members'; Values = $null }
             '--shift-by' = @{ Help = 'By so many offsets forward, or back when negative'; Values = @() }
@@ -370,7 +376,7 @@ $ottlaPrograms = [ordered]@{
             '--num-records' = @{ Help = 'How many records to read'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--print-metrics' = @{ Help = 'Print the totals under the names of Kafka''s metrics at the end'; Values = $null }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reporting-interval' = @{ Help = 'How often to print figures [default: 5000]'; Values = @() }
             '--show-detailed-stats' = @{ Help = 'Print a line every --reporting-interval instead of one at the end'; Values = $null }
@@ -397,11 +403,12 @@ $ottlaPrograms = [ordered]@{
             '--max-life-time-period' = @{ Help = 'With --create: how long it may live; -1 is the brokers'' default [default: -1]'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--owner-principal' = @{ Help = 'Whose token it is, as in User:alice [default: the user who asks]'; Values = @() }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--renew' = @{ Help = 'Let a token live on'; Values = $null }
             '--renew-time-period' = @{ Help = 'With --renew: for how long; -1 is the brokers'' default [default: -1]'; Values = @() }
             '--renewer-principal' = @{ Help = 'With --create: who else may renew it; may be repeated'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -421,8 +428,9 @@ $ottlaPrograms = [ordered]@{
             '--offset-json-file' = @{ Help = 'The partitions, and the first offset that each is to keep, in place of the flags above'; Values = 'files' }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partitions' = @{ Help = 'Only these partitions of each topic [default: all]'; Values = @() }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic; may be repeated'; Values = 'topics' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
@@ -448,6 +456,7 @@ $ottlaPrograms = [ordered]@{
             '--remote-log-metadata-decoder' = @{ Help = 'The log is of __remote_log_metadata'; Values = $null }
             '--share-group-state-decoder' = @{ Help = 'The log is of __share_group_state'; Values = $null }
             '--skip-record-metadata' = @{ Help = 'Of each record print only what is in it; leaves control records out'; Values = $null }
+            '--timeout' = @{ Help = 'Changes nothing here, because this tool waits for no cluster'; Values = @() }
             '--transaction-log-decoder' = @{ Help = 'The log is of __transaction_state'; Values = $null }
             '--value-decoder-class' = @{ Help = 'How values are read, as --key-decoder-class'; Values = @() }
             '--verify-index-only' = @{ Help = 'Compare an index with its log without printing it'; Values = $null }
@@ -467,12 +476,13 @@ $ottlaPrograms = [ordered]@{
             '--num-records' = @{ Help = 'How many records to send'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--producer-acks' = @{ Help = 'Which replicas must have a record before it counts as sent: 1 (the leader) or all'; Values = @('all', '1') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--record-header-key-size' = @{ Help = 'The size of a header''s key [default: 0]'; Values = @() }
             '--record-header-size' = @{ Help = 'The size of a header''s value; -1 for null [default: 0]'; Values = @() }
             '--record-key-size' = @{ Help = 'The size of its key [default: 0]'; Values = @() }
             '--record-size' = @{ Help = 'The size of a record''s value'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic to send to and read from; it is created if it does not exist'; Values = 'topics' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
@@ -498,9 +508,10 @@ $ottlaPrograms = [ordered]@{
             '--metadata' = @{ Help = 'Only metadata.version as in this release; --feature metadata.version=LEVEL does the same'; Values = @() }
             '--node-id' = @{ Help = 'The node to ask (describe)'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--release-version' = @{ Help = 'All features as in this release, such as 4.3 (upgrade, downgrade, version-mapping)'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--unsafe' = @{ Help = 'Go back even where that may destroy metadata (downgrade, disable)'; Values = $null }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
@@ -517,9 +528,10 @@ $ottlaPrograms = [ordered]@{
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partitions' = @{ Help = 'Only these partitions [default: all]'; Values = @() }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--time' = @{ Help = 'Which offset: latest, earliest, or that of a time [default: latest]'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic, or a regular expression; may be repeated [default: all topics]'; Values = 'topics' }
             '--topic-partitions' = @{ Help = 'Topics with their partitions, in place of the two above'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
@@ -538,11 +550,12 @@ $ottlaPrograms = [ordered]@{
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--list' = @{ Help = 'List the groups'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--protocol' = @{ Help = 'Only groups of this protocol, such as consumer or connect'; Values = @() }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--share' = @{ Help = 'Only share groups'; Values = $null }
             '--streams' = @{ Help = 'Only streams groups'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -561,8 +574,9 @@ $ottlaPrograms = [ordered]@{
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partition' = @{ Help = 'With --topic: its partition [default: all]'; Values = @() }
             '--path-to-json-file' = @{ Help = 'The partitions in a file: {"partitions": [{"topic": "orders", "partition": 1}]}'; Values = 'files' }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic'; Values = 'topics' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
@@ -585,9 +599,10 @@ $ottlaPrograms = [ordered]@{
             '--describe' = @{ Help = 'Show the directories; there is nothing else to do, so it may be left out'; Values = $null }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
-            '--topic-list' = @{ Help = 'Only these topics [default: all]'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
+            '--topic-list' = @{ Help = 'Only these topics [default: all]'; Values = 'topics' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -606,10 +621,11 @@ $ottlaPrograms = [ordered]@{
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--human-readable' = @{ Help = 'With --replication: how long ago in place of timestamps'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--replication' = @{ Help = 'Each replica of the metadata log (describe)'; Values = $null }
             '--status' = @{ Help = 'Who leads, and how far the others are behind (describe)'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -623,6 +639,7 @@ $ottlaPrograms = [ordered]@{
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--snapshot' = @{ Help = 'A snapshot (.checkpoint), a segment of the metadata log, or the data directory of a node'; Values = @() }
+            '--timeout' = @{ Help = 'Changes nothing here, because this tool waits for no cluster'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -642,12 +659,13 @@ $ottlaPrograms = [ordered]@{
             '--payload-file' = @{ Help = 'Send records drawn at random from this file'; Values = 'files' }
             '--payload-monotonic' = @{ Help = 'Send numbers, from 0'; Values = $null }
             '--print-metrics' = @{ Help = 'Print the totals under the names of Kafka''s metrics at the end'; Values = $null }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--record-key-size' = @{ Help = 'Add a key of this many random letters [default: no key]'; Values = @() }
             '--record-size' = @{ Help = 'Send this many random letters in each record'; Values = @() }
             '--reporting-interval' = @{ Help = 'How often to print figures [default: 5000]'; Values = @() }
             '--throughput' = @{ Help = 'How many to send a second; -1: as many as possible [default: -1]'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic to send to'; Values = 'topics' }
             '--transaction-duration-ms' = @{ Help = 'Send in transactions and commit this often [default: 3000]'; Values = @() }
             '--transactional-id' = @{ Help = 'Send in transactions with this id'; Values = @() }
@@ -658,7 +676,7 @@ $ottlaPrograms = [ordered]@{
     }
     'profile' = @{
         About = 'Keep clusters under names, and choose one'
-        Operand = @('list', 'create', 'use', 'show', 'delete')
+        Operand = 'profile-operands'
         Flags = [ordered]@{
             '--ask-first' = @{ Help = 'Ask before anything is changed; scripts need --yes'; Values = $null }
             '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
@@ -668,9 +686,10 @@ $ottlaPrograms = [ordered]@{
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--none' = @{ Help = 'Use no profile any more'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--read-only' = @{ Help = 'Refuse whatever would change the cluster'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -702,14 +721,14 @@ $ottlaPrograms = [ordered]@{
             '--list' = @{ Help = 'List the moves of the cluster'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--preserve-throttles' = @{ Help = 'With --verify and --cancel: leave the throttles as they are'; Values = $null }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reassignment-json-file' = @{ Help = 'The replicas of each partition, for --execute, --verify and --cancel'; Values = 'files' }
             '--remove-broker' = @{ Help = 'Move all away from these brokers, of all topics or those that --topic names'; Values = @() }
             '--replica-alter-log-dirs-throttle' = @{ Help = 'The same between the directories of one broker'; Values = @() }
             '--replication-factor' = @{ Help = 'Give each partition so many replicas'; Values = @() }
             '--throttle' = @{ Help = 'The most bytes a second that may go between brokers; --verify takes the limit away'; Values = @() }
-            '--timeout' = @{ Help = 'The most time until moves between directories have to begin [default: 10000]'; Values = @() }
+            '--timeout' = @{ Help = 'With --execute and --cancel: the most time until moves between directories begin [default: 10000]; else: to wait for a broker'; Values = @() }
             '--to-brokers' = @{ Help = 'Spread the partitions over these brokers'; Values = @() }
             '--topic' = @{ Help = 'The topic, or a regular expression; may be repeated. TOPIC:0,2 means some of its partitions'; Values = 'topics' }
             '--topics-to-move-json-file' = @{ Help = 'The topics for --generate: {"version":1,"topics":[{"topic":"orders"}]}'; Values = 'files' }
@@ -731,11 +750,25 @@ $ottlaPrograms = [ordered]@{
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--max-wait-ms' = @{ Help = 'How long a broker may wait for new records [default: 1000]'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--report-interval-ms' = @{ Help = 'How often to say how far the replicas are behind [default: 30000]'; Values = @() }
             '--time' = @{ Help = 'Where to begin: -1 (the end), -2 (the start), or a time as in -2h [default: -1]'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topics-include' = @{ Help = 'The topics [default: all]'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
+    'run-class' = @{
+        About = 'Run a tool by the name of its class in Kafka'
+        Operand = @()
+        Flags = [ordered]@{
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'Changes nothing here, because this tool waits for no cluster'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -747,6 +780,7 @@ $ottlaPrograms = [ordered]@{
             '--config' = @{ Help = 'Read Kafka''s server.properties; the other options take precedence'; Values = 'files' }
             '--data' = @{ Help = 'Keep the data here (log.dirs); formatted when new'; Values = 'files' }
             '--ephemeral' = @{ Help = 'Keep the data in a temporary directory that is removed at the end'; Values = $null }
+            '--insecure' = @{ Help = 'Let everybody use data that was served with --secure before; needed only once'; Values = $null }
             '--listen' = @{ Help = 'Listen here (default: localhost:9092); without a host, on all addresses; port 0 takes a free one and prints it'; Values = @() }
             '--log-format' = @{ Help = 'Write log messages as lines of text (the default) or as one JSON object a line'; Values = @('text', 'json') }
             '--nodes' = @{ Help = 'Run a cluster of so many nodes, each a process with its own ports and its own directory below the data directory'; Values = @() }
@@ -765,6 +799,7 @@ $ottlaPrograms = [ordered]@{
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--override' = @{ Help = 'A property that goes before the file''s; may be repeated'; Values = @() }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'With -daemon: the most time to wait until the node is ready [default: 60000]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -779,6 +814,7 @@ $ottlaPrograms = [ordered]@{
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--process-role' = @{ Help = 'Only nodes with this role (process.roles): broker or controller'; Values = @() }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'Wait this long at most until the nodes have ended [default: do not wait]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -799,7 +835,7 @@ $ottlaPrograms = [ordered]@{
             '--num-records' = @{ Help = 'How many records to read, all consumers together'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--print-metrics' = @{ Help = 'Print the totals under the names of Kafka''s metrics at the end'; Values = $null }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reporting-interval' = @{ Help = 'How often to print figures [default: 5000]'; Values = @() }
             '--show-consumer-stats' = @{ Help = 'Also print a line for each consumer at the end'; Values = $null }
@@ -832,7 +868,7 @@ $ottlaPrograms = [ordered]@{
             '--members' = @{ Help = 'With --describe: the members and their partitions'; Values = $null }
             '--offsets' = @{ Help = 'With --describe: start offset and lag of each partition (the default)'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reset-offsets' = @{ Help = 'Set where a group starts to read; the group must have no members'; Values = $null }
             '--state' = @{ Help = 'With --describe: the group''s state. With --list: show states, or only groups in these (Stable, Empty, Dead)'; Values = @('Stable', 'Empty', 'PreparingRebalance', 'CompletingRebalance', 'Dead') }
@@ -863,6 +899,7 @@ $ottlaPrograms = [ordered]@{
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--release-version' = @{ Help = 'The release whose feature levels to take (format, version-mapping; -r)'; Values = @() }
             '--standalone' = @{ Help = 'The node is the only voter of a new quorum (format; -s)'; Values = $null }
+            '--timeout' = @{ Help = 'Changes nothing here, because this tool waits for no cluster'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -883,9 +920,10 @@ $ottlaPrograms = [ordered]@{
             '--input-topics' = @{ Help = 'The topics that the application reads: their offsets are reset, to the earliest by default'; Values = 'topics' }
             '--internal-topics' = @{ Help = 'The internal topics to delete [default: all that the application made]'; Values = 'topics' }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--shift-by' = @{ Help = 'By so many offsets forward, or back when negative'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--to-datetime' = @{ Help = 'To the first record since a moment'; Values = @() }
             '--to-earliest' = @{ Help = 'To the first offset there is (the default)'; Values = $null }
             '--to-latest' = @{ Help = 'To the end'; Values = $null }
@@ -920,7 +958,7 @@ $ottlaPrograms = [ordered]@{
             '--members' = @{ Help = 'With --describe: the members and their tasks'; Values = $null }
             '--offsets' = @{ Help = 'With --describe: the lag of each partition (the default)'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reset-offsets' = @{ Help = 'Set a group''s offsets; the application must not be running'; Values = $null }
             '--shift-by' = @{ Help = 'By so many offsets forward, or back when negative'; Values = @() }
@@ -945,7 +983,7 @@ $ottlaPrograms = [ordered]@{
             '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
             '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
-            '--config' = @{ Help = 'A config of the topic; may be repeated'; Values = @('cleanup.policy=', 'compression.gzip.level=', 'compression.lz4.level=', 'compression.type=', 'compression.zstd.level=', 'delete.retention.ms=', 'file.delete.delay.ms=', 'flush.messages=', 'flush.ms=', 'follower.replication.throttled.replicas=', 'index.interval.bytes=', 'leader.replication.throttled.replicas=', 'local.retention.bytes=', 'local.retention.ms=', 'max.compaction.lag.ms=', 'max.message.bytes=', 'message.timestamp.after.max.ms=', 'message.timestamp.before.max.ms=', 'message.timestamp.type=', 'min.cleanable.dirty.ratio=', 'min.compaction.lag.ms=', 'min.insync.replicas=', 'preallocate=', 'remote.log.copy.disable=', 'remote.log.delete.on.disable=', 'remote.storage.enable=', 'retention.bytes=', 'retention.ms=', 'segment.bytes=', 'segment.index.bytes=', 'segment.jitter.ms=', 'segment.ms=', 'unclean.leader.election.enable=') }
+            '--config' = @{ Help = 'A config of the topic; may be repeated'; Values = 'topic-configs' }
             '--create' = @{ Help = 'Create a topic'; Values = $null }
             '--delete' = @{ Help = 'Delete topics'; Values = $null }
             '--delete-config' = @{ Help = 'With --alter: go back to the cluster''s default for a config; may be repeated'; Values = 'configs' }
@@ -959,11 +997,11 @@ $ottlaPrograms = [ordered]@{
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partition-size-limit-per-response' = @{ Help = 'The most partitions to ask for at once [default: 2000]'; Values = @() }
             '--partitions' = @{ Help = 'The number of partitions [default with --create: the cluster''s num.partitions]'; Values = @() }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--replica-assignment' = @{ Help = 'The brokers of each partition, in place of the two above'; Values = @() }
             '--replication-factor' = @{ Help = 'The number of replicas of each partition [default: the cluster''s default.replication.factor]'; Values = @() }
-            '--timeout' = @{ Help = 'The most time the call may take, in milliseconds [default: default.api.timeout.ms]'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic'; Values = 'topics' }
             '--topic-id' = @{ Help = 'The id of the topic to describe'; Values = @() }
             '--topics-with-overrides' = @{ Help = 'Only topics with configs of their own, without their partitions'; Values = $null }
@@ -991,9 +1029,10 @@ $ottlaPrograms = [ordered]@{
             '--partition' = @{ Help = 'The partition (describe-producers, abort, find-hanging)'; Values = @() }
             '--producer-epoch' = @{ Help = 'The producer''s epoch, with --producer-id (abort)'; Values = @() }
             '--producer-id' = @{ Help = 'The producer, for brokers before 3.0 in place of the offset (abort)'; Values = @() }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--start-offset' = @{ Help = 'The first offset of the transaction (abort)'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic (describe-producers, abort, find-hanging)'; Values = 'topics' }
             '--transactional-id' = @{ Help = 'The transactional id (describe, forceTerminateTransaction)'; Values = @() }
             '--transactional-id-pattern' = @{ Help = 'Only transactional ids that match this expression (list)'; Values = @() }
@@ -1017,10 +1056,11 @@ $ottlaPrograms = [ordered]@{
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--max-messages' = @{ Help = 'End after this many records; -1: go on until the tool is stopped [default: -1]'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--reset-policy' = @{ Help = 'Where a group without offsets begins: earliest, latest or none [default: earliest]'; Values = @() }
             '--session-timeout' = @{ Help = 'After how long without a sign of life the group goes on without this member'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic'; Values = 'topics' }
             '--verbose' = @{ Help = 'Print each record'; Values = $null }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
@@ -1039,10 +1079,11 @@ $ottlaPrograms = [ordered]@{
             '--max-messages' = @{ Help = 'End after this many records; -1: go on until the tool is stopped [default: -1]'; Values = @() }
             '--message-create-time' = @{ Help = 'The timestamp of the first record, in milliseconds since 1970 [default: now]'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--repeating-keys' = @{ Help = 'Add the keys from 0 to N-1, again and again'; Values = @() }
             '--throughput' = @{ Help = 'How many to send a second, about; -1: as many as possible [default: -1]'; Values = @() }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic to send to'; Values = 'topics' }
             '--value-prefix' = @{ Help = 'Send N.0, N.1 and so on'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
@@ -1062,8 +1103,9 @@ $ottlaPrograms = [ordered]@{
             '--max-messages' = @{ Help = 'End when so many records are acknowledged; -1: go on until the tool is stopped [default: -1]'; Values = @() }
             '--offset-reset-strategy' = @{ Help = 'Set where a new group begins: earliest or latest (share.auto.offset.reset)'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
-            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--topic' = @{ Help = 'The topic'; Values = 'topics' }
             '--verbose' = @{ Help = 'Print each record'; Values = $null }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
@@ -1072,13 +1114,19 @@ $ottlaPrograms = [ordered]@{
     }
 }
 
-Register-ArgumentCompleter -Native -CommandName 'ottla', 'kafka-acls', 'kafka-broker-api-versions', 'kafka-client-compatibility', 'kafka-client-metrics', 'kafka-cluster', 'kafka-configs', 'kafka-console-consumer', 'kafka-console-producer', 'kafka-console-share-consumer', 'kafka-consumer-groups', 'kafka-consumer-perf-test', 'kafka-delegation-tokens', 'kafka-delete-records', 'kafka-dump-log', 'kafka-e2e-latency', 'kafka-features', 'kafka-get-offsets', 'kafka-groups', 'kafka-leader-election', 'kafka-log-dirs', 'kafka-metadata-quorum', 'kafka-metadata-shell', 'kafka-producer-perf-test', 'kafka-reassign-partitions', 'kafka-replica-verification', 'kafka-server-start', 'kafka-server-stop', 'kafka-share-consumer-perf-test', 'kafka-share-groups', 'kafka-storage', 'kafka-streams-application-reset', 'kafka-streams-groups', 'kafka-topics', 'kafka-transactions', 'kafka-verifiable-consumer', 'kafka-verifiable-producer', 'kafka-verifiable-share-consumer' -ScriptBlock {
+Register-ArgumentCompleter -Native -CommandName 'ottla', 'kafka-acls', 'kafka-broker-api-versions', 'kafka-client-compatibility', 'kafka-client-metrics', 'kafka-cluster', 'kafka-configs', 'kafka-console-consumer', 'kafka-console-producer', 'kafka-console-share-consumer', 'kafka-consumer-groups', 'kafka-consumer-perf-test', 'kafka-delegation-tokens', 'kafka-delete-records', 'kafka-dump-log', 'kafka-e2e-latency', 'kafka-features', 'kafka-get-offsets', 'kafka-groups', 'kafka-leader-election', 'kafka-log-dirs', 'kafka-metadata-quorum', 'kafka-metadata-shell', 'kafka-producer-perf-test', 'kafka-reassign-partitions', 'kafka-replica-verification', 'kafka-run-class', 'kafka-server-start', 'kafka-server-stop', 'kafka-share-consumer-perf-test', 'kafka-share-groups', 'kafka-storage', 'kafka-streams-application-reset', 'kafka-streams-groups', 'kafka-topics', 'kafka-transactions', 'kafka-verifiable-consumer', 'kafka-verifiable-producer', 'kafka-verifiable-share-consumer' -ScriptBlock {
     param($wordToComplete, $commandAst, $cursorPosition)
     $offer = {
         param($candidates, $prefix, $word)
+        $word = $word.Trim([char[]]"'`"")
         foreach ($candidate in $candidates) {
-            if ($candidate -like "$word*") {
-                [System.Management.Automation.CompletionResult]::new("$prefix$candidate", $candidate, 'ParameterValue', $candidate)
+            if ($candidate.StartsWith($word, [System.StringComparison]::OrdinalIgnoreCase)) {
+                # Any client may choose a name, so one that PowerShell could read as code is quoted.
+                $text = "$prefix$candidate"
+                if ($candidate -cnotmatch '^[A-Za-z_][A-Za-z0-9_.:=/-]*$') {
+                    $text = "'" + [System.Management.Automation.Language.CodeGeneration]::EscapeSingleQuotedStringContent($text) + "'"
+                }
+                [System.Management.Automation.CompletionResult]::new($text, $candidate, 'ParameterValue', $candidate)
             }
         }
     }
@@ -1111,7 +1159,7 @@ Register-ArgumentCompleter -Native -CommandName 'ottla', 'kafka-acls', 'kafka-br
     if ($null -ne $values) {
         if ($values -is [string] -and $values -eq 'files') { return }
         if ($values -is [string]) {
-            $line = $commandAst.ToString()
+            $line = "$words $wordToComplete"
             $values = @(ottla complete $values $line 2>$null)
         }
         & $offer $values $prefix $wordToComplete

@@ -1,37 +1,82 @@
 # Completions for ottla and for Kafka's tools. Made by `ottla generate`, from the tools' own definitions.
 
-# The names that the cluster of this command line knows: topics or groups.
-_ottla_names() {
-    ottla complete "$1" "${COMP_LINE:0:COMP_POINT}" 2>/dev/null
-}
+# The names of a kind, such as topics or groups, for this command line. The program resolves the variables in the line, so it gets them.
+_ottla_names() (
+    _ottla_rest=${COMP_LINE:0:COMP_POINT} _ottla_variable='[$][{]?([A-Za-z_][A-Za-z0-9_]*)(.*)'
+    while [[ $_ottla_rest =~ $_ottla_variable ]]; do
+        export "${BASH_REMATCH[1]}"
+        _ottla_rest=${BASH_REMATCH[2]}
+    done
+    ottla complete "$1" "${COMP_LINE:0:COMP_POINT}"
+) 2>/dev/null
 
-# Finds the word to complete ($cur) and the flag it is the value of ($flag). To bash '=' is a word of its own.
+# Finds the word to complete without its quotes ($cur), the flag it is the value of ($flag), and the quote that is still open ($quote).
+# Bash replaces only what follows that quote, or a character such as ':' or '='. The first $kept characters of $cur stay.
 _ottla_words() {
-    cur=${COMP_WORDS[COMP_CWORD]}
-    flag=${COMP_WORDS[COMP_CWORD-1]}
-    after_equals=
-    if [[ $cur == "=" ]]; then
-        cur= after_equals=1
-    elif [[ $flag == "=" && $COMP_CWORD -ge 2 ]]; then
-        flag=${COMP_WORDS[COMP_CWORD-2]} after_equals=1
-    fi
+    local line=${COMP_LINE:0:COMP_POINT} at c opened=0
+    cur= flag= quote= after_equals= kept=0
+    for ((at = 0; at < ${#line}; at++)); do
+        c=${line:at:1}
+        if [[ $c == "$quote" ]]; then
+            quote=
+        elif [[ $c == \\ && ( -z $quote || $quote${line:at+1:1} == \"[\\\$\`\"] ) ]]; then
+            at=$((at + 1))
+            [[ ${line:at:1} == $'\n' ]] || cur+=${line:at:1}
+        elif [[ -n $quote ]]; then
+            cur+=$c
+        elif [[ $c == [\'\"] ]]; then
+            quote=$c opened=${#cur}
+        elif [[ $c == [[:space:]] ]]; then
+            [[ -n $cur ]] && flag=$cur
+            cur= after_equals= kept=0
+        elif [[ $c == = && $cur == -* && -z $after_equals ]]; then
+            flag=$cur cur= after_equals=1 kept=0
+        else
+            cur+=$c
+            if [[ $COMP_WORDBREAKS == *"$c"* ]]; then
+                kept=${#cur}
+                [[ $c == [@\$] ]] && kept=$((kept - 1))
+            fi
+        fi
+    done
+    [[ -n $quote ]] && kept=$opened
     [[ $flag == -[!-]* ]] && flag=-$flag
 }
 
-# Offers those of the lines in $1 that begin with $cur.
+# Offers those of the lines in $1 that begin with $cur. Any client may choose a name, so no line is ever expanded, and each is quoted.
 _ottla_offer() {
-    local IFS=$'\n'
-    COMPREPLY=($(compgen -W "$1" -- "$cur"))
+    local name text at c
+    COMPREPLY=()
+    while IFS= read -r name; do
+        [[ -n $name && $name == "$cur"* ]] || continue
+        name=${name:kept} text=
+        [[ $name == *[![:alnum:]_.,:=/@+-]* ]] || text=$name name=
+        for ((at = 0; at < ${#name}; at++)); do
+            c=${name:at:1}
+            case ${quote:-_}$c in
+                \'\' | \"\!) text+=$quote\\$c$quote ;;
+                _[![:alnum:]_.,:=/@+-] | \"[\\\$\`\"]) text+=\\$c ;;
+                *) text+=$c ;;
+            esac
+        done
+        # Bash takes a quote at either end of the text for the one that opens or closes the word.
+        [[ -n $quote && $text == "$quote"* ]] && text=$quote$text
+        [[ -n $quote && $text == *"$quote" ]] && text+=$quote
+        COMPREPLY+=("$text")
+    done <<<"$1"
 }
 
 _ottla_offer_files() {
-    local IFS=$'\n'
-    COMPREPLY=($(compgen "$1" -- "$cur"))
+    local name word=${COMP_WORDS[COMP_CWORD]}
+    COMPREPLY=()
+    while IFS= read -r name; do
+        [[ -n $name ]] && COMPREPLY+=("$name")
+    done <<<"$(compgen "$1" -- "${word#=}")"
     compopt -o filenames 2>/dev/null
 }
 
 _ottla_acls() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --allow-host) :; return ;;
@@ -48,60 +93,65 @@ _ottla_acls() {
         --operation) _ottla_offer $'All\nRead\nWrite\nCreate\nDelete\nAlter\nDescribe\nClusterAction\nDescribeConfigs\nAlterConfigs\nIdempotentWrite\nCreateTokens\nDescribeTokens\nTwoPhaseCommit'; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --principal) [[ $cur != -* ]] && { :; return; } ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --resource-pattern-type) _ottla_offer $'literal\nprefixed\nany\nmatch'; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --transactional-id) :; return ;;
         --user-principal) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--add\n--allow-host\n--allow-principal\n--bootstrap-controller\n--bootstrap-server\n--cluster\n--color\n--command-config\n--consumer\n--delegation-token\n--deny-host\n--deny-principal\n--dry-run\n--explain\n--force\n--group\n--help\n--host\n--idempotent\n--list\n--operation\n--output\n--principal\n--producer\n--profile\n--quiet\n--remove\n--resource-pattern-type\n--topic\n--transactional-id\n--user-principal\n--version\n--yes'
+    _ottla_offer $'--add\n--allow-host\n--allow-principal\n--bootstrap-controller\n--bootstrap-server\n--cluster\n--color\n--command-config\n--consumer\n--delegation-token\n--deny-host\n--deny-principal\n--dry-run\n--explain\n--force\n--group\n--help\n--host\n--idempotent\n--list\n--operation\n--output\n--principal\n--producer\n--profile\n--quiet\n--remove\n--resource-pattern-type\n--timeout\n--topic\n--transactional-id\n--user-principal\n--version\n--yes'
 }
 
 _ottla_broker_api_versions() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --command-config) _ottla_offer_files -f; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--help\n--output\n--profile\n--quiet\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--help\n--output\n--profile\n--quiet\n--timeout\n--version\n--yes'
 }
 
 _ottla_certificates() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --days) :; return ;;
         --host) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --revoke) :; return ;;
+        --timeout) :; return ;;
         --user) _ottla_offer "$(_ottla_names users)"; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -d; return; }
-    _ottla_offer $'--color\n--days\n--help\n--host\n--output\n--quiet\n--user\n--version\n--yes'
+    _ottla_offer $'--color\n--days\n--help\n--host\n--output\n--quiet\n--revoke\n--timeout\n--user\n--version\n--yes'
 }
 
 _ottla_check() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --restore) _ottla_offer_files -d; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -d; return; }
-    _ottla_offer $'--color\n--help\n--output\n--quiet\n--repair\n--restore\n--version\n--yes'
+    _ottla_offer $'--color\n--help\n--output\n--quiet\n--repair\n--restore\n--timeout\n--version\n--yes'
 }
 
 _ottla_client_compatibility() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -116,15 +166,16 @@ _ottla_client_compatibility() {
         --num-cluster-nodes) :; return ;;
         --offsets-for-times-supported) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--cluster-id-supported\n--color\n--command-config\n--create-topics-supported\n--describe-acls-supported\n--describe-configs-supported\n--expect-record-too-large-exception\n--help\n--idempotent-producer-supported\n--num-cluster-nodes\n--offsets-for-times-supported\n--output\n--profile\n--quiet\n--topic\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--cluster-id-supported\n--color\n--command-config\n--create-topics-supported\n--describe-acls-supported\n--describe-configs-supported\n--expect-record-too-large-exception\n--help\n--idempotent-producer-supported\n--num-cluster-nodes\n--offsets-for-times-supported\n--output\n--profile\n--quiet\n--timeout\n--topic\n--version\n--yes'
 }
 
 _ottla_client_metrics() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -135,14 +186,15 @@ _ottla_client_metrics() {
         --metrics) :; return ;;
         --name) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--alter\n--bootstrap-server\n--color\n--command-config\n--delete\n--describe\n--dry-run\n--generate-name\n--help\n--interval\n--list\n--match\n--metrics\n--name\n--output\n--profile\n--quiet\n--version\n--yes'
+    _ottla_offer $'--alter\n--bootstrap-server\n--color\n--command-config\n--delete\n--describe\n--dry-run\n--generate-name\n--help\n--interval\n--list\n--match\n--metrics\n--name\n--output\n--profile\n--quiet\n--timeout\n--version\n--yes'
 }
 
 _ottla_cluster() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-controller) :; return ;;
@@ -151,15 +203,16 @@ _ottla_cluster() {
         --command-config) _ottla_offer_files -f; return ;;
         --id) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer $'cluster-id\nunregister\nlist-endpoints'; return; }
-    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--help\n--id\n--include-fenced-brokers\n--output\n--profile\n--quiet\n--version\n--yes'
+    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--help\n--id\n--include-fenced-brokers\n--output\n--profile\n--quiet\n--timeout\n--version\n--yes'
 }
 
 _ottla_completion() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
     esac
@@ -169,7 +222,7 @@ _ottla_completion() {
 }
 
 _ottla_configs() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --add-config) _ottla_offer "$(_ottla_names new-configs)"; compopt -o nospace 2>/dev/null; return ;;
@@ -190,17 +243,18 @@ _ottla_configs() {
         --ip) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --password-file) _ottla_offer_files -f; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --subtract-config) _ottla_offer "$(_ottla_names new-configs)"; compopt -o nospace 2>/dev/null; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --user) _ottla_offer "$(_ottla_names users)"; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--add-config\n--add-config-file\n--all\n--alter\n--append-config\n--bootstrap-controller\n--bootstrap-server\n--broker\n--broker-defaults\n--broker-logger\n--client\n--client-defaults\n--client-metrics\n--color\n--command-config\n--delete-config\n--describe\n--dry-run\n--entity-default\n--entity-name\n--entity-type\n--group\n--help\n--ip\n--ip-defaults\n--output\n--password-file\n--profile\n--quiet\n--subtract-config\n--topic\n--user\n--user-defaults\n--version\n--yes'
+    _ottla_offer $'--add-config\n--add-config-file\n--all\n--alter\n--append-config\n--bootstrap-controller\n--bootstrap-server\n--broker\n--broker-defaults\n--broker-logger\n--client\n--client-defaults\n--client-metrics\n--color\n--command-config\n--delete-config\n--describe\n--dry-run\n--entity-default\n--entity-name\n--entity-type\n--group\n--help\n--ip\n--ip-defaults\n--output\n--password-file\n--profile\n--quiet\n--subtract-config\n--timeout\n--topic\n--user\n--user-defaults\n--version\n--yes'
 }
 
 _ottla_console_consumer() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -213,7 +267,7 @@ _ottla_console_consumer() {
         --format) :; return ;;
         --formatter) :; return ;;
         --formatter-config) _ottla_offer_files -f; return ;;
-        --formatter-property) :; return ;;
+        --formatter-property) _ottla_offer "$(_ottla_names formatter-properties)"; compopt -o nospace 2>/dev/null; return ;;
         --from) :; return ;;
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
         --include) :; return ;;
@@ -223,7 +277,7 @@ _ottla_console_consumer() {
         --offset) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --partition) :; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --tail) :; return ;;
         --timeout-ms) :; return ;;
         --to) :; return ;;
@@ -235,7 +289,7 @@ _ottla_console_consumer() {
 }
 
 _ottla_console_producer() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --batch-size) :; return ;;
@@ -254,9 +308,9 @@ _ottla_console_producer() {
         --metadata-expiry-ms) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --partition) :; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --reader-config) _ottla_offer_files -f; return ;;
-        --reader-property) :; return ;;
+        --reader-property) _ottla_offer "$(_ottla_names reader-properties)"; compopt -o nospace 2>/dev/null; return ;;
         --request-required-acks) _ottla_offer $'all\n1'; return ;;
         --request-timeout-ms) :; return ;;
         --retry-backoff-ms) :; return ;;
@@ -270,35 +324,32 @@ _ottla_console_producer() {
 }
 
 _ottla_console_share_consumer() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --command-config) _ottla_offer_files -f; return ;;
         --command-property) :; return ;;
-        --filter-header) :; return ;;
-        --filter-key) :; return ;;
-        --filter-value) :; return ;;
         --format) :; return ;;
         --formatter) :; return ;;
         --formatter-config) _ottla_offer_files -f; return ;;
-        --formatter-property) :; return ;;
+        --formatter-property) _ottla_offer "$(_ottla_names formatter-properties)"; compopt -o nospace 2>/dev/null; return ;;
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
         --key-deserializer) :; return ;;
         --max-messages) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --timeout-ms) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --value-deserializer) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--filter-header\n--filter-key\n--filter-value\n--format\n--formatter\n--formatter-config\n--formatter-property\n--group\n--help\n--key-deserializer\n--max-messages\n--output\n--profile\n--quiet\n--reject\n--reject-message-on-error\n--release\n--timeout-ms\n--topic\n--value-deserializer\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--format\n--formatter\n--formatter-config\n--formatter-property\n--group\n--help\n--key-deserializer\n--max-messages\n--output\n--profile\n--quiet\n--reject\n--reject-message-on-error\n--release\n--timeout-ms\n--topic\n--value-deserializer\n--version\n--yes'
 }
 
 _ottla_consumer_groups() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -308,7 +359,7 @@ _ottla_consumer_groups() {
         --from-file) _ottla_offer_files -f; return ;;
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --shift-by) :; return ;;
         --state) [[ $cur != -* ]] && { _ottla_offer $'Stable\nEmpty\nPreparingRebalance\nCompletingRebalance\nDead'; return; } ;;
         --timeout) :; return ;;
@@ -324,7 +375,7 @@ _ottla_consumer_groups() {
 }
 
 _ottla_consumer_perf_test() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -337,7 +388,7 @@ _ottla_consumer_perf_test() {
         --include) :; return ;;
         --num-records) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --reporting-interval) :; return ;;
         --socket-buffer-size) :; return ;;
         --timeout) [[ $cur != -* ]] && { :; return; } ;;
@@ -348,7 +399,7 @@ _ottla_consumer_perf_test() {
 }
 
 _ottla_delegation_tokens() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -359,16 +410,17 @@ _ottla_delegation_tokens() {
         --max-life-time-period) [[ $cur != -* ]] && { :; return; } ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --owner-principal) [[ $cur != -* ]] && { :; return; } ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --renew-time-period) [[ $cur != -* ]] && { :; return; } ;;
         --renewer-principal) [[ $cur != -* ]] && { :; return; } ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--create\n--describe\n--expire\n--expiry-time-period\n--help\n--hmac\n--max-life-time-period\n--output\n--owner-principal\n--profile\n--quiet\n--renew\n--renew-time-period\n--renewer-principal\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--create\n--describe\n--expire\n--expiry-time-period\n--help\n--hmac\n--max-life-time-period\n--output\n--owner-principal\n--profile\n--quiet\n--renew\n--renew-time-period\n--renewer-principal\n--timeout\n--version\n--yes'
 }
 
 _ottla_delete_records() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --before-offset) :; return ;;
@@ -379,15 +431,16 @@ _ottla_delete_records() {
         --offset-json-file) _ottla_offer_files -f; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --partitions) :; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--all\n--before-offset\n--before-time\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--help\n--offset-json-file\n--output\n--partitions\n--profile\n--quiet\n--topic\n--version\n--yes'
+    _ottla_offer $'--all\n--before-offset\n--before-time\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--help\n--offset-json-file\n--output\n--partitions\n--profile\n--quiet\n--timeout\n--topic\n--version\n--yes'
 }
 
 _ottla_dump_log() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
@@ -396,14 +449,15 @@ _ottla_dump_log() {
         --max-bytes) :; return ;;
         --max-message-size) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --timeout) :; return ;;
         --value-decoder-class) [[ $cur != -* ]] && { :; return; } ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--cluster-metadata-decoder\n--color\n--deep-iteration\n--files\n--help\n--index-sanity-check\n--key-decoder-class\n--max-bytes\n--max-message-size\n--offsets-decoder\n--output\n--print-data-log\n--quiet\n--remote-log-metadata-decoder\n--share-group-state-decoder\n--skip-record-metadata\n--transaction-log-decoder\n--value-decoder-class\n--verify-index-only\n--version\n--yes'
+    _ottla_offer $'--cluster-metadata-decoder\n--color\n--deep-iteration\n--files\n--help\n--index-sanity-check\n--key-decoder-class\n--max-bytes\n--max-message-size\n--offsets-decoder\n--output\n--print-data-log\n--quiet\n--remote-log-metadata-decoder\n--share-group-state-decoder\n--skip-record-metadata\n--timeout\n--transaction-log-decoder\n--value-decoder-class\n--verify-index-only\n--version\n--yes'
 }
 
 _ottla_e2e_latency() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -413,20 +467,21 @@ _ottla_e2e_latency() {
         --num-records) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --producer-acks) _ottla_offer $'all\n1'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --record-header-key-size) [[ $cur != -* ]] && { :; return; } ;;
         --record-header-size) [[ $cur != -* ]] && { :; return; } ;;
         --record-key-size) [[ $cur != -* ]] && { :; return; } ;;
         --record-size) :; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { :; return; }
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--help\n--num-headers\n--num-records\n--output\n--producer-acks\n--profile\n--quiet\n--record-header-key-size\n--record-header-size\n--record-key-size\n--record-size\n--topic\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--help\n--num-headers\n--num-records\n--output\n--producer-acks\n--profile\n--quiet\n--record-header-key-size\n--record-header-size\n--record-key-size\n--record-size\n--timeout\n--topic\n--version\n--yes'
 }
 
 _ottla_environment() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
     esac
@@ -436,7 +491,7 @@ _ottla_environment() {
 }
 
 _ottla_features() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-controller) :; return ;;
@@ -447,16 +502,17 @@ _ottla_features() {
         --metadata) :; return ;;
         --node-id) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --release-version) :; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer $'describe\nupgrade\ndowngrade\ndisable\nversion-mapping\nfeature-dependencies'; return; }
-    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--feature\n--help\n--metadata\n--node-id\n--output\n--profile\n--quiet\n--release-version\n--unsafe\n--version\n--yes'
+    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--feature\n--help\n--metadata\n--node-id\n--output\n--profile\n--quiet\n--release-version\n--timeout\n--unsafe\n--version\n--yes'
 }
 
 _ottla_get_offsets() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -464,17 +520,18 @@ _ottla_get_offsets() {
         --command-config) _ottla_offer_files -f; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --partitions) :; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --time) :; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --topic-partitions) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--exclude-internal-topics\n--help\n--output\n--partitions\n--profile\n--quiet\n--time\n--topic\n--topic-partitions\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--exclude-internal-topics\n--help\n--output\n--partitions\n--profile\n--quiet\n--time\n--timeout\n--topic\n--topic-partitions\n--version\n--yes'
 }
 
 _ottla_groups() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -482,15 +539,16 @@ _ottla_groups() {
         --command-config) _ottla_offer_files -f; return ;;
         --group-type) _ottla_offer $'classic\nconsumer\nshare\nstreams'; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --protocol) :; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--consumer\n--group-type\n--help\n--list\n--output\n--profile\n--protocol\n--quiet\n--share\n--streams\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--consumer\n--group-type\n--help\n--list\n--output\n--profile\n--protocol\n--quiet\n--share\n--streams\n--timeout\n--version\n--yes'
 }
 
 _ottla_leader_election() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -500,15 +558,16 @@ _ottla_leader_election() {
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --partition) :; return ;;
         --path-to-json-file) _ottla_offer_files -f; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--all-topic-partitions\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--election-type\n--help\n--output\n--partition\n--path-to-json-file\n--profile\n--quiet\n--topic\n--version\n--yes'
+    _ottla_offer $'--all-topic-partitions\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--election-type\n--help\n--output\n--partition\n--path-to-json-file\n--profile\n--quiet\n--timeout\n--topic\n--version\n--yes'
 }
 
 _ottla_links() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
     esac
@@ -518,7 +577,7 @@ _ottla_links() {
 }
 
 _ottla_log_dirs() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -526,15 +585,16 @@ _ottla_log_dirs() {
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --command-config) _ottla_offer_files -f; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
-        --topic-list) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
+        --topic-list) _ottla_offer "$(_ottla_names topics)"; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--broker-list\n--color\n--command-config\n--describe\n--help\n--output\n--profile\n--quiet\n--topic-list\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--broker-list\n--color\n--command-config\n--describe\n--help\n--output\n--profile\n--quiet\n--timeout\n--topic-list\n--version\n--yes'
 }
 
 _ottla_metadata_quorum() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-controller) :; return ;;
@@ -544,28 +604,30 @@ _ottla_metadata_quorum() {
         --controller-directory-id) :; return ;;
         --controller-id) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer $'describe\nadd-controller\nremove-controller'; return; }
-    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--controller-directory-id\n--controller-id\n--dry-run\n--help\n--human-readable\n--output\n--profile\n--quiet\n--replication\n--status\n--version\n--yes'
+    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--controller-directory-id\n--controller-id\n--dry-run\n--help\n--human-readable\n--output\n--profile\n--quiet\n--replication\n--status\n--timeout\n--version\n--yes'
 }
 
 _ottla_metadata_shell() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --snapshot) :; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { :; return; }
-    _ottla_offer $'--color\n--help\n--output\n--quiet\n--snapshot\n--version\n--yes'
+    _ottla_offer $'--color\n--help\n--output\n--quiet\n--snapshot\n--timeout\n--version\n--yes'
 }
 
 _ottla_producer_perf_test() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -576,22 +638,23 @@ _ottla_producer_perf_test() {
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --payload-delimiter) :; return ;;
         --payload-file) _ottla_offer_files -f; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --record-key-size) :; return ;;
         --record-size) :; return ;;
         --reporting-interval) :; return ;;
         --throughput) :; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --transaction-duration-ms) :; return ;;
         --transactional-id) :; return ;;
         --warmup-records) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--help\n--num-records\n--output\n--payload-delimiter\n--payload-file\n--payload-monotonic\n--print-metrics\n--profile\n--quiet\n--record-key-size\n--record-size\n--reporting-interval\n--throughput\n--topic\n--transaction-duration-ms\n--transactional-id\n--version\n--warmup-records\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--help\n--num-records\n--output\n--payload-delimiter\n--payload-file\n--payload-monotonic\n--print-metrics\n--profile\n--quiet\n--record-key-size\n--record-size\n--reporting-interval\n--throughput\n--timeout\n--topic\n--transaction-duration-ms\n--transactional-id\n--version\n--warmup-records\n--yes'
 }
 
 _ottla_profile() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -599,15 +662,16 @@ _ottla_profile() {
         --command-config) _ottla_offer_files -f; return ;;
         --command-property) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    [[ $cur != -* ]] && { _ottla_offer $'list\ncreate\nuse\nshow\ndelete'; return; }
-    _ottla_offer $'--ask-first\n--bootstrap-server\n--color\n--command-config\n--command-property\n--help\n--none\n--output\n--profile\n--quiet\n--read-only\n--version\n--yes'
+    [[ $cur != -* ]] && { _ottla_offer "$(_ottla_names profile-operands)"; return; }
+    _ottla_offer $'--ask-first\n--bootstrap-server\n--color\n--command-config\n--command-property\n--help\n--none\n--output\n--profile\n--quiet\n--read-only\n--timeout\n--version\n--yes'
 }
 
 _ottla_quickstart() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --nodes) :; return ;;
@@ -617,7 +681,7 @@ _ottla_quickstart() {
 }
 
 _ottla_reassign_partitions() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-controller) :; return ;;
@@ -626,7 +690,7 @@ _ottla_reassign_partitions() {
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --command-config) _ottla_offer_files -f; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --reassignment-json-file) _ottla_offer_files -f; return ;;
         --remove-broker) :; return ;;
         --replica-alter-log-dirs-throttle) :; return ;;
@@ -643,7 +707,7 @@ _ottla_reassign_partitions() {
 }
 
 _ottla_replica_verification() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --broker-list) :; return ;;
@@ -652,17 +716,31 @@ _ottla_replica_verification() {
         --fetch-size) :; return ;;
         --max-wait-ms) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --report-interval-ms) :; return ;;
         --time) :; return ;;
+        --timeout) :; return ;;
         --topics-include) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--broker-list\n--color\n--command-config\n--exit-at-end\n--fetch-size\n--help\n--max-wait-ms\n--output\n--profile\n--quiet\n--report-interval-ms\n--time\n--topics-include\n--version\n--yes'
+    _ottla_offer $'--broker-list\n--color\n--command-config\n--exit-at-end\n--fetch-size\n--help\n--max-wait-ms\n--output\n--profile\n--quiet\n--report-interval-ms\n--time\n--timeout\n--topics-include\n--version\n--yes'
+}
+
+_ottla_run_class() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --timeout) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    [[ $cur != -* ]] && { :; return; }
+    _ottla_offer $'--color\n--help\n--output\n--quiet\n--timeout\n--version\n--yes'
 }
 
 _ottla_serve() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --config) _ottla_offer_files -f; return ;;
@@ -675,37 +753,39 @@ _ottla_serve() {
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -f; return; }
-    _ottla_offer $'--config\n--data\n--ephemeral\n--listen\n--log-format\n--nodes\n--override\n--secure\n--until-stdin-ends'
+    _ottla_offer $'--config\n--data\n--ephemeral\n--insecure\n--listen\n--log-format\n--nodes\n--override\n--secure\n--until-stdin-ends'
 }
 
 _ottla_server_start() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --override) :; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -f; return; }
-    _ottla_offer $'--color\n--daemon\n--help\n--output\n--override\n--quiet\n--version\n--yes'
+    _ottla_offer $'--color\n--daemon\n--help\n--output\n--override\n--quiet\n--timeout\n--version\n--yes'
 }
 
 _ottla_server_stop() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --node-id) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --process-role) :; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--color\n--help\n--node-id\n--output\n--process-role\n--quiet\n--version\n--yes'
+    _ottla_offer $'--color\n--help\n--node-id\n--output\n--process-role\n--quiet\n--timeout\n--version\n--yes'
 }
 
 _ottla_share_consumer_perf_test() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -717,7 +797,7 @@ _ottla_share_consumer_perf_test() {
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
         --num-records) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --reporting-interval) :; return ;;
         --socket-buffer-size) :; return ;;
         --threads) :; return ;;
@@ -729,7 +809,7 @@ _ottla_share_consumer_perf_test() {
 }
 
 _ottla_share_groups() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -737,7 +817,7 @@ _ottla_share_groups() {
         --command-config) _ottla_offer_files -f; return ;;
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --state) [[ $cur != -* ]] && { _ottla_offer $'Stable\nEmpty\nPreparingRebalance\nCompletingRebalance\nDead'; return; } ;;
         --timeout) :; return ;;
         --to-datetime) :; return ;;
@@ -748,7 +828,7 @@ _ottla_share_groups() {
 }
 
 _ottla_storage() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --add-scram) :; return ;;
@@ -759,14 +839,15 @@ _ottla_storage() {
         --initial-controllers) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --release-version) :; return ;;
+        --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer $'info\nformat\nversion-mapping\nfeature-dependencies\nrandom-uuid'; return; }
-    _ottla_offer $'--add-scram\n--cluster-id\n--color\n--config\n--feature\n--help\n--ignore-formatted\n--initial-controllers\n--no-initial-controllers\n--output\n--quiet\n--release-version\n--standalone\n--version\n--yes'
+    _ottla_offer $'--add-scram\n--cluster-id\n--color\n--config\n--feature\n--help\n--ignore-formatted\n--initial-controllers\n--no-initial-controllers\n--output\n--quiet\n--release-version\n--standalone\n--timeout\n--version\n--yes'
 }
 
 _ottla_streams_application_reset() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --application-id) _ottla_offer "$(_ottla_names groups)"; return ;;
@@ -778,17 +859,18 @@ _ottla_streams_application_reset() {
         --input-topics) _ottla_offer "$(_ottla_names topics)"; return ;;
         --internal-topics) _ottla_offer "$(_ottla_names topics)"; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --shift-by) :; return ;;
+        --timeout) :; return ;;
         --to-datetime) :; return ;;
         --to-offset) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--application-id\n--bootstrap-server\n--by-duration\n--color\n--command-config\n--dry-run\n--force\n--from-file\n--help\n--input-topics\n--internal-topics\n--output\n--profile\n--quiet\n--shift-by\n--to-datetime\n--to-earliest\n--to-latest\n--to-offset\n--version\n--yes'
+    _ottla_offer $'--application-id\n--bootstrap-server\n--by-duration\n--color\n--command-config\n--dry-run\n--force\n--from-file\n--help\n--input-topics\n--internal-topics\n--output\n--profile\n--quiet\n--shift-by\n--timeout\n--to-datetime\n--to-earliest\n--to-latest\n--to-offset\n--version\n--yes'
 }
 
 _ottla_streams_groups() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -800,7 +882,7 @@ _ottla_streams_groups() {
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
         --input-topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --shift-by) :; return ;;
         --state) [[ $cur != -* ]] && { _ottla_offer $'Stable\nEmpty\nPreparingRebalance\nCompletingRebalance\nDead'; return; } ;;
         --timeout) :; return ;;
@@ -812,18 +894,18 @@ _ottla_streams_groups() {
 }
 
 _ottla_topics() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --command-config) _ottla_offer_files -f; return ;;
-        --config) _ottla_offer $'cleanup.policy=\ncompression.gzip.level=\ncompression.lz4.level=\ncompression.type=\ncompression.zstd.level=\ndelete.retention.ms=\nfile.delete.delay.ms=\nflush.messages=\nflush.ms=\nfollower.replication.throttled.replicas=\nindex.interval.bytes=\nleader.replication.throttled.replicas=\nlocal.retention.bytes=\nlocal.retention.ms=\nmax.compaction.lag.ms=\nmax.message.bytes=\nmessage.timestamp.after.max.ms=\nmessage.timestamp.before.max.ms=\nmessage.timestamp.type=\nmin.cleanable.dirty.ratio=\nmin.compaction.lag.ms=\nmin.insync.replicas=\npreallocate=\nremote.log.copy.disable=\nremote.log.delete.on.disable=\nremote.storage.enable=\nretention.bytes=\nretention.ms=\nsegment.bytes=\nsegment.index.bytes=\nsegment.jitter.ms=\nsegment.ms=\nunclean.leader.election.enable='; compopt -o nospace 2>/dev/null; return ;;
+        --config) _ottla_offer "$(_ottla_names topic-configs)"; compopt -o nospace 2>/dev/null; return ;;
         --delete-config) _ottla_offer "$(_ottla_names configs)"; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --partition-size-limit-per-response) :; return ;;
         --partitions) :; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --replica-assignment) :; return ;;
         --replication-factor) :; return ;;
         --timeout) :; return ;;
@@ -835,7 +917,7 @@ _ottla_topics() {
 }
 
 _ottla_transactions() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --bootstrap-server) :; return ;;
@@ -849,19 +931,20 @@ _ottla_transactions() {
         --partition) :; return ;;
         --producer-epoch) :; return ;;
         --producer-id) :; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --start-offset) :; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --transactional-id) :; return ;;
         --transactional-id-pattern) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer $'list\ndescribe\ndescribe-producers\nabort\nfind-hanging\nforceTerminateTransaction\nforce-terminate'; return; }
-    _ottla_offer $'--bootstrap-server\n--broker-id\n--color\n--command-config\n--coordinator-epoch\n--dry-run\n--duration-filter\n--help\n--max-transaction-timeout\n--output\n--partition\n--producer-epoch\n--producer-id\n--profile\n--quiet\n--start-offset\n--topic\n--transactional-id\n--transactional-id-pattern\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--broker-id\n--color\n--command-config\n--coordinator-epoch\n--dry-run\n--duration-filter\n--help\n--max-transaction-timeout\n--output\n--partition\n--producer-epoch\n--producer-id\n--profile\n--quiet\n--start-offset\n--timeout\n--topic\n--transactional-id\n--transactional-id-pattern\n--version\n--yes'
 }
 
 _ottla_verifiable_consumer() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --assignment-strategy) :; return ;;
@@ -874,17 +957,18 @@ _ottla_verifiable_consumer() {
         --group-remote-assignor) :; return ;;
         --max-messages) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --reset-policy) :; return ;;
         --session-timeout) :; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--assignment-strategy\n--bootstrap-server\n--color\n--command-config\n--enable-autocommit\n--group-id\n--group-instance-id\n--group-protocol\n--group-remote-assignor\n--help\n--max-messages\n--output\n--profile\n--quiet\n--reset-policy\n--session-timeout\n--topic\n--verbose\n--version\n--yes'
+    _ottla_offer $'--assignment-strategy\n--bootstrap-server\n--color\n--command-config\n--enable-autocommit\n--group-id\n--group-instance-id\n--group-protocol\n--group-remote-assignor\n--help\n--max-messages\n--output\n--profile\n--quiet\n--reset-policy\n--session-timeout\n--timeout\n--topic\n--verbose\n--version\n--yes'
 }
 
 _ottla_verifiable_producer() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --acks) :; return ;;
@@ -894,18 +978,19 @@ _ottla_verifiable_producer() {
         --max-messages) :; return ;;
         --message-create-time) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
         --repeating-keys) :; return ;;
         --throughput) :; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --value-prefix) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--acks\n--bootstrap-server\n--color\n--command-config\n--help\n--max-messages\n--message-create-time\n--output\n--profile\n--quiet\n--repeating-keys\n--throughput\n--topic\n--value-prefix\n--version\n--yes'
+    _ottla_offer $'--acks\n--bootstrap-server\n--color\n--command-config\n--help\n--max-messages\n--message-create-time\n--output\n--profile\n--quiet\n--repeating-keys\n--throughput\n--timeout\n--topic\n--value-prefix\n--version\n--yes'
 }
 
 _ottla_verifiable_share_consumer() {
-    local cur flag after_equals
+    local cur flag after_equals quote kept
     _ottla_words
     case $flag in
         --acknowledgement-mode) :; return ;;
@@ -916,17 +1001,18 @@ _ottla_verifiable_share_consumer() {
         --max-messages) :; return ;;
         --offset-reset-strategy) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
-        --profile) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--acknowledgement-mode\n--bootstrap-server\n--color\n--command-config\n--group-id\n--help\n--max-messages\n--offset-reset-strategy\n--output\n--profile\n--quiet\n--topic\n--verbose\n--version\n--yes'
+    _ottla_offer $'--acknowledgement-mode\n--bootstrap-server\n--color\n--command-config\n--group-id\n--help\n--max-messages\n--offset-reset-strategy\n--output\n--profile\n--quiet\n--timeout\n--topic\n--verbose\n--version\n--yes'
 }
 
 _ottla() {
     if [[ $COMP_CWORD -eq 1 ]]; then
-        local cur=${COMP_WORDS[1]}
-        _ottla_offer $'acls\nbroker-api-versions\ncertificates\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nquickstart\nreassign-partitions\nreplica-verification\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
+        local cur=${COMP_WORDS[1]} quote= kept=0
+        _ottla_offer $'acls\nbroker-api-versions\ncertificates\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nquickstart\nreassign-partitions\nreplica-verification\nrun-class\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
         return
     fi
     case ${COMP_WORDS[1]} in
@@ -962,6 +1048,7 @@ _ottla() {
         quickstart) _ottla_quickstart ;;
         reassign-partitions|kafka-reassign-partitions) _ottla_reassign_partitions ;;
         replica-verification|kafka-replica-verification) _ottla_replica_verification ;;
+        run-class|kafka-run-class) _ottla_run_class ;;
         serve) _ottla_serve ;;
         server-start|kafka-server-start) _ottla_server_start ;;
         server-stop|kafka-server-stop) _ottla_server_stop ;;
@@ -1004,6 +1091,7 @@ complete -F _ottla_metadata_shell kafka-metadata-shell kafka-metadata-shell.sh
 complete -F _ottla_producer_perf_test kafka-producer-perf-test kafka-producer-perf-test.sh
 complete -F _ottla_reassign_partitions kafka-reassign-partitions kafka-reassign-partitions.sh
 complete -F _ottla_replica_verification kafka-replica-verification kafka-replica-verification.sh
+complete -F _ottla_run_class kafka-run-class kafka-run-class.sh
 complete -F _ottla_server_start kafka-server-start kafka-server-start.sh
 complete -F _ottla_server_stop kafka-server-stop kafka-server-stop.sh
 complete -F _ottla_share_consumer_perf_test kafka-share-consumer-perf-test kafka-share-consumer-perf-test.sh
