@@ -126,9 +126,10 @@ async fn the_command_line_wins_and_a_login_stays_at_its_address() {
     let file = home.join("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={at_test}\n")).expect("a file");
     let (by_flag, by_file) = (format!("--bootstrap-server {at_test}"), format!("--command-config {}", file.display()));
-    for address in [&by_flag, &by_file, &format!("--bootstrap-controller {at_test}")] {
-        refused(at_home(home, &format!("kafka-cluster cluster-id --profile secured {address}")), "the login of profile 'secured' is for")
-            .await;
+    for address in [&by_flag, &by_file] {
+        // A line that names both gets the login, which this broker does not offer.
+        let said = at_home(home, &format!("kafka-cluster cluster-id --profile secured {address}")).transcript().await;
+        assert!(said.contains("this port takes no login"), "{said}");
     }
     for address in [by_flag, by_file] {
         // This broker knows no logins, so the call works only without one.
@@ -183,4 +184,25 @@ async fn a_guard_holds_however_the_address_is_given() {
     done(create()).await;
     let elsewhere = format!("kafka-topics --create --topic u --bootstrap-server {}", test.address);
     done(at_home(home, &elsewhere).variable("KAFKA_PROFILE", "prod")).await;
+}
+
+#[tokio::test]
+async fn the_default_id_of_the_image_does_not_join_two_clusters() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    let mut brokers = Vec::new();
+    for name in ["staging", "development"] {
+        let (data, file) = (home.join(name), home.join("server.properties"));
+        let properties = "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
+                          listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n\
+                          controller.quorum.bootstrap.servers=localhost:9093";
+        std::fs::write(&file, format!("{properties}\nlog.dirs={}\n", data.display())).expect("a file");
+        done(call(&format!("kafka-storage format --standalone --cluster-id 5L6g3nShT-eMCtK--X86sw --config {}", file.display()))).await;
+        brokers.push(Broker::start_in(&data));
+    }
+    let (staging, development) = (brokers[0].address, brokers[1].address);
+    done(at_home(home, &format!("ottla profile create staging --bootstrap-server {staging} --read-only"))).await;
+    let produce = |address| at_home(home, &format!("kafka-console-producer --topic t --bootstrap-server {address}")).input(b"a\n");
+    done(produce(development)).await;
+    refused(produce(staging), "profile 'staging' is read-only").await;
 }

@@ -39,6 +39,11 @@ impl Addresses {
         !self.0.is_disjoint(&other.0)
     }
 
+    /// Returns whether both name the same machine, other than this one.
+    pub(super) fn shares_remote_host(&self, other: &Addresses) -> bool {
+        self.0.iter().any(|(host, _)| host != "localhost" && other.0.iter().any(|(other, _)| other == host))
+    }
+
     /// Returns whether two of the addresses lead to the same socket. This may wait for a name
     /// server.
     pub(super) fn resolves_like(&self, other: &Addresses) -> bool {

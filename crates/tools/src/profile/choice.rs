@@ -4,15 +4,15 @@
 //! `KAFKA_PROFILE` or `KAFKA_BOOTSTRAP_SERVERS` (which must agree), the profile in use.
 //!
 //! Invariant: a profile's login goes only to its own addresses and to the nodes that its cluster
-//! has named. Invariant: a guard protects its cluster however the address was given, unless the
-//! user has chosen another profile for that same address, or has chosen none and only creates a
-//! topic.
+//! has named, unless one command line names both the profile and another address. Invariant: a
+//! guard protects its cluster however the address was given, unless the user has chosen another
+//! profile for that same address, or has chosen none and only creates a topic.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use super::addresses::{self, Addresses};
-use super::clusters::{Clusters, Seen};
+use super::clusters::{COMMON_IDS, Clusters, Seen};
 use super::consent::Consent;
 use super::store::{Entry, Profiles};
 use crate::client::{ChangeGuard, Profile, ProfileChooser};
@@ -49,8 +49,9 @@ impl Known {
         Known { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
     }
 
-    fn has_login(&self) -> bool {
-        self.properties.keys().any(|key| ["sasl.", "ssl.key", "ssl.certificate."].iter().any(|start| key.starts_with(start)))
+    /// Returns whether the cluster is known by an id that other clusters are unlikely to have.
+    fn has_own_id(&self) -> bool {
+        self.cluster_id.as_deref().is_some_and(|id| !COMMON_IDS.contains(&id))
     }
 
     fn allows(&self, api: ApiKey, consent: &Consent) -> Result<(), String> {
@@ -63,13 +64,14 @@ impl Known {
     /// Returns whether the cluster at `given` is this profile's. `met` is its answer, if there is
     /// one.
     fn is_of(&self, given: &Addresses, met: Option<&Seen>) -> bool {
-        if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id) {
+        let nodes = Addresses::parse(&met.map(|met| met.nodes.join(",")).unwrap_or_default());
+        if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id)
+            && (self.has_own_id() || self.addresses.contains_any(&nodes) || self.addresses.shares_remote_host(&nodes))
+        {
             return true;
         }
         let own = Addresses::parse(addresses::of(&self.properties).unwrap_or_default());
-        own.contains_any(given)
-            || met.is_some_and(|met| own.contains_any(&Addresses::parse(&met.nodes.join(","))))
-            || (met.is_some() && self.cluster_id.is_none() && own.resolves_like(given))
+        own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_own_id() && own.resolves_like(given))
     }
 }
 
@@ -140,15 +142,13 @@ impl Choice {
         };
         let (name, own) = (&profile.name, own.unwrap_or_default());
         match by {
-            ChosenBy::Flag if profile.has_login() => Err(format!(
-                "the login of profile '{name}' is for {own}, not for {foreign}; leave out one of the two, or create a profile for that address"
-            )),
+            // The address may be a controller's, or a tunnel's, which the cluster never names.
             ChosenBy::Flag => Ok(Profile { properties: profile.properties.clone(), ..self.at_other_address(given, Some(profile)) }),
             ChosenBy::Variable if named.is_none() && is_named => Err(format!(
                 "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; unset one of them, or add --profile {name}"
             )),
             // Without the id nothing shows that the address is another cluster's.
-            ChosenBy::Variable => Ok(self.at_other_address(given, Some(profile).filter(|profile| profile.cluster_id.is_none()))),
+            ChosenBy::Variable => Ok(self.at_other_address(given, Some(profile).filter(|profile| !profile.has_own_id()))),
             ChosenBy::Use => Ok(self.at_other_address(given, None)),
         }
     }

@@ -12,6 +12,17 @@ use serde::{Deserialize, Serialize};
 use super::store;
 use crate::session::Session;
 
+/// The default id of the images, and the ids in widely copied compose files. Unrelated clusters
+/// have them, so they identify none.
+pub(super) const COMMON_IDS: [&str; 6] = [
+    "5L6g3nShT-eMCtK--X86sw",
+    "4L6g3nShT-eMCtK--X86sw",
+    "MkU3OEVBNTcwNTJENDM2Qk",
+    "MkU3OEVBNTcwNTJENDM2Qg",
+    "abcdefghijklmnopqrstuv",
+    "abcdefghijklmnopqrstug",
+];
+
 /// What a cluster has said about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Seen {
