@@ -69,7 +69,9 @@ async fn a_time_that_could_mean_something_else_is_refused() {
         refused(at(&broker, &format!("{line}|retention.ms=1ms ago")), "negative duration").await;
     }
     refused(at(&broker, "kafka-topics --alter --topic t --config retention.ms=1,000h"), "can mean 1000h or 1.000h").await;
-    refused(at(&broker, "kafka-configs --alter --topic t --add-config retention.ms=7d,retention.ms=1"), "two values").await;
+    let said = at(&broker, "kafka-configs --alter --add-config retention.ms=7d,retention.ms=-1 --topic t| ").transcript().await;
+    assert!(said.contains("the last one counts"), "{said}");
+    assert!(done(at(&broker, "kafka-configs --describe --topic t")).await.contains("retention.ms=-1 "));
     refused(at(&broker, "kafka-delete-records --topic t --yes --before-offset -1"), "use --all").await;
 
     let reset = "kafka-consumer-groups --group g --topic t --reset-offsets --dry-run --export|--by-duration|90m ago";
@@ -129,6 +131,12 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
 
     let export = "kafka-consumer-groups --group g --reset-offsets --dry-run --export|--from-file";
     assert_eq!(done(with(export, "Offset;Note;Partition;Topic\n2;;0;t\n")).await, "t,0,2\n\n");
+    assert_eq!(done(with(export, "t,0,2\nt,0,2\n")).await, "t,0,2\n\n");
+    assert_eq!(done(with(export, "g,t,0,2\ng2,t,1,0\n")).await, "t,0,2\n\n");
+    // A similar name is a slip only if there is no such group.
+    refused(with(export, "g,t,0,2\ngb,t,1,0\n"), "did you mean 'g'?").await;
+    done(at(&broker, "kafka-consumer-groups --group gb --topic t:1 --reset-offsets --to-earliest --execute")).await;
+    assert_eq!(done(with(export, "g,t,0,2\ngb,t,1,0\n")).await, "t,0,2\n\n");
     let said = with(export, "g,t,0,1\nh,t,0,2\nh,t,1,0\n").transcript().await;
     assert!(
         said.ends_with("\nt,0,1\n\n! kafka-consumer-groups: 2 rows of the file are for other groups, such as 'h', and not used\n"),

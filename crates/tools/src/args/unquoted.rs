@@ -35,7 +35,7 @@ impl Options {
         }
         for (at, word) in &self.stray_after {
             let Some((flag, value)) = self.given.get(*at).and_then(|given| given.trim_start_matches('-').split_once('=')) else { continue };
-            if !word.is_empty() && !HARMLESS.contains(&flag) {
+            if !word.trim().is_empty() && !HARMLESS.contains(&flag) {
                 // The word may be the end of a password.
                 let which = if value.contains('=') { "a word".to_owned() } else { format!("'{word}'") };
                 return Err(Usage(format!("{which} after the value of --{flag} belongs to no option; put a value with blanks in quotes")));

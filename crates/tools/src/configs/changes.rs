@@ -21,6 +21,18 @@ pub(super) struct Changes {
     pub(super) subtracted: BTreeMap<String, String>,
 }
 
+/// Parses the value of a flag. The last value of a config counts, as in Kafka, because scripts
+/// append their own values to a list of defaults.
+fn last_values(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut configs = BTreeMap::new();
+    for (name, value) in pairs::parse(text)? {
+        if configs.insert(name.clone(), value.clone()).is_some_and(|earlier| earlier != value) && !session.quiet() {
+            session.warn(format_args!("{name} is given two values; the last one counts"));
+        }
+    }
+    Ok(configs)
+}
+
 impl Changes {
     /// Reads the flags, and the files that the flags name.
     pub(super) fn read(session: &mut Session, options: &Options, type_: EntityType) -> anyhow::Result<Changes> {
@@ -42,14 +54,14 @@ impl Changes {
                 }));
             }
             for text in options.values("add-config") {
-                changes.set.extend(pairs::parse(&with_bare_mechanisms(text))?);
+                changes.set.extend(last_values(session, &with_bare_mechanisms(text))?);
             }
             for (name, value) in &mut changes.set {
                 *value = units::resolve(name, value)?;
             }
             for (flag, into) in [("append-config", &mut changes.appended), ("subtract-config", &mut changes.subtracted)] {
                 for text in options.values(flag) {
-                    into.extend(pairs::parse(text)?);
+                    into.extend(last_values(session, text)?);
                 }
             }
         }

@@ -44,7 +44,7 @@ fn split_outside_brackets(text: &str, separator: char) -> Vec<&str> {
 
 /// Parses the pairs without losing any part of a value. Only the brackets around a whole value are
 /// removed; brackets inside it (`[PLAINTEXT://[::1]:9092]`) and further `=` stay.
-pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, Failure> {
+pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Failure> {
     let mut pairs: Vec<(String, String)> = Vec::new();
     for part in split_at_depth_zero(text).into_iter().filter(|part| !part.trim().is_empty()) {
         match part.split_once('=') {
@@ -64,13 +64,7 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, Failure> {
             }
         }
     }
-    let mut configs = BTreeMap::new();
-    for (name, value) in pairs {
-        if configs.insert(name.clone(), value.clone()).is_some_and(|earlier| earlier != value) {
-            return Err(Failure::new(format!("{name} is given two values")).advise("keep the one that you mean"));
-        }
-    }
-    Ok(configs)
+    Ok(pairs)
 }
 
 fn split_at_depth_zero(text: &str) -> Vec<&str> {
@@ -102,7 +96,7 @@ mod tests {
     use super::*;
 
     fn pairs(text: &str) -> Vec<(String, String)> {
-        parse(text).expect(text).into_iter().collect()
+        parse(text).expect(text)
     }
 
     fn as_kafka(text: &str) -> Vec<(String, String)> {
@@ -120,7 +114,7 @@ mod tests {
             ("a=1,b=[x,y],c=", &[("a", "1"), ("b", "x,y"), ("c", "")]),
             (" a = 1 , b = [x, y] ", &[("a", "1"), ("b", "x, y")]),
             ("SCRAM-SHA-256=[iterations=8192,password=p]", &[("SCRAM-SHA-256", "iterations=8192,password=p")]),
-            ("a=2,a=2,", &[("a", "2")]),
+            ("a=1,", &[("a", "1")]),
             (",", &[]),
         ] {
             assert_eq!((pairs(text), as_kafka(text)), (owned(expected), owned(expected)), "{text}");

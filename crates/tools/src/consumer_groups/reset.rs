@@ -22,7 +22,7 @@ use crate::session::Session;
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Consumer).await?;
     if let Some(target) = &target {
-        ids = target.groups(session, options, ids)?;
+        ids = target.groups(session, options, admin, ids).await?;
     }
     let execute = options.has("execute") && !options.has("dry-run");
     if execute && options.has("all-groups") && !ids.is_empty() && !session.compat() {

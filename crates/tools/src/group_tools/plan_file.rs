@@ -71,7 +71,7 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
             _ => return Err(malformed(format!("'{number}' is not a partition's number"))),
         };
         let offset = offset.parse::<i64>().ok().filter(|it| *it >= 0).ok_or_else(|| malformed(format!("'{offset}' is not an offset")))?;
-        if plan.entry(group.to_owned()).or_default().insert(partition.clone(), offset).is_some() {
+        if plan.entry(group.to_owned()).or_default().insert(partition.clone(), offset).is_some_and(|earlier| earlier != offset) {
             let failure = Failure::new(format!("{path}, line {}: a second offset for {}", at + 1, excerpt(partition.to_string())));
             return Err(failure.advise("keep the one that you mean"));
         }

@@ -10,7 +10,7 @@ use super::plan_file::{self, Plan};
 use super::resets::NewOffsets;
 use crate::args::Options;
 use crate::client::ApiError;
-use crate::client::admin::{Admin, IsolationLevel, ListedOffset, OffsetAndMetadata, OffsetSpec};
+use crate::client::admin::{Admin, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetAndMetadata, OffsetSpec};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
@@ -92,14 +92,18 @@ impl Target {
     }
 
     /// Compares the groups of a file with those to reset, and says how many rows belong to others.
-    /// Rows that seem to be meant for one of `groups` refuse the file.
-    pub(crate) fn check_groups(&self, session: &mut Session, groups: &[String]) -> Result<(), Failure> {
+    /// Rows that seem to be meant for one of `groups` refuse the file, unless their own group is
+    /// among the `existing` ones.
+    pub(crate) fn check_groups(&self, session: &mut Session, groups: &[String], existing: &[String]) -> Result<(), Failure> {
         let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
         let (own, others): (Vec<_>, Vec<_>) = plan.iter().partition(|(group, _)| groups.contains(group));
-        for (other, rows) in &others {
+        // Groups such as `worker-1` and `worker-2` often divide the partitions of a topic.
+        let unnumbered = |name: &str| name.replace(|character: char| character.is_ascii_digit(), "");
+        for (other, rows) in others.iter().filter(|(other, _)| !existing.contains(other)) {
             let is_meant = |(group, offsets): &&(&String, &NewOffsets)| {
                 let shares_topic = || rows.keys().any(|row| offsets.keys().any(|partition| partition.topic == row.topic));
-                let is_near = || suggest::closest(other, [group.as_str()]).is_some() && shares_topic();
+                let is_near =
+                    || suggest::closest(other, [group.as_str()]).is_some() && unnumbered(other) != unnumbered(group) && shares_topic();
                 // Two real groups that read one topic have rows for the same partitions.
                 !rows.keys().any(|row| offsets.contains_key(row)) && (other.to_lowercase() == group.to_lowercase() || is_near())
             };
@@ -118,8 +122,18 @@ impl Target {
 
     /// Returns the groups to reset. With a file, `--all-groups` means all groups that it has rows
     /// for.
-    pub(crate) fn groups(&self, session: &mut Session, options: &Options, mut groups: Vec<String>) -> Result<Vec<String>, Failure> {
-        self.check_groups(session, &groups)?;
+    pub(crate) async fn groups(
+        &self,
+        session: &mut Session,
+        options: &Options,
+        admin: &Admin,
+        mut groups: Vec<String>,
+    ) -> Result<Vec<String>, Failure> {
+        if self.check_groups(session, &groups, &[]).is_err() {
+            let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default();
+            let existing: Vec<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
+            self.check_groups(session, &groups, &existing)?;
+        }
         if let Target::Plan(plan) = self
             && options.has("all-groups")
             && !session.compat()

@@ -88,7 +88,7 @@ fn target(session: &mut Session, options: &Options) -> anyhow::Result<Target> {
     if let Some(path) = options.value("from-file")? {
         let application = options.value("application-id")?.unwrap_or_default();
         let target = Target::of_file(path, &[application], false)?;
-        target.check_groups(session, &[application.to_owned()])?;
+        target.check_groups(session, &[application.to_owned()], &[])?;
         return Ok(target);
     }
     Ok(Target::read(session, options)?.unwrap_or(Target::Earliest))

@@ -25,7 +25,7 @@ use crate::session::Session;
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Streams).await?;
     if let Some(target) = &target {
-        ids = target.groups(session, options, ids)?;
+        ids = target.groups(session, options, admin, ids).await?;
     }
     let execute = options.has("execute");
     let described = session.with_progress("Describing groups", admin.describe_streams_groups(&ids)).await;
