@@ -1,11 +1,11 @@
-//! Config providers in a request cannot show the node's files.
+//! Config providers in a request work, but cannot show the node's files.
 
 use super::*;
 
 const CLASS: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
 
 #[tokio::test]
-async fn a_request_has_only_the_nodes_providers_and_sees_nothing_that_they_find() {
+async fn a_request_sees_nothing_that_providers_find() {
     let files = tempfile::tempdir().expect("a directory");
     let (allowed, private) = (files.path().join("allowed").display().to_string(), files.path().display().to_string());
     std::fs::create_dir(&allowed).expect("created");
@@ -20,16 +20,16 @@ async fn a_request_has_only_the_nodes_providers_and_sees_nothing_that_they_find(
     ));
     let set = async |configs: &str| node.configs(&format!("--alter --broker 1 --add-config-file {}", node.write("changes", configs))).await;
     for (configs, reason) in [
+        (format!("config.providers=x\nconfig.providers.x.class={CLASS}\nmessage.max.bytes=${{x:{private}:word}}"), "needs a valid value"),
         (
-            format!("config.providers=x\nconfig.providers.x.class={CLASS}\nmessage.max.bytes=${{x:{private}:word}}"),
-            "differs from the node's",
+            format!("config.providers=limited\nconfig.providers.limited.class={CLASS}\nmessage.max.bytes=${{limited:{private}:pin}}"),
+            "needs a valid value",
         ),
-        (format!("config.providers.limited.param.allowed.paths={private}"), "differs from the node's"),
         (format!("message.max.bytes=${{limited:{allowed}:word}}"), "needs a valid value"),
         (format!("message.max.bytes=${{limited:{private}:pin}}"), "needs a valid value"),
         (format!("message.max.bytes=${{all:{private}:pin}}"), "needs a valid value"),
-        (format!("compression.type=${{all:{private}:word}}"), "cannot have a reference"),
-        (format!("listener.name.ssl.ssl.keystore.location=${{limited:{allowed}:word}}"), "cannot have a reference"),
+        (format!("compression.type=${{all:{private}:word}}"), "needs a valid value"),
+        (format!("listener.name.ssl.ssl.keystore.location=${{limited:{allowed}:word}}"), "needs a valid value"),
         (format!("listener.name.ssl.ssl.key.password=${{limited:{private}:word}}"), "cannot resolve"),
     ] {
         let error = set(&configs).await.expect_err("refused");
@@ -42,4 +42,40 @@ async fn a_request_has_only_the_nodes_providers_and_sees_nothing_that_they_find(
     let described = node.configs("--describe --broker 1 --all").await.expect("described");
     assert!(described.contains("message.max.bytes=4711 ") && !described.contains(SECRET), "{described}");
     node.logged("listener SSL uses its new certificates");
+}
+
+#[tokio::test]
+async fn providers_of_a_request_count_within_the_nodes_limits_and_stay_in_effect() {
+    let node = Secured::start("");
+    let keystore = node.write("new.pem", &server_certificate(&node.authority, Validity::days(300)).keystore());
+    for (name, text) in [("path", &*keystore), ("word", SECRET), ("policy", "compact"), ("size", "4711")] {
+        node.write(name, text);
+    }
+    let dir = node.dir.path().display().to_string();
+    let set = async |node: &Secured, configs: &str| {
+        node.configs(&format!("--alter --broker 1 --add-config-file {}", node.write("changes", configs))).await
+    };
+    let provider = format!("config.providers=x\nconfig.providers.x.class={CLASS}");
+    let configs = format!(
+        "{provider}\nlistener.name.ssl.ssl.keystore.location=${{x:{dir}:path}}\nlistener.name.ssl.ssl.key.password=${{x:{dir}:word}}\n\
+         log.cleanup.policy=${{x:{dir}:policy}}"
+    );
+    set(&node, &configs).await.expect("set");
+    node.logged("listener SSL uses its new certificates");
+
+    // A number can be stored only while the node has a limited provider of its own.
+    let properties = std::fs::read_to_string(format!("{dir}/server.properties")).expect("read");
+    let restart = |node: Secured, allowed: &str| {
+        node.write("server.properties", &format!("{properties}\n{provider}\nconfig.providers.x.param.allowed.paths={allowed}"));
+        node.restart()
+    };
+    let node = restart(node, &dir);
+    set(&node, &format!("message.max.bytes=${{x:{dir}:size}}")).await.expect("set");
+    let node = restart(node, &format!("{dir}/data"));
+    let described = node.configs("--describe --broker 1 --all").await.expect("described");
+    assert!(described.contains(" log.cleanup.policy=compact ") && described.contains(" message.max.bytes=4711 "), "{described}");
+    assert!(described.contains(&format!("location={keystore} ")) && !described.contains(SECRET), "{described}");
+    set(&node, "log.retention.ms=1000000").await.expect("stored references do not hold up other changes");
+    let error = set(&node, &format!("listener.name.sasl_ssl.ssl.key.password=${{x:{dir}:word}}")).await.expect_err("refused");
+    assert!(error.contains("within the limits"), "{error}");
 }

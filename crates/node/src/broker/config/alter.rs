@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::DynamicConfig;
+use super::{DynamicConfig, references};
 use crate::broker::access::{Access, Resource};
 use crate::broker::node::loggers;
 use crate::broker::request_context::{ListenerKind, RequestContext};
@@ -132,7 +132,12 @@ fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, auth
                 Via::Controller(image) => {
                     only_removes_cordoned_directories(image, alteration)?;
                     let is_elsewhere = alteration.resource_name.parse().is_ok_and(|id: i32| id != config.static_config().node_id);
-                    if !is_elsewhere {
+                    if is_elsewhere {
+                        for Change { name, value, .. } in alteration.changes.iter().filter(|change| change.operation != DELETE) {
+                            references::check_number(name, value.unwrap_or_default(), config.static_config())
+                                .map_err(|error| invalid_request(error.to_string()))?;
+                        }
+                    } else {
                         broker(config, alteration)?;
                     }
                 }

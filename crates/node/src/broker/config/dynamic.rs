@@ -140,11 +140,12 @@ impl DynamicConfig {
         let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect::<BTreeSet<_>>();
         none(named(is_static), "Cannot update these configs dynamically")?;
         none(named(is_security), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
+        let snapshot = self.snapshot();
+        references::check_request(configs, if per_broker { &snapshot.broker } else { &snapshot.defaults }, &self.static_config)?;
         validate_values(&resolved(configs, &self.static_config)?)?;
         if !per_broker {
             none(named(is_per_broker), "Cannot update these configs at default cluster level, broker id must be specified")?;
         }
-        let snapshot = self.snapshot();
         let merged = if per_broker { self.merged(&[&snapshot.defaults, configs]) } else { self.merged(&[configs, &snapshot.broker]) };
         let merged = merged.map_err(|error| match error {
             ConfigError::Requirement(text) => ConfigError::Requirement(format!("requirement failed: {text}")),
@@ -324,11 +325,13 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
 /// configs that are set for all brokers. What is in `applied` stays, even if the file behind its
 /// reference is missing for a moment.
 fn applicable(mut configs: Properties, applied: &Properties, per_broker: bool, node: &BrokerConfig) -> Properties {
+    let all = configs.clone();
     configs.retain(|name, text| {
         if applied.get(name) == Some(&*text) {
             return true;
         }
-        let checked = resolved(&BTreeMap::from([(name.clone(), text.clone())]), node).and_then(|config| validate_values(&config));
+        let checked =
+            references::resolve(name, text, &all, node).and_then(|value| validate_values(&BTreeMap::from([(name.clone(), value)])));
         let applies = checked.is_ok() && !is_static(name) && !is_security(name) && (per_broker || !is_per_broker(name));
         if !applies {
             let reason = checked.err().map_or_else(|| "it cannot be set there".to_owned(), |error| error.to_string());

@@ -1,87 +1,166 @@
-//! Resolves `${provider:…}` in the configs that are set while a node runs.
+//! Resolves `${provider:…}` in the configs that are set while a node runs. As in Kafka, these configs
+//! may name their own providers. Source: `DynamicBrokerConfig.resolveVariableConfigs`.
 //!
-//! Invariant: the right to change configs is not a right to read the node's files or variables. Only
-//! the node's own providers count, with their limits, and no error repeats what they have found.
+//! Invariant: the right to change configs is not a right to read the node's files or variables. No
+//! error repeats what a provider has found, and DescribeConfigs never shows free text from one.
 //!
-//! Differs: in Kafka a request names its own providers, and any config may have a reference.
+//! Differs: the node's own providers count too, and their limits hold for the providers of a request.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::{BrokerConfig, definition, is_secret};
 use crate::common::config_providers;
 use crate::metadata::config::{ConfigError, ConfigType};
 
 type Properties = BTreeMap<String, String>;
+/// The settings of each provider, such as `class`, by its name.
+type Providers = BTreeMap<String, Properties>;
 
 const PROVIDERS: &str = "config.providers";
+const ALLOWED_VARIABLES: &str = "param.allowlist.pattern";
+const ALLOWED_PATHS: &str = "param.allowed.paths";
 
 /// Returns the configs with their references resolved, and without those that name providers.
 pub(super) fn resolved(configs: &Properties, node: &BrokerConfig) -> Result<Properties, ConfigError> {
-    let mut resolved = Properties::new();
-    for (name, text) in configs {
-        if name.starts_with(PROVIDERS) {
-            check_is_of_node(name, text, node)?;
-        } else {
-            resolved.insert(name.clone(), resolve(name, text, node)?);
+    let values = configs.iter().filter(|(name, _)| !name.starts_with(PROVIDERS));
+    values.map(|(name, text)| Ok((name.clone(), resolve(name, text, configs, node)?))).collect()
+}
+
+/// Returns the value of one of `configs`.
+pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &BrokerConfig) -> Result<String, ConfigError> {
+    if !has_reference(name, text) {
+        return Ok(text.to_owned());
+    }
+    let mut providers = providers_of(&node.originals);
+    providers.extend(providers_of(configs));
+    let value = look_up(name, text, &providers)?.ok_or_else(|| refusal(name, "has a reference that its provider cannot resolve"))?;
+    if is_secret(name) || name.ends_with(".pem") || may_be_shown(name, &value) {
+        return Ok(value);
+    }
+    Err(refusal(name, "needs a valid value: only a secret, a number, one of a few fixed words or a file's path can come from a provider"))
+}
+
+/// Checks the references that a request adds to the `stored` configs. Stored ones stay in effect,
+/// because without them a retention time or a password would fall back to another.
+pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &BrokerConfig) -> Result<(), ConfigError> {
+    let (own, named) = (providers_of(&node.originals), providers_of(configs));
+    if named != providers_of(stored) {
+        look_up("", "", &named)?;
+    }
+    let mut confined = own.clone();
+    confined.extend(named.into_iter().map(|(name, provider)| (name, within_limits(provider, &own))));
+    for (name, text) in configs.iter().filter(|(name, text)| stored.get(*name) != Some(*text) && has_reference(name, text)) {
+        check_number(name, text, node)?;
+        if look_up(name, text, &confined)?.is_none() {
+            return Err(refusal(name, "has a reference that its provider cannot resolve within the limits in the node's properties"));
         }
     }
-    Ok(resolved)
+    Ok(())
+}
+
+/// Checks that a number comes only from a place that the operator has chosen, since it may be a PIN.
+pub(super) fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
+    use ConfigType::{Double, Int, Long, Short};
+    if !has_reference(name, text) || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short)) {
+        return Ok(());
+    }
+    let mut limited = providers_of(&node.originals);
+    limited.retain(|_, provider| limit(provider).is_some());
+    match look_up(name, text, &limited)? {
+        Some(_) => Ok(()),
+        None => {
+            Err(refusal(name, "needs a valid value from a provider in the node's properties that has allowed.paths or allowlist.pattern"))
+        }
+    }
 }
 
 /// Returns the references behind which certificates may be renewed, once `layers` have overridden
 /// the node's properties.
 pub(super) fn renewable(layers: &[&Properties], node: &BrokerConfig) -> Properties {
-    let mut all = node.references.clone();
-    let dynamic = layers.iter().flat_map(|layer| layer.iter()).filter(|(name, _)| !name.starts_with(PROVIDERS));
-    all.extend(dynamic.map(|(name, text)| (name.clone(), text.clone())));
+    let (mut all, mut providers) = (node.references.clone(), providers_of(&node.references));
+    for (at, layer) in layers.iter().enumerate() {
+        let named = providers_of(layer);
+        for (key, text) in layer.iter().filter(|(key, _)| !key.starts_with(PROVIDERS) && key.contains("ssl.")) {
+            let mut text = text.clone();
+            for (name, provider) in &named {
+                // The node and each layer may use one name for different providers.
+                let (start, alias) = (format!("${{{name}:"), format!("dynamic{at}-{name}"));
+                if text.contains(&start) {
+                    text = text.replace(&start, &format!("${{{alias}:"));
+                    providers.insert(alias, provider.clone());
+                }
+            }
+            all.insert(key.clone(), text);
+        }
+    }
+    all.extend(as_properties(&providers));
     config_providers::renewable(&all)
 }
 
-/// Apache Kafka needs the providers in the request, so they may be repeated there.
-fn check_is_of_node(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
-    let own = node.originals.get(name).map_or("", |own| own.trim());
-    let is_own = |item: &str| item.is_empty() || own.split(',').any(|own| own.trim() == item);
-    if own == text.trim() || (name == PROVIDERS && text.split(',').map(str::trim).all(is_own)) {
-        return Ok(());
-    }
-    Err(ConfigError::Config(format!("{name} differs from the node's properties, whose providers alone count: set it there")))
+fn refusal(name: &str, problem: &str) -> ConfigError {
+    ConfigError::Config(format!("{name} {problem}"))
 }
 
-fn resolve(name: &str, text: &str, node: &BrokerConfig) -> Result<String, ConfigError> {
-    let refuse = |problem: &str| ConfigError::Config(format!("{name} {problem}"));
-    let mut values = Properties::from([(name.to_owned(), text.to_owned())]);
-    // Without providers, each reference is reported as unresolved.
-    if config_providers::resolve(&mut values).is_ok_and(|references| references.is_empty()) {
-        return Ok(text.to_owned());
-    }
-    let own = node.originals.iter().filter(|(key, _)| key.starts_with(PROVIDERS));
-    values.extend(own.map(|(key, value)| (key.clone(), value.clone())));
-    // DescribeConfigs shows every value but a secret. So other text cannot come from a file, and a
-    // number only from a place that the operator has chosen.
-    let shown = if is_secret(name) {
-        None
-    } else {
-        use ConfigType::{Boolean, Double, Int, Long, Short};
-        let number = definition(name).filter(|definition| matches!(definition.config_type, Boolean | Double | Int | Long | Short));
-        values.insert(PROVIDERS.to_owned(), limited_providers(node));
-        Some(number.ok_or_else(|| refuse("cannot have a reference, because DescribeConfigs would show its value: give the value itself"))?)
-    };
+fn has_reference(name: &str, text: &str) -> bool {
+    !name.starts_with(PROVIDERS) && text.contains("${") && matches!(look_up(name, text, &Providers::new()), Ok(None))
+}
+
+/// Returns `None` if a reference stays unresolved.
+fn look_up(name: &str, text: &str, providers: &Providers) -> Result<Option<String>, ConfigError> {
+    let mut values = as_properties(providers);
+    values.insert(name.to_owned(), text.to_owned());
     let unresolved = config_providers::resolve(&mut values).map_err(|error| ConfigError::Config(error.to_string()))?;
-    let value = values.remove(name).unwrap_or_default();
-    match shown {
-        None if unresolved.is_empty() => Ok(value),
-        None => Err(refuse("has a reference that the providers in the node's properties cannot resolve")),
-        Some(definition) if definition.parse(&value).is_ok() => Ok(value),
-        Some(_) => Err(refuse("needs a valid value from a provider in the node's properties that has allowed.paths or allowlist.pattern")),
+    Ok(values.remove(name).filter(|_| unresolved.is_empty()))
+}
+
+/// Returns whether `value` is valid for a config that does not take just any text.
+fn may_be_shown(name: &str, value: &str) -> bool {
+    if name.ends_with(".location") {
+        Path::new(value.trim()).exists()
+    } else if name.ends_with("store.type") {
+        ["JKS", "PKCS12", "PEM"].iter().any(|known| known.eq_ignore_ascii_case(value.trim()))
+    } else {
+        definition(name).is_some_and(|definition| definition.parse("anything").is_err() && definition.parse(value).is_ok())
     }
 }
 
-fn limited_providers(node: &BrokerConfig) -> String {
-    let own = |key: &str| node.originals.get(key).map_or("", |value| value.trim());
-    let is_limited = |name: &&str| {
-        let is_environment = own(&format!("{PROVIDERS}.{name}.class")).ends_with("EnvVarConfigProvider");
-        let limit = if is_environment { "allowlist.pattern" } else { "allowed.paths" };
-        !["", ".*"].contains(&own(&format!("{PROVIDERS}.{name}.param.{limit}")))
+/// Returns the providers that `configs` name and give a class.
+fn providers_of(configs: &Properties) -> Providers {
+    let settings = |name: &str| -> Properties {
+        let prefix = format!("{PROVIDERS}.{name}.");
+        configs.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix.as_str())?.to_owned(), value.clone()))).collect()
     };
-    own(PROVIDERS).split(',').map(str::trim).filter(is_limited).collect::<Vec<_>>().join(",")
+    let names = configs.get(PROVIDERS).into_iter().flat_map(|names| names.split(',')).map(str::trim);
+    names.map(|name| (name.to_owned(), settings(name))).filter(|(_, provider)| provider.contains_key("class")).collect()
+}
+
+fn as_properties(providers: &Providers) -> Properties {
+    let mut properties = Properties::from([(PROVIDERS.to_owned(), providers.keys().cloned().collect::<Vec<_>>().join(","))]);
+    for (name, provider) in providers {
+        properties.extend(provider.iter().map(|(key, value)| (format!("{PROVIDERS}.{name}.{key}"), value.clone())));
+    }
+    properties
+}
+
+fn limit_key(provider: &Properties) -> &'static str {
+    if provider.get("class").is_some_and(|class| class.trim().ends_with("EnvVarConfigProvider")) {
+        ALLOWED_VARIABLES
+    } else {
+        ALLOWED_PATHS
+    }
+}
+
+fn limit(provider: &Properties) -> Option<&str> {
+    provider.get(limit_key(provider)).map(|limit| limit.trim()).filter(|limit| !["", ".*"].contains(limit))
+}
+
+/// Limits `provider` to what the node's `own` providers of its kind reach, if all of those have limits.
+fn within_limits(mut provider: Properties, own: &Providers) -> Properties {
+    let key = limit_key(&provider);
+    let limits: Option<Vec<&str>> = own.values().filter(|own| limit_key(own) == key).map(limit).collect();
+    if let Some(limits) = limits.filter(|limits| !limits.is_empty()) {
+        provider.insert(key.to_owned(), limits.join(if key == ALLOWED_PATHS { "," } else { "|" }));
+    }
+    provider
 }
