@@ -1,6 +1,8 @@
 //! A running node takes new certificates only when they work in both directions, however they come.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::process::Stdio;
 
 use super::*;
 
@@ -148,7 +150,7 @@ fn a_node_that_the_others_must_refuse_does_not_start() {
         let properties = format!(
             "process.roles=broker,controller\nnode.id=1\nlog.dirs={}/{listener}\ncontroller.listener.names=CONTROLLER\n\
              listeners=BROKER://127.0.0.1:0,CONTROLLER://127.0.0.1:0\ninter.broker.listener.name=BROKER\n\
-             listener.security.protocol.map={protocols}\ncontroller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:0\n\
+             listener.security.protocol.map={protocols}\ncontroller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:0,3@127.0.0.1:0\n\
              ssl.keystore.location=node.pem\nssl.truststore.location=ca.pem\nssl.client.auth=required",
             dir.path().display()
         );
@@ -166,5 +168,38 @@ fn a_node_that_the_others_must_refuse_does_not_start() {
                 "{error}"
             );
         }
+    }
+}
+
+#[test]
+fn a_node_starts_if_the_others_may_accept_it() {
+    let (own, others) = (new_authority("CN=own ca"), ["CN=second ca", "CN=third ca"].map(new_authority));
+    let in_cluster = "controller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:0,3@127.0.0.1:0\nprocess.roles=broker,controller\nnode.id=1\n\
+                      listeners=BROKER://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
+    let only_broker = "controller.quorum.voters=1@127.0.0.1:0\nprocess.roles=broker\nnode.id=4\nlisteners=BROKER://127.0.0.1:0";
+    for (roles, protocol, validity, warning) in [
+        (in_cluster, "SSL", Validity::days(9), "nodes with this truststore will refuse this node"),
+        (only_broker, "SSL", Validity::days(9), "nodes with this truststore will refuse this node"),
+        (only_broker, "PLAINTEXT", PAST, "controllers that ask for a certificate will refuse this node"),
+    ] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = |name: &str| dir.path().join(name).display().to_string();
+        let properties = format!(
+            "{roles}\nlog.dirs={}\ncontroller.listener.names=CONTROLLER\ninter.broker.listener.name=BROKER\n\
+             listener.security.protocol.map=BROKER:{protocol},CONTROLLER:SSL\nssl.keystore.location=node.pem\n\
+             ssl.truststore.location=ca.pem\nssl.client.auth=required",
+            path("data")
+        );
+        let trusted = others.each_ref().map(Authority::certificate).concat();
+        for (name, text) in [("ca.pem", trusted), ("node.pem", server_certificate(&own, validity).keystore()), ("properties", properties)] {
+            std::fs::write(path(name), text).expect("written");
+        }
+        crate::cluster::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &path("properties")]);
+        let mut command = command(&["--config", &path("properties")]);
+        let mut node = command.current_dir(&dir).env("KAFKA_LOG", "warn").stderr(Stdio::piped()).spawn().expect("it starts");
+        let mut lines = BufReader::new(node.stderr.take().expect("a pipe")).lines().map_while(Result::ok);
+        let said = lines.find(|line| line.contains("the certificate")).unwrap_or_default();
+        node.kill().and_then(|()| node.wait()).expect("it ends");
+        assert!(said.contains("WARN") && said.contains(warning), "{said}");
     }
 }

@@ -36,18 +36,30 @@ pub(super) struct Duties<'a> {
 }
 
 impl Duties<'_> {
-    /// Checks that nodes with these files accept each other.
-    pub(super) fn check_start(&self, own: &Material) -> Result<(), SettingError> {
+    /// Refuses files with which other nodes must refuse this one. Returns a warning if that depends
+    /// on their files or settings.
+    pub(super) fn check_start(&self, own: &Material, other_voters: usize) -> Result<Option<String>, SettingError> {
         let (keys, trust) = (&own.keys.content, own.trust_for_peers()?);
         // Nodes with self-signed certificates need only those of the others in their truststores.
         let is_pinned = keys.0.iter().all(|identity| identity.certificate().is_self_issued());
+        // So do nodes with an authority each. But if several others share one, it is the cluster's.
+        let needs_own_authority = other_voters > 1 && trust.certificates.len() == 1;
+        let mut doubt = None;
         for side in self.sides() {
+            if !self.serves {
+                let problem = check_own(keys, side).err();
+                return Ok(problem.map(|problem| format!("controllers that ask for a certificate will refuse this node: {problem}")));
+            }
             check_own(keys, side).map_err(SettingError)?;
-            if self.serves && !is_pinned {
-                accepts(&trust, keys, side, Demand::NotRevoked).map_err(SettingError)?;
+            match accepts(&trust, keys, side, Demand::Nothing) {
+                _ if is_pinned => {}
+                Err(problem) if !needs_own_authority => {
+                    doubt = Some(format!("nodes with this truststore will refuse this node: {problem}"))
+                }
+                _ => accepts(&trust, keys, side, Demand::NotRevoked).map_err(SettingError)?,
             }
         }
-        Ok(())
+        Ok(doubt)
     }
 
     pub(super) fn check_change(&self, old: &Material, new: &Material, settings: &Settings) -> Result<(), SettingError> {

@@ -30,12 +30,14 @@ pub struct Renewal {
 }
 
 impl Link<'_> {
-    /// Checks that other nodes with the same files would accept this one. Returns a warning if they
-    /// would refuse its host name, because they may be set not to check it.
-    pub fn check_start(&self) -> Result<Option<String>, SettingError> {
+    /// Checks that other nodes can accept this one. Returns a warning if that depends on their files
+    /// or settings. `other_voters` is 0 unless this node is a voter.
+    pub fn check_start(&self, other_voters: usize) -> Result<Option<String>, SettingError> {
         let Some(own) = self.material().filter(|_| self.is_between_nodes) else { return Ok(None) };
         let duties = Duties { connects: self.asks_for_certificates(), ..self.duties() };
-        duties.check_start(&own)?;
+        if let Some(doubt) = duties.check_start(&own, other_voters)? {
+            return Ok(Some(doubt));
+        }
         let is_refused = duties.serves && !duties.hosts.iter().any(|host| fitness::is_for(&own.keys.content, host));
         Ok(duties
             .hosts

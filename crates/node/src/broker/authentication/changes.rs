@@ -58,10 +58,12 @@ impl Authentication {
         warnings
     }
 
-    /// Checks that nodes with the same certificates would accept this one.
+    /// Checks that other nodes can accept this one.
     pub(super) fn check_certificates(&self, config: &BrokerConfig) -> Result<(), SettingError> {
         let mut errors = Vec::new();
-        self.for_each_link(config, |listener, link| match link.check_start() {
+        let is_voter = config.quorum_voters().any(|(id, _)| id == config.node_id);
+        let other_voters = config.quorum_voters().filter(|(id, _)| is_voter && *id != config.node_id).count();
+        self.for_each_link(config, |listener, link| match link.check_start(other_voters) {
             Ok(Some(warning)) if config.roles_are_given() => warn!("listener {listener}: {warning}"),
             Ok(_) => {}
             Err(error) => errors.push(SettingError(format!("listener {listener}: {error}"))),
