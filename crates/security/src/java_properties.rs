@@ -53,7 +53,7 @@ const PACKAGES: [&str; 15] = [
 
 /// The beginnings of the names that keep nobody out who gets in here. They concern Kerberos, Java's
 /// own workings, or parts of TLS that ottla never uses.
-const WITHOUT_BEARING: [&str; 22] = [
+const WITHOUT_BEARING: [&str; 28] = [
     "com.sun.security.enableAIAcaIssuers",
     "com.sun.security.onlyCheckRevocationOfEECert",
     "java.security.auth.debug",
@@ -63,13 +63,19 @@ const WITHOUT_BEARING: [&str; 22] = [
     "java.security.manager",
     "java.security.policy",
     "javax.net.ssl.sessionCacheSize",
+    "jdk.security.allowNonCaAnchor",
     "jdk.tls.acknowledgeCloseNotify",
+    "jdk.tls.allowUnsafeServerCertChange",
     "jdk.tls.client.enableSessionTicketExtension",
     "jdk.tls.ephemeralDHKeySize",
+    "jdk.tls.keyLimits",
     "jdk.tls.maxHandshakeMessageSize",
     "jdk.tls.rejectClientInitiatedRenegotiation",
     "jdk.tls.server.enableSessionTicketExtension",
+    "jdk.tls.useExtendedMasterSecret",
+    "jsse.SSLEngine.acceptLargeFragments",
     "jsse.enableCBCProtection",
+    "jsse.enableMFLNExtension",
     "jsse.enableSNIExtension",
     "sun.security.jgss.",
     "sun.security.krb5.",
