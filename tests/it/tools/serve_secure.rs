@@ -69,6 +69,30 @@ async fn the_server_properties_let_a_certificate_in() {
 }
 
 #[tokio::test]
+async fn overrides_bring_another_authority_and_other_listeners() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path().display();
+    succeeds(&format!("ottla certificates {dir}")).await;
+    let mut command = command(&["--ephemeral", "--secure"]);
+    for setting in [
+        "listeners=OURS://127.0.0.1:0",
+        "inter.broker.listener.name=OURS",
+        "listener.security.protocol.map=OURS:SASL_SSL,CONTROLLER:SSL",
+        "listener.name.ours.ssl.client.auth=required",
+        &format!("listener.name.ours.plain.sasl.jaas.config=${{file:{dir}/server/logins.properties:plain}}"),
+        &format!("ssl.keystore.location={dir}/server/server.pem"),
+        &format!("ssl.truststore.location={dir}/server/ca.pem"),
+    ] {
+        command.args(["--override", setting]);
+    }
+    let broker = Broker::start_command(&mut command);
+    let login = std::fs::read_to_string(format!("{dir}/users/admin/client.properties")).expect("read");
+    let file = format!("{dir}/both.properties");
+    std::fs::write(&file, format!("{login}\nssl.keystore.location={dir}/users/admin/client.pem")).expect("written");
+    succeeds(&format!("kafka-topics --create --topic t --bootstrap-server {} --command-config {file}", broker.address)).await;
+}
+
+#[tokio::test]
 async fn certificates_stay_out_of_the_data_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let said = call("ottla serve --listen 127.0.0.1:0 --data d --secure d/c").within(dir.path()).transcript().await;

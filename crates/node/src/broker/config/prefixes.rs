@@ -47,6 +47,8 @@ const PER_LISTENER: [&str; 5] =
 /// that a node need not open. That is not worth a warning.
 const GENERATED_MAP: &str = "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL";
 const GENERATED_SPARE: &str = "listener.name.ssl.ssl.client.auth";
+/// The super user by which those properties are known after the map has been changed.
+const GENERATED_USER: &str = "User:ottla-node";
 
 /// Returns a warning for each setting that reaches no listener, or refuses it.
 pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
@@ -54,12 +56,25 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_MAP);
     for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_SPARE) {
         let Some(Stray { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
-        if may_be_meant && !["", "none"].contains(&value.trim()) {
+        if may_be_meant && !["", "none"].contains(&value.trim()) && !is_left_over(config, name) {
             return Err(ConfigError::Config(format!("{name} would keep nobody out: {problem}; correct the name, or remove the setting")));
         }
         warnings.push(format!("{name} has no effect: {problem}"));
     }
     Ok(warnings)
+}
+
+/// Recognises a generated setting for a listener that the user has replaced, unless the replacement
+/// has lost its guard. A listener with SASL but without logins lets nobody in.
+fn is_left_over(config: &BrokerConfig, name: &str) -> bool {
+    let is_set = |name: &str| config.originals().contains_key(name);
+    let is_guarded = |endpoint: &Endpoint| {
+        let own = format!("listener.name.{}.ssl.client.auth", endpoint.listener.to_lowercase());
+        endpoint.security_protocol != SecurityProtocol::Ssl || is_set(&own) || is_set("ssl.client.auth")
+    };
+    let is_login = name.starts_with("listener.name.sasl_ssl.") && name.ends_with(".sasl.jaas.config");
+    config.originals().get("super.users").is_some_and(|users| users.contains(GENERATED_USER))
+        && (is_login || (name == GENERATED_SPARE && config.listeners.iter().all(is_guarded)))
 }
 
 /// A setting that reaches no listener.

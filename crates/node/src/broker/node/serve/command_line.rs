@@ -217,6 +217,11 @@ impl Options {
         words
     }
 
+    /// Returns whether `--override` sets `key`, for the node or for a listener.
+    pub(super) fn overrides(&self, key: &str) -> bool {
+        self.overrides.iter().any(|(name, _)| name.ends_with(key))
+    }
+
     /// Returns the node's properties, with warnings about the file. `--override` has the highest
     /// priority, then the other options, and then the file.
     pub(super) fn properties(&self, ephemeral_dir: Option<&Path>) -> anyhow::Result<PropertiesFile> {

@@ -20,7 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::Options;
-use super::secure::Secured;
+use super::secure::{Secured, node_security};
 use super::stays_secure;
 use crate::common::inert::shell_word;
 use crate::common::random::Random;
@@ -89,13 +89,14 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         .collect();
     nodes.iter().try_for_each(|node| stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file()))?;
     let secured = options.secure.then(|| Secured::cluster(options, &dir, &host)).transpose()?;
+    let security = secured.as_ref().map(|secured| node_security(options, &secured.directory));
     format(&nodes)?;
     for node in &nodes {
         stays_secure::note(options, &node.data(), secured.as_ref().map(Secured::path).as_deref())?;
         let lines = node_properties(node, &nodes, options.listener_name(), &host)
             .into_iter()
             .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));
-        let text: String = lines.chain(secured.as_ref().map(|secured| secured.directory.node_security())).collect();
+        let text: String = lines.chain(security.clone()).collect();
         std::fs::write(node.properties_file(), text).with_context(|| format!("cannot write {}", node.properties_file().display()))?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail};
 use ottla_security::certificates::{Directory, Request};
 use tempfile::TempDir;
+use tracing::warn;
 
 use super::command_line::Options;
 use crate::broker::config::endpoint;
@@ -41,7 +42,7 @@ impl Secured {
         }
         let directory = update(options, &path, hosts.collect())?;
         let inter_broker = ("inter.broker.listener.name".to_owned(), options.listener_name().to_owned());
-        for (key, value) in properties::parse(&directory.node_security())?.into_iter().chain([inter_broker]) {
+        for (key, value) in properties::parse(&node_security(options, &directory))?.into_iter().chain([inter_broker]) {
             node.entry(key).or_insert(value);
         }
         Ok(Secured { directory, _temporary: temporary })
@@ -61,6 +62,19 @@ impl Secured {
     pub(super) fn print_how_to_connect(&self, address: &str) {
         let _ = writeln!(std::io::stdout(), "connect with: {}", self.directory.connect_command(address));
     }
+}
+
+/// Returns the properties that secure a node. The revocation list speaks only for the directory's
+/// authority, so with it a truststore of the user's own would let nobody in.
+pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
+    const LIST: &str = "ssl.crl.location";
+    let stores = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
+    let text = directory.node_security();
+    if options.overrides(LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
+        return text;
+    }
+    warn!("with a truststore of your own, revoked certificates are refused only if you also set {LIST}");
+    text.split_inclusive('\n').filter(|line| !line.starts_with(LIST)).collect()
 }
 
 /// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
