@@ -34,22 +34,6 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Settings {
     }
 }
 
-/// The properties of TLS and SASL that Kafka does not define, and whether each is a secret. The
-/// names are librdkafka's.
-#[doc(hidden)]
-pub const BEYOND_KAFKA: [(&str, bool); 10] = [
-    ("sasl.oauthbearer.client.id", false),
-    ("sasl.oauthbearer.client.secret", true),
-    ("sasl.oauthbearer.method", false),
-    ("ssl.ca.location", false),
-    ("ssl.ca.pem", false),
-    ("ssl.certificate.location", false),
-    ("ssl.certificate.pem", false),
-    ("ssl.crl.location", false),
-    ("ssl.key.location", false),
-    ("ssl.key.pem", true),
-];
-
 impl Settings {
     /// Lets TLS read renewed files. `references` come from `config_providers::renewable`.
     #[doc(hidden)]

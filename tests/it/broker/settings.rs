@@ -112,7 +112,7 @@ fn the_log_names_what_has_no_effect_and_nothing_else() {
     assert!(generated.status.success() && !String::from_utf8_lossy(&generated.stderr).contains("no effect"), "{generated:?}");
     let obeyed = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
                   listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.sub.claim.name=user\nssl.key.location=tls.key\n\
-                  listener.name.plaintext.max.connections=5";
+                  listener.name.plaintext.max.connections=5\nlistener.name.sasl_plaintext.connection.first.message.timeout.ms=5000";
     let log = warnings(dir.path(), obeyed);
     assert!(!log.contains("ignored") && !log.contains("no effect"), "{log}");
 }

@@ -25,11 +25,12 @@ use std::time::Duration;
 pub use bootstrap::BootstrapServer;
 use value::{Value, parse, parse_type};
 
+use crate::common::properties::BEYOND_KAFKA;
 use crate::common::suggest;
 use crate::credentials::Credentials;
 use crate::guard::ChangeGuard;
 use crate::protocol::api_key::ApiKey;
-use crate::security::settings::{BEYOND_KAFKA, Settings};
+use crate::security::settings::Settings;
 
 /// The time limit for the first connection if `socket.connection.setup.timeout.ms` is not set.
 /// Kafka's default is 10 s.

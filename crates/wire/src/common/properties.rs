@@ -13,6 +13,23 @@ use std::io::Read;
 
 use super::text::{self, Utf8Reader};
 
+/// The properties of TLS and SASL that Kafka does not define for a broker, and whether each is a
+/// secret. Most are librdkafka's.
+#[doc(hidden)]
+pub const BEYOND_KAFKA: [(&str, bool); 11] = [
+    ("sasl.oauthbearer.client.id", false),
+    ("sasl.oauthbearer.client.secret", true),
+    ("sasl.oauthbearer.header.urlencode", false),
+    ("sasl.oauthbearer.method", false),
+    ("ssl.ca.location", false),
+    ("ssl.ca.pem", false),
+    ("ssl.certificate.location", false),
+    ("ssl.certificate.pem", false),
+    ("ssl.crl.location", false),
+    ("ssl.key.location", false),
+    ("ssl.key.pem", true),
+];
+
 /// A malformed escape.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: malformed \\uXXXX escape")]

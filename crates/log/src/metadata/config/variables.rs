@@ -5,6 +5,7 @@
 //! Source: Kafka's `KafkaDockerWrapper`.
 
 use super::{broker, dynamic_broker, synonyms};
+use crate::common::properties::BEYOND_KAFKA;
 
 /// Variables with the same prefix that set no property: those of Apache's scripts, then our own.
 const OTHERS: [&str; 24] = [
@@ -37,18 +38,6 @@ const OTHERS: [&str; 24] = [
 /// The SASL mechanisms, as they are written in the name of a property.
 const MECHANISMS: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
 
-/// The properties that a listener reads, although Kafka does not define them for a broker. Most
-/// are librdkafka's.
-const BEYOND_KAFKA: [&str; 7] = [
-    "sasl.oauthbearer.header.urlencode",
-    "ssl.ca.location",
-    "ssl.ca.pem",
-    "ssl.certificate.location",
-    "ssl.certificate.pem",
-    "ssl.key.location",
-    "ssl.key.pem",
-];
-
 /// The variables for the cluster id, which is not a property. The first that is set counts.
 pub const CLUSTER_ID: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
@@ -74,7 +63,7 @@ pub fn property_from_file(variable: &str) -> Option<String> {
 /// Returns whether this is a property of a node or of one of its listeners.
 pub fn is_known(property: &str) -> bool {
     let name = without_prefixes(property);
-    broker().get(name).or_else(|| dynamic_broker().get(name)).is_some() || BEYOND_KAFKA.contains(&name)
+    broker().get(name).or_else(|| dynamic_broker().get(name)).is_some() || BEYOND_KAFKA.iter().any(|(known, _)| *known == name)
 }
 
 /// Returns `sasl.jaas.config` for `listener.name.client.scram-sha-256.sasl.jaas.config`.

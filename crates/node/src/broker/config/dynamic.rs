@@ -14,11 +14,11 @@ use tokio::sync::watch;
 use super::references::{self, resolved};
 use super::{BrokerConfig, Endpoint};
 use crate::broker::access::settings::OF_AUTHORIZER;
+use crate::common::properties::BEYOND_KAFKA;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::metadata::publisher::Publisher;
-use crate::security::settings::BEYOND_KAFKA;
 use crate::storage::config::LogConfig;
 
 type Properties = BTreeMap<String, String>;

@@ -31,9 +31,10 @@ pub(crate) use structured::connection_overrides;
 
 use crate::broker::access::settings as access_settings;
 use crate::common::config_providers;
+use crate::common::properties::BEYOND_KAFKA;
 use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, synonyms, variables};
 use crate::security::acl::Authorizer;
-use crate::security::settings::{BEYOND_KAFKA, Settings};
+use crate::security::settings::Settings;
 use crate::storage::config::LogConfig;
 
 /// The config that enables the endpoint for metrics, as `HOST:PORT`. Kafka does not have this
@@ -571,19 +572,13 @@ fn definition(name: &str) -> Option<&'static Definition> {
     let known = |name: &str| config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
     known(name).or_else(|| {
         synonyms::without_listener_prefix(name)?;
-        known(synonyms::of_broker_config(name).last()?).or_else(|| known(without_prefixes(name)))
+        known(synonyms::of_broker_config(name).last()?).or_else(|| known(variables::without_prefixes(name)))
     })
-}
-
-/// Removes the prefix of a listener, and that of OAUTHBEARER from the settings that it reads.
-fn without_prefixes(name: &str) -> &str {
-    let Some(base) = synonyms::without_listener_prefix(name) else { return name };
-    base.strip_prefix("oauthbearer.").filter(|key| key.starts_with("sasl.oauthbearer.") || key.starts_with("sasl.login.")).unwrap_or(base)
 }
 
 /// Returns whether the value of a config is a password or a key.
 pub(crate) fn is_secret(name: &str) -> bool {
-    definition(name).is_some_and(Definition::is_sensitive) || BEYOND_KAFKA.contains(&(without_prefixes(name), true))
+    definition(name).is_some_and(Definition::is_sensitive) || BEYOND_KAFKA.contains(&(variables::without_prefixes(name), true))
 }
 
 /// Returns whether this program knows a config, or whether it belongs to a plug-in that is refused
@@ -594,7 +589,7 @@ fn is_known(name: &str) -> bool {
         || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()
-        || BEYOND_KAFKA.iter().map(|(known, _)| *known).chain([FIRST_MESSAGE_TIMEOUT]).any(|known| known == without_prefixes(name))
+        || variables::without_prefixes(name) == FIRST_MESSAGE_TIMEOUT
         || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 

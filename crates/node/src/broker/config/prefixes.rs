@@ -5,7 +5,7 @@
 //! the others. Nodes often share a file, so the settings of a listener that only
 //! `listener.security.protocol.map` knows are never refused.
 
-use super::{BrokerConfig, Endpoint, SecurityProtocol, is_known};
+use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_known};
 use crate::common::suggest;
 use crate::metadata::config::{self, ConfigError, variables};
 
@@ -40,8 +40,14 @@ const SILENT_GUARDS: [&str; 6] = [
 ];
 
 /// The configs that each listener has for itself, besides those of TLS and SASL.
-const PER_LISTENER: [&str; 5] =
-    ["connections.max.reauth.ms", "max.connection.creation.rate", "max.connections", "num.network.threads", "principal.builder.class"];
+const PER_LISTENER: [&str; 6] = [
+    FIRST_MESSAGE_TIMEOUT,
+    "connections.max.reauth.ms",
+    "max.connection.creation.rate",
+    "max.connections",
+    "num.network.threads",
+    "principal.builder.class",
+];
 
 /// The properties of `ottla certificates` and `--secure` have this map, and prepare a listener SSL
 /// that a node need not open. That is not worth a warning.
