@@ -31,6 +31,7 @@ async fn a_request_sees_nothing_that_providers_find() {
         (format!("compression.type=${{all:{private}:word}}"), "needs a valid value"),
         (format!("listener.name.ssl.ssl.keystore.location=${{limited:{allowed}:word}}"), "needs a valid value"),
         (format!("listener.name.ssl.ssl.key.password=${{limited:{private}:word}}"), "cannot resolve"),
+        ("listener.name.ssl.ssl.key.password=x${all:word}".to_owned(), "cannot resolve"),
     ] {
         let error = set(&configs).await.expect_err("refused");
         assert!(error.contains(reason) && !error.contains(SECRET), "{configs}: {error}");

@@ -57,7 +57,7 @@ pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(
     let mut kept = Vec::new();
     for (key, value) in values.iter_mut().filter(|(key, _)| !key.starts_with("config.providers")) {
         // In the rules for principals, `${name}` is a group of a regular expression.
-        if let Some(text) = placeholder(value).filter(|_| matters(key) && !key.ends_with(".rules")) {
+        if let Some(text) = placeholder(key, value).filter(|_| matters(key) && !key.ends_with(".rules")) {
             let reason = format!("{text} has not been replaced: write the value, or ${{env:NAME}} with config.providers");
             return Err(ProviderError::Failed { key: key.clone(), reason });
         }
@@ -72,6 +72,9 @@ pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(
             let text = &rest[reference.start..reference.end];
             match found {
                 Some(found) => resolved.push_str(&found),
+                None if !providers.contains_key(reference.provider) && is_part_of_password(key, rest, reference.start, reference.end) => {
+                    resolved.push_str(text);
+                }
                 None => {
                     let reason = match providers.contains_key(reference.provider) {
                         true => format!("the provider '{}' has no such value", reference.provider),
@@ -92,13 +95,26 @@ pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(
     Ok(kept)
 }
 
-/// Returns the first `${NAME}` in `text`.
-fn placeholder(text: &str) -> Option<&str> {
+/// Returns the first `${NAME}` in `text`, the value of `key`.
+fn placeholder<'a>(key: &str, text: &'a str) -> Option<&'a str> {
     text.match_indices("${").find_map(|(start, _)| {
         let rest = &text[start + 2..];
         let length = rest.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?;
-        (length > 0 && rest[length..].starts_with('}')).then(|| &text[start..start + length + 3])
+        let end = start + length + 3;
+        (length > 0 && rest[length..].starts_with('}') && !is_part_of_password(key, text, start, end)).then(|| &text[start..end])
     })
+}
+
+/// Returns whether the `${…}` from `start` to `end` is only some characters of a password, as in
+/// `pa${ss}word`. It is not if it is the whole password, or has a path or a name such as `APP_SECRET`
+/// or `env`.
+fn is_part_of_password(key: &str, text: &str, start: usize, end: usize) -> bool {
+    let is_secret = ["password", "secret", "secret.key", "jaas.config"].iter().any(|ending| key.ends_with(ending));
+    let is_edge = |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || "\"'=;".contains(c));
+    let is_whole = is_edge(text[..start].chars().next_back()) && is_edge(text[end..].chars().next());
+    let name = text[start + 2..end - 1].split(':').next().unwrap_or_default();
+    let is_variable = name.len() > 3 && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    is_secret && !is_whole && !is_variable && !text[start..end].contains(":/") && !["env", "file", "dir", "directory"].contains(&name)
 }
 
 fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderError> {

@@ -29,11 +29,11 @@ pub(super) fn resolved(configs: &Properties, node: &BrokerConfig) -> Result<Prop
 
 /// Returns the value of one of `configs`.
 pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &BrokerConfig) -> Result<String, ConfigError> {
-    if !has_reference(name, text) {
-        return Ok(text.to_owned());
-    }
     let mut providers = providers_of(&node.originals);
     providers.extend(providers_of(configs));
+    if !has_reference(name, text, &providers) {
+        return Ok(text.to_owned());
+    }
     let value = look_up(name, text, &providers)?.ok_or_else(|| refusal(name, "has a reference that its provider cannot resolve"))?;
     if is_secret(name) || name.ends_with(".pem") || may_be_shown(name, &value) {
         return Ok(value);
@@ -50,7 +50,7 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
     }
     let mut confined = own.clone();
     confined.extend(named.into_iter().map(|(name, provider)| (name, within_limits(provider, &own))));
-    for (name, text) in configs.iter().filter(|(name, text)| stored.get(*name) != Some(*text) && has_reference(name, text)) {
+    for (name, text) in configs.iter().filter(|(name, text)| stored.get(*name) != Some(*text) && has_reference(name, text, &confined)) {
         check_number(name, text, node)?;
         if look_up(name, text, &confined)?.is_none() {
             return Err(refusal(name, "has a reference that its provider cannot resolve within the limits in the node's properties"));
@@ -62,7 +62,7 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
 /// Checks that a number comes only from a place that the operator has chosen, since it may be a PIN.
 pub(super) fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
     use ConfigType::{Double, Int, Long, Short};
-    if !has_reference(name, text) || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short)) {
+    if !has_reference(name, text, &Providers::new()) || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short)) {
         return Ok(());
     }
     let mut limited = providers_of(&node.originals);
@@ -102,8 +102,10 @@ fn refusal(name: &str, problem: &str) -> ConfigError {
     ConfigError::Config(format!("{name} {problem}"))
 }
 
-fn has_reference(name: &str, text: &str) -> bool {
-    !name.starts_with(PROVIDERS) && text.contains("${") && matches!(look_up(name, text, &Providers::new()), Ok(None))
+/// A `${…}` inside a password is a reference only if it names one of the `providers`.
+fn has_reference(name: &str, text: &str, providers: &Providers) -> bool {
+    let names_provider = || providers.keys().any(|provider| text.contains(&format!("${{{provider}:")));
+    !name.starts_with(PROVIDERS) && text.contains("${") && (names_provider() || matches!(look_up(name, text, &Providers::new()), Ok(None)))
 }
 
 /// Returns `None` if a reference stays unresolved.
