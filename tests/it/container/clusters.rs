@@ -17,6 +17,7 @@ fn only_a_sole_node_gets_one_replica() {
         ("", true),
         ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093", true),
         ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093", false),
+        ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093 KAFKA_DEFAULT_REPLICATION_FACTOR=3", false),
         ("KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_QUORUM_VOTERS=2@a:9093", false),
         ("KAFKA_PROCESS_ROLES=controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093", false),
         ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=a:9093,b:9093", false),
@@ -58,6 +59,7 @@ fn a_sole_node_founds_its_cluster() {
     let zookeeper = "KAFKA_LISTENERS=PLAINTEXT://{clients} KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181 KAFKA_BROKER_ID=1";
     for container in [
         Container::new().with(zookeeper),
+        Container::new().with(zookeeper).with("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1 KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=2"),
         Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller}"),
         Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={controller}"),
     ] {
@@ -79,7 +81,38 @@ fn a_dynamic_quorum_begins_with_its_initial_controllers_and_others_join() {
     for (id, container) in ["1", "2", "3"].into_iter().zip(&containers) {
         let quorum = tool("kafka-metadata-quorum", &["--bootstrap-server", &container.clients, "describe", "--status"]);
         assert!(quorum.contains("sB2uZnh5TGWkQnRvM7cFWA") && quorum.contains("tB2uZnh5TGWkQnRvM7cFWA"), "{quorum}");
-        assert_eq!(container.config(id, "offsets.topic.replication.factor"), "3");
+        assert_eq!(container.config(id, "offsets.topic.replication.factor"), if id == "3" { "3" } else { "2" });
+    }
+}
+
+#[test]
+fn a_small_cluster_gets_as_many_replicas_as_its_settings_show_brokers() {
+    let [first, second] = [1, 2].map(Container::with_roles);
+    let voters = format!("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{},2@{}", first.controller, second.controller);
+    let broker = |id, more| Container::with_roles(id).with("KAFKA_PROCESS_ROLES=broker KAFKA_LISTENERS=PLAINTEXT://{clients}").with(more);
+    let containers =
+        [first, second, broker(3, "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"), broker(4, "KAFKA_DEFAULT_REPLICATION_FACTOR=1")];
+    let containers = containers.map(|container| container.with(&voters));
+    let _nodes = start_all(&containers);
+    for ((id, replicas, in_sync), container) in
+        [("1", "2", "1"), ("2", "2", "1"), ("3", "1", "1"), ("4", "3", "2")].into_iter().zip(&containers)
+    {
+        assert_eq!(container.config(id, "offsets.topic.replication.factor"), replicas);
+        assert_eq!(container.config(id, "transaction.state.log.replication.factor"), replicas);
+        assert_eq!(container.config(id, "transaction.state.log.min.isr"), in_sync);
+    }
+}
+
+#[test]
+fn a_broker_with_the_address_of_a_sole_one_may_have_any_id() {
+    for (advertised, is_sole) in [
+        ("A://localhost:9092", true),
+        ("A://kafka:29092,B://localhost:9093", true),
+        ("A://kafka-2:29092,B://localhost:9092", false),
+        ("A://localhost:9093", false),
+    ] {
+        let container = Container::new().with("KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181 KAFKA_BROKER_ID=2");
+        assert_eq!(container.set("KAFKA_ADVERTISED_LISTENERS", advertised).configure().is_ok(), is_sole, "{advertised}");
     }
 }
 

@@ -132,10 +132,39 @@ fn the_node_sees_the_variables_to_which_its_file_refers() {
 }
 
 #[test]
+fn variables_that_harm_nobody_do_not_end_the_container() {
+    let container = Container::new().with(
+        r#"KAFKA_LISTENERS=PLAINTEXT://{clients} KAFKA_LOG4J_LOGGERS="kafka.controller=INOF,kafka.authorizer.logger=INFO"
+           ALLOW_PLAINTEXT_LISTENER="yes" KAFKA_CLIENT_USERS=ann KAFKA_INTER_BROKER_USER=node"#,
+    );
+    assert_eq!(container.start().terminate(), Some(0));
+}
+
+#[test]
+fn data_stays_where_it_is_when_bitnamis_file_names_another_place() {
+    let mut container = Container::new();
+    container.variables.retain(|(name, _)| name != "KAFKA_LOG_DIRS");
+    let defaults = container.mount("defaults", "log.dirs={dir}/old");
+    container.mount("bitnami/server.properties", "log.dirs={dir}/new");
+    let uses = |dir: &str| {
+        let output = container.ottla(&["environment", &defaults, "none"]).output().expect("runs");
+        String::from_utf8_lossy(&output.stdout).contains(&container.filled(&format!("log.dirs={{dir}}/{dir}")))
+    };
+    assert!(uses("new"));
+    container.mount("old/meta.properties", "");
+    assert!(uses("old"));
+}
+
+#[test]
 fn a_variable_that_cannot_be_obeyed_is_refused() {
     for (variables, words) in [
         ("KAFKA_LOG4J_ROOT_LOGLEVEL=WRAN", "KAFKA_LOG4J_ROOT_LOGLEVEL: \"WRAN\" is not a log level"),
         ("KAFKA_SSL_KEY_PASSWORD=${KEY_PASSWORD}", "${KEY_PASSWORD} has not been replaced"),
+        ("KAFKA_SSL_KEY_PASSWORD=${secret}", "${secret} has not been replaced"),
+        ("KAFKA_SSL_KEY_PASSWORD=app-${KEY_PASSWORD}", "${KEY_PASSWORD} has not been replaced"),
+        ("KAFKA_SSL_KEY_PASSWORD=app-${env:key}", "${env:key} cannot be resolved"),
+        ("KAFKA_SASL_JAAS_CONFIG=user_app=\"${vault:app}\";", "${vault:app} cannot be resolved"),
+        ("KAFKA_LOG4J_LOGGERS=kafka.authorizer.logger=INOF", "KAFKA_LOG4J_LOGGERS: \"INOF\" is not a log level"),
         ("KAFKA_LISTENERS=OUT://{clients}", "add OUT:PLAINTEXT to listener.security.protocol.map"),
         ("KAFKA_LOG_DIRS=~/data", "only a shell replaces ~"),
         ("KAFKA_SKIP_KRAFT_STORAGE_INIT=true", "KAFKA_SKIP_KRAFT_STORAGE_INIT forbids it"),

@@ -40,6 +40,30 @@ fn bitnamis_users_log_in_and_its_default_user_does_not() {
 }
 
 #[test]
+fn a_password_may_have_dollars_and_braces() {
+    let users = [("a", "a$b$$c"), ("b", "pa${ss}word"), ("c", "x9${k:2}z"), ("d", "a${b")];
+    let container = with_listener("CLIENT", "SASL_PLAINTEXT")
+        .with("KAFKA_CLIENT_USERS=a,b,c,d KAFKA_INTER_BROKER_PASSWORD=${é}1 KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN")
+        .with("KAFKA_INTER_BROKER_USER=node")
+        .set("KAFKA_CLIENT_PASSWORDS", &users.map(|(_, password)| password).join(","));
+    let _node = container.start();
+    for (user, password) in users {
+        assert!(logs_in(&container, "PLAIN", user, password) && logs_in(&container, "SCRAM-SHA-256", user, password), "{password}");
+    }
+}
+
+#[test]
+fn bitnamis_mounted_file_alone_says_whether_clients_need_a_certificate() {
+    let container = with_listener("CLIENT", "SSL");
+    for file in ["certs/kafka.keystore.jks", "certs/kafka.truststore.jks"] {
+        container.mount(&format!("bitnami/{file}"), "");
+    }
+    assert!(container.configure().expect("configured").contains("ssl.client.auth=required"));
+    container.mount("bitnami/server.properties", "");
+    assert!(!container.configure().expect("configured").contains("ssl.client.auth"));
+}
+
+#[test]
 fn bitnamis_certificates_keep_out_clients_without_one() {
     let authority = Authority::new("CN=ca", Validity::days(9)).expect("an authority");
     let keystore = authority.issue("CN=broker", &["127.0.0.1"], Validity::days(9)).expect("a certificate").keystore();
@@ -85,12 +109,14 @@ fn variables_and_files_reach_the_listener_that_they_mean() {
     let container = with_listener("SASL_SSL", "SASL_SSL").with(
         "KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH=required KAFKA_LISTENER_NAME_SASL_SSL_SCRAM_SHA_256_SASL_JAAS_CONFIG_FILE={dir}/jaas",
     );
+    let container = container.with("KAFKA_SASL_OAUTHBEARER_CLIENT_SECRET_FILE={dir}/jaas");
     container.mount("jaas", "M required;\n");
     container.mount("bitnami/server.properties", "super.users=User:admin");
     let properties = container.configure().expect("configured");
     for line in [
         "listener.name.sasl_ssl.ssl.client.auth=required",
         "listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config=M required;",
+        "sasl.oauthbearer.client.secret=M required;",
         "super.users=User:admin",
     ] {
         assert!(properties.lines().any(|written| written == line), "{line}\n{properties}");

@@ -20,6 +20,7 @@ const CLIENT_AUTH: &str = "KAFKA_TLS_CLIENT_AUTH";
 const STORE_TYPE: &str = "KAFKA_TLS_TYPE";
 const TRUSTSTORE: &str = "KAFKA_TLS_TRUSTSTORE_FILE";
 const STORE_PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
+const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
 /// Variables with a command whose output is the value of a property.
 const COMMANDS: [(&str, &str); 4] = [
@@ -122,14 +123,23 @@ pub(super) fn secure(
     }
     let mut layers = Layers { set, mounted };
     tls(variables, listeners, &mut layers)?;
+    if !listeners.iter().any(|listener| listener.protocol.starts_with("SASL")) {
+        match Accounts::read(variables) {
+            Ok(accounts) if accounts.is_empty() => {}
+            Ok(_) => {
+                session.warn("the users in the variables have no effect on this node, because no listener has SASL_PLAINTEXT or SASL_SSL");
+                // A controller creates the users for SCRAM, with which clients log in to the brokers.
+                layers.add_default("sasl.enabled.mechanisms", MECHANISMS);
+            }
+            Err(problem) => session.warn(format_args!("this node creates no users: {problem}")),
+        }
+        return Ok(());
+    }
     let accounts = Accounts::read(variables).map_err(Error::msg)?;
     if accounts.is_empty() {
         return Ok(());
     }
-    if !listeners.iter().any(|listener| listener.protocol.starts_with("SASL")) {
-        session.warn("the users in the variables have no effect on this node, because no listener has SASL_PLAINTEXT or SASL_SSL");
-    }
-    layers.add_default("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+    layers.add_default("sasl.enabled.mechanisms", MECHANISMS);
     // A JAAS file replaces the variables.
     if mounted_file(variables, "kafka_jaas.conf").is_none() {
         for listener in listeners.iter().filter(|listener| listener.protocol.starts_with("SASL")) {
@@ -172,8 +182,10 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
     let ending = store_type.to_lowercase();
     let lack = |layers: &Layers<'_>, configs: &[&str]| secured.iter().any(|listener| !layers.has_any(listener, configs));
     if let Some(keystore) = mounted_file(variables, &format!("certs/kafka.keystore.{ending}")) {
-        // That image wants certificates from clients unless it is told otherwise.
-        layers.add_default("ssl.client.auth", "required");
+        // That image wants certificates from clients unless it is told otherwise, or has a mounted file.
+        if !Path::new(&properties_file(variables)).exists() {
+            layers.add_default("ssl.client.auth", "required");
+        }
         is_asked_for = true;
         if lack(layers, &["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"]) {
             layers.add_default("ssl.keystore.type", &store_type);

@@ -4,7 +4,7 @@ use anyhow::bail;
 
 use super::Properties;
 use crate::metadata::config;
-use crate::metadata::config::container::{INITIAL_CONTROLLERS, Variables};
+use crate::metadata::config::container::{INITIAL_CONTROLLERS, Variables, brokers_asked_for};
 use crate::session::Session;
 
 /// Returns whether this config is a number of replicas, which needs as many brokers.
@@ -23,9 +23,20 @@ pub(super) fn has_other_nodes(given: &Properties, variables: Variables<'_>) -> R
     let count = |list: Option<&String>| list.map_or(0, |list| list.split(',').filter(|item| !item.trim().is_empty()).count());
     let voters = count(given.get("controller.quorum.voters"));
     Ok(voters > 1
+        || (voters == 1 && brokers_asked_for(given) > Some(1))
         || count(given.get("process.roles")) == 1
         || count(given.get("controller.quorum.bootstrap.servers")) > voters
         || count(variables.get(INITIAL_CONTROLLERS)?.as_ref()) > 1)
+}
+
+/// Returns whether a broker advertises what no second broker would: a host without a number, or the
+/// usual port of this machine.
+fn has_address_of_sole_broker(advertised: &str) -> bool {
+    let addresses: Vec<(&str, &str)> = advertised.split(',').filter_map(|it| it.trim().split_once("://")?.1.rsplit_once(':')).collect();
+    let is_local = |host: &str| ["localhost", "127.0.0.1"].contains(&host);
+    let is_only = |host: &str| ["kafka", "broker"].contains(&host);
+    addresses.iter().all(|&(host, _)| is_local(host) || is_only(host))
+        && addresses.iter().any(|&(host, port)| is_only(host) || port == "9092")
 }
 
 /// Refuses a broker from the time of ZooKeeper that is one of several. Such brokers found each other
@@ -41,9 +52,13 @@ pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_form
         // Without ZooKeeper the only sign is a number of replicas with which no group could work.
         let counts =
             |name: &str| if has_zookeeper { counts_replicas(name) } else { name == "offsets.topic.replication.factor" && !is_formatted };
-        let replicas = given.keys().find(|name| counts(name) && number(name) > 1).map(|name| format!("{name}={}", text(name)));
+        // Files for a single broker often lower the replicas of the internal topics, and leave their minimum.
+        let is_left = |name: &str| name.ends_with(".min.isr") && number("offsets.topic.replication.factor") == 1;
+        let replicas =
+            given.keys().find(|name| counts(name) && number(name) > 1 && !is_left(name)).map(|name| format!("{name}={}", text(name)));
         // First brokers have ids such as 0, 1, 101 and 1001.
-        let id = (has_zookeeper && !is_formatted && number("node.id") % 100 > 1).then(|| format!("the id {}", text("node.id")));
+        let is_later = number("node.id") % 100 > 1 && !has_address_of_sole_broker(text("advertised.listeners"));
+        let id = (has_zookeeper && !is_formatted && is_later).then(|| format!("the id {}", text("node.id")));
         if let Some(sign) = replicas.or(id) {
             let (cause, remedy) = match has_zookeeper {
                 true => ("Kafka 4 has no ZooKeeper through which to find them", "KAFKA_ZOOKEEPER_CONNECT, and ask for one replica"),

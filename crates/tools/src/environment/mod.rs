@@ -59,6 +59,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let environment = session.variables().clone();
     let variables = Variables(&environment);
     let mut defaults = connect::properties_file(session, &defaults)?;
+    let is_bitnamis = !Path::new(&file).exists();
     let file = [file, bitnami::properties_file(variables)].into_iter().find(|file| Path::new(file).exists());
     let mounted = with_newer_names(file.map(|file| connect::properties_file(session, &file)).transpose()?.unwrap_or_default());
 
@@ -67,7 +68,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     })?;
     set.extend(bitnami::computed(variables)?);
     let mut set = with_newer_names(set);
-    volumes::choose(session, &mut defaults, &mounted, &mut set);
+    volumes::choose(session, &mut defaults, &mounted, is_bitnamis, &mut set);
     let node = resolved(&merged(defaults.clone(), mounted.clone(), set.clone()));
     let mut set = names::of_listeners(set, &node)?;
     bitnami::secure(session, variables, &names::listeners(&node), &mounted, &mut set)?;

@@ -19,13 +19,17 @@ const VOLUMES: [(&str, &str); 5] = [
 ];
 
 /// Makes such a volume the default of `log.dirs`. Former releases preferred it to the directory in a
-/// mounted file, so a volume that has data already stays in use.
-pub(super) fn choose(session: &mut Session, defaults: &mut Properties, mounted: &Properties, set: &mut Properties) {
+/// mounted file, and did not read Bitnami's file at all, so a volume that has data already stays in use.
+pub(super) fn choose(session: &mut Session, defaults: &mut Properties, mounted: &Properties, is_bitnamis: bool, set: &mut Properties) {
     let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
     let is_mounted = |place: &str| mounts.lines().any(|line| line.split(' ').nth(1) == Some(place));
-    let Some((_, dir)) = VOLUMES.into_iter().rfind(|(place, _)| is_mounted(place)) else { return };
     let Some(default) = defaults.get_mut("log.dirs").filter(|_| !set.contains_key("log.dirs")) else { return };
-    *default = dir.to_owned();
+    match VOLUMES.into_iter().rfind(|(place, _)| is_mounted(place)) {
+        Some((_, dir)) => dir.clone_into(default),
+        None if is_bitnamis => {}
+        None => return,
+    }
+    let dir = default.as_str();
     if mounted.get("log.dirs").is_some_and(|named| named.trim() != dir) && Path::new(dir).join(META_PROPERTIES).exists() {
         session.warn(format_args!(
             "the data stays in the volume {dir}, although the mounted file names another; KAFKA_LOG_DIRS overrides both"

@@ -43,13 +43,20 @@ impl Variables<'_> {
 
     /// Returns a variable that is yes or no.
     pub fn flag(self, name: &str) -> Result<Option<bool>, String> {
-        let parse = |text: String| match text.trim().to_lowercase().as_str() {
+        let parse = |text: String| match text.trim().trim_matches(['"', '\'']).to_lowercase().as_str() {
             "yes" | "true" | "1" => Ok(true),
             "no" | "false" | "0" => Ok(false),
             _ => Err(format!("{name}={text}: expected yes or no")),
         };
         self.get(name)?.map(parse).transpose()
     }
+}
+
+/// Returns how many brokers the numbers of replicas in a node's properties need, if they say so.
+pub fn brokers_asked_for(properties: &BTreeMap<String, String>) -> Option<usize> {
+    let number = |name: &str| properties.get(name)?.trim().parse::<usize>().ok();
+    // One replica for new topics is Kafka's default, so it says nothing about the cluster.
+    number("offsets.topic.replication.factor").or_else(|| number("default.replication.factor").filter(|&replicas| replicas > 1))
 }
 
 /// A user with a password.

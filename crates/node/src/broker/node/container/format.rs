@@ -69,8 +69,9 @@ pub(super) fn if_new(
         files.push(kept);
         Ok(path)
     };
-    let accounts = Accounts::read(variables).map_err(Error::msg)?;
-    for (mechanism, Account { name, password }) in scram_users(config, &accounts) {
+    // `ottla environment` has refused incomplete users if a listener of this node needs them.
+    let accounts = Accounts::read(variables).ok();
+    for (mechanism, Account { name, password }) in accounts.iter().flat_map(|accounts| scram_users(config, accounts)) {
         storage.arg("--add-scram").arg(format!("{mechanism}=[name={name},password-file={}]", keep(password)?));
     }
     if config.roles_are_given() {

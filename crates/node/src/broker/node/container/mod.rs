@@ -20,7 +20,7 @@ use crate::broker::config::{BrokerConfig, ONE_REPLICA};
 use crate::common::errors::one_line;
 use crate::common::loggers::checked_filter;
 use crate::common::properties;
-use crate::metadata::config::container::{IN_CONTAINER, Variables};
+use crate::metadata::config::container::{IN_CONTAINER, INITIAL_CONTROLLERS, Variables, brokers_asked_for};
 
 /// Returns the command line. It is hidden, because only the scripts of the image use it.
 pub fn command() -> Command {
@@ -75,31 +75,47 @@ fn launch(file: &Path) -> anyhow::Result<()> {
     }
     let mut node = process::Command::new(program);
     node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER, "1").env("KAFKA_LOG", filter);
-    // Only now is it known whether a single bootstrap server is this node itself.
-    if others.is_none() && config.is_broker() {
-        let defaults = ONE_REPLICA.into_iter().map(|name| (name, 1)).chain([("group.initial.rebalance.delay.ms", 0)]);
-        for (name, value) in defaults.filter(|(name, _)| !config.originals().contains_key(*name)) {
-            node.arg("--override").arg(format!("{name}={value}"));
+    if config.is_broker() {
+        for (name, value) in small_cluster(&config, variables, others.is_none()).map_err(anyhow::Error::msg)? {
+            if !config.originals().contains_key(name) {
+                node.arg("--override").arg(format!("{name}={value}"));
+            }
         }
     }
     Err(node.exec()).context("cannot run the node")
 }
 
+/// Returns the defaults for a cluster whose settings show fewer than three brokers. With Kafka's three
+/// replicas, no group and no transaction could work there.
+fn small_cluster(config: &BrokerConfig, variables: Variables<'_>, is_alone: bool) -> Result<Vec<(&'static str, usize)>, String> {
+    let initial = variables.get(INITIAL_CONTROLLERS)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
+    let voters = config.quorum_voters().count().max(initial);
+    // The voters beside a node with both roles are taken for brokers too.
+    let counted = if is_alone { Some(1) } else { Some(voters).filter(|&voters| voters > 1 && config.is_controller()) };
+    let brokers = counted.max(brokers_asked_for(config.originals()));
+    if brokers.is_none() && voters < 3 {
+        say("groups and transactions need three brokers; with fewer, set KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR to their number");
+    }
+    let Some(brokers) = brokers.filter(|brokers| (1..3).contains(brokers)) else { return Ok(Vec::new()) };
+    let replicas = ONE_REPLICA.into_iter().map(|name| (name, if name.ends_with(".min.isr") { 1 } else { brokers }));
+    Ok(replicas.chain((is_alone && brokers == 1).then_some(("group.initial.rebalance.delay.ms", 0))).collect())
+}
+
 /// Returns the value for `KAFKA_LOG`: its own, or else what the variables for log4j say.
 fn log_filter(variables: Variables<'_>) -> Result<String, String> {
-    let checked = |name: &str| {
-        let text = variables.0.get(name).map_or("", String::as_str);
-        checked_filter(text).map_err(|problem| format!("{name}: {problem}"))
-    };
-    let own = checked("KAFKA_LOG")?;
+    // In a list of a compose file, quotes become a part of the value.
+    let text = |name: &str| variables.0.get(name).map_or("", |text| text.trim().trim_matches(['"', '\'']));
+    let checked = |name: &str, text: &str| checked_filter(text).map_err(|problem| format!("{name}: {problem}"));
+    let own = checked("KAFKA_LOG", text("KAFKA_LOG"))?;
     if !own.is_empty() {
         return Ok(own);
     }
-    let (root, loggers) = (checked("KAFKA_LOG4J_ROOT_LOGLEVEL")?, checked("KAFKA_LOG4J_LOGGERS")?);
-    let exists = |logger: &&str| logger.starts_with("ottla") || logger.split('=').next() == Some(AUTHORIZER);
-    let (ours, of_java): (Vec<&str>, Vec<&str>) = loggers.split(',').filter(|logger| !logger.is_empty()).partition(exists);
+    let root = checked("KAFKA_LOG4J_ROOT_LOGLEVEL", text("KAFKA_LOG4J_ROOT_LOGLEVEL"))?;
+    let exists = |logger: &&str| logger.starts_with("ottla") || logger.split('=').next().map(str::trim) == Some(AUTHORIZER);
+    let loggers = text("KAFKA_LOG4J_LOGGERS").split(',').map(str::trim).filter(|logger| !logger.is_empty());
+    let (ours, of_java): (Vec<&str>, Vec<&str>) = loggers.partition(exists);
     if !of_java.is_empty() {
         say(&format!("KAFKA_LOG4J_LOGGERS: these loggers of Java do not exist here: {}", of_java.join(", ")));
     }
-    Ok(std::iter::once(if root.is_empty() { "info" } else { &root }).chain(ours).collect::<Vec<_>>().join(","))
+    checked("KAFKA_LOG4J_LOGGERS", &format!("{},{}", if root.is_empty() { "info" } else { &root }, ours.join(",")))
 }
