@@ -62,7 +62,9 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
 /// Checks that a number comes only from a place that the operator has chosen, since it may be a PIN.
 pub(super) fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
     use ConfigType::{Double, Int, Long, Short};
-    if !has_reference(name, text, &Providers::new()) || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short)) {
+    if !has_reference(name, text, &Providers::new())
+        || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short))
+    {
         return Ok(());
     }
     let mut limited = providers_of(&node.originals);
