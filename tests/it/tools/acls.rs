@@ -140,6 +140,19 @@ async fn acls_come_and_go() {
 }
 
 #[tokio::test]
+async fn a_removal_of_some_acls_never_takes_all() {
+    let broker = broker().await;
+    calls(&broker, &["--add --deny-principal User:b --operation Read --topic t"]).await;
+    for some in ["--operation Write", "--allow-host 127.0.0.1", "--deny-host 127.0.0.1", "--producer", "--consumer --group g"] {
+        let line = format!("--remove --force --topic t {some}");
+        let said = calls(&broker, &[line.as_str(), "--list"]).await;
+        assert!(said.contains("selects nothing without a principal") && said.contains("permissionType=DENY"), "{said}");
+    }
+    let said = calls(&broker, &["--remove --force --topic t --operation All", "--list"]).await;
+    assert!(said.ends_with("$ --list\n"), "{said}");
+}
+
+#[tokio::test]
 async fn a_broker_without_an_authorizer_says_so() {
     let broker = Broker::start();
     assert_eq!(

@@ -115,6 +115,15 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
             "With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.",
         ));
     }
+    if action == Action::Remove && !session.compat() && !options.has("allow-principal") && !options.has("deny-principal") {
+        // Kafka's tool ignores these flags then, and also removes the entries that deny.
+        let is_all = options.values("operation").iter().all(|name| name.eq_ignore_ascii_case("all"));
+        let narrows = |name: &&str| options.has(name) && !(*name == "operation" && is_all);
+        if let Some(name) = ["operation", "allow-host", "deny-host", "producer", "consumer"].into_iter().find(narrows) {
+            let advice = "add --allow-principal or --deny-principal, or leave it out to remove every ACL of the resource";
+            return Err(Usage(format!("--{name} selects nothing without a principal; {advice}")));
+        }
+    }
     options.only_with("host", &["explain"])?;
     options.only_with("dry-run", &["add", "remove"])?;
     options.only_with("force", &["add", "remove", "list"])?;
