@@ -18,6 +18,7 @@ use crate::client::consumer::{Consumer, ConsumerError};
 use crate::client::producer::Producer;
 use crate::client::share_consumer::{ShareConsumer, ShareConsumerError};
 use crate::client::{ClientConfig, ClientError, ClientKind};
+use crate::output::printable;
 use crate::session::{NOTICE_AFTER, Session};
 
 /// The pause after the first attempt. It doubles until it reaches [`LONGEST_PAUSE`].
@@ -121,7 +122,7 @@ pub(crate) async fn reach_within<C: Client>(session: &Session, config: &ClientCo
             is_told = true;
             let how_long = limit.map_or_else(|| "until it answers".to_owned(), |limit| format!("for up to {} s", limit.as_secs_f64()));
             // Standard error may be closed, which must not stop the work.
-            let _ = writeln!(io::stderr(), "{}: {cause}; trying again {how_long}", session.program());
+            let _ = writeln!(io::stderr(), "{}: {}; trying again {how_long}", session.program(), printable(&cause.to_string()));
         }
         let next = async {
             sleep_until(Instant::now() + pause).await;
