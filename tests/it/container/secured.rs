@@ -53,6 +53,21 @@ fn a_password_may_have_dollars_and_braces() {
 }
 
 #[test]
+fn the_text_of_a_reference_is_no_password_for_scram() {
+    let with_password = |password: &str| {
+        with_listener("CLIENT", "SASL_PLAINTEXT")
+            .with("KAFKA_CLIENT_USERS=app KAFKA_INTER_BROKER_PASSWORD=own KAFKA_CFG_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256")
+            .with("KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-256 APP=real KAFKA_CONFIG_PROVIDERS=env")
+            .with("KAFKA_CONFIG_PROVIDERS_ENV_CLASS=org.apache.kafka.common.config.provider.EnvVarConfigProvider")
+            .set("KAFKA_CLIENT_PASSWORDS", password)
+    };
+    with_password("${APP}").refuses("has not been replaced");
+    let container = with_password("${env:APP}");
+    let _node = container.start();
+    assert!(logs_in(&container, "SCRAM-SHA-256", "app", "real") && !logs_in(&container, "SCRAM-SHA-256", "app", "${env:APP}"));
+}
+
+#[test]
 fn bitnamis_mounted_file_alone_says_whether_clients_need_a_certificate() {
     let container = with_listener("CLIENT", "SSL");
     for file in ["certs/kafka.keystore.jks", "certs/kafka.truststore.jks"] {

@@ -3,6 +3,7 @@
 //! Invariant: a node whose settings name any other node joins it or refuses to start. It never founds
 //! a cluster of its own, because clients would see a different part of the records on each node.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -13,6 +14,7 @@ use tempfile::NamedTempFile;
 use super::say;
 use crate::broker::config::BrokerConfig;
 use crate::broker::node::founding;
+use crate::common::config_providers;
 use crate::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
 use crate::metadata::config::directory_names;
 use crate::metadata::config::variables::CLUSTER_ID;
@@ -72,7 +74,8 @@ pub(super) fn if_new(
     // `ottla environment` has refused incomplete users if a listener of this node needs them.
     let accounts = Accounts::read(variables).ok();
     for (mechanism, Account { name, password }) in accounts.iter().flat_map(|accounts| scram_users(config, accounts)) {
-        storage.arg("--add-scram").arg(format!("{mechanism}=[name={name},password-file={}]", keep(password)?));
+        let password = resolved_password(config, name, password)?;
+        storage.arg("--add-scram").arg(format!("{mechanism}=[name={name},password-file={}]", keep(&password)?));
     }
     if config.roles_are_given() {
         storage.arg("--config").arg(file);
@@ -86,6 +89,16 @@ pub(super) fn if_new(
         bail!("{} could not be formatted, for the reason above", config.metadata_log_dir.display());
     }
     Ok(())
+}
+
+/// Resolves or refuses a reference, as the node does for PLAIN. Otherwise its text would log in.
+fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::Result<String> {
+    let providers = config.originals().iter().filter(|(name, _)| name.starts_with("config.providers"));
+    let mut values: BTreeMap<String, String> = providers.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let key = format!("user_{user}.password");
+    values.insert(key.clone(), text.to_owned());
+    config_providers::resolve_strictly(&mut values, |_| true)?;
+    values.remove(&key).context("a password is missing")
 }
 
 /// Returns the option of `kafka-storage format` that says where the first voters come from.
