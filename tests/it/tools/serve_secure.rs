@@ -93,6 +93,21 @@ async fn overrides_bring_another_authority_and_other_listeners() {
 }
 
 #[tokio::test]
+async fn a_revoked_user_stays_out_with_another_truststore() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path().display();
+    succeeds(&format!("ottla certificates {dir}/c --user bob")).await;
+    std::fs::copy(format!("{dir}/c/users/bob/client-mtls.properties"), format!("{dir}/bob")).expect("copied");
+    succeeds(&format!("ottla certificates {dir}/c --revoke bob")).await;
+    let store = format!("ssl.truststore.location={dir}/c/server/ca.pem");
+    let mut command = command(&["--ephemeral", "--secure", &format!("{dir}/c"), "--override", &store]);
+    let broker = Broker::start_command(command.args(["--override", "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0"]));
+    let list = format!("kafka-topics --list --timeout 5000 --bootstrap-server {} --command-config {dir}", broker.address);
+    succeeds(&format!("{list}/c/users/admin/client-mtls.properties")).await;
+    assert!(!call(&format!("{list}/bob")).output().await.status.success());
+}
+
+#[tokio::test]
 async fn certificates_stay_out_of_the_data_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let said = call("ottla serve --listen 127.0.0.1:0 --data d --secure d/c").within(dir.path()).transcript().await;

@@ -96,7 +96,8 @@ impl<'a> Sources<'a> {
         let stores = self.all().map(|source| source.as_ref().map(|source| &source.bytes[..]));
         let passwords = self.passwords.iter().map(|password| password.map(str::as_bytes));
         let mut hash = Context::new(&SHA256);
-        for part in stores.into_iter().chain(passwords) {
+        let partial = self.lists.as_ref().and(self.settings.text(revocation::PARTIAL)).map(str::as_bytes);
+        for part in stores.into_iter().chain(passwords).chain([partial]) {
             hash.update(&part.map_or(usize::MAX, <[u8]>::len).to_be_bytes());
             hash.update(part.unwrap_or_default());
         }
@@ -134,7 +135,8 @@ impl<'a> Sources<'a> {
             (None, _) if self.lists.is_some() => (system_trust().certificates, None),
             (None, _) => return Ok(None),
         };
-        let revocations = Revocations { lists: self.revocation_lists()?, cover_authorities: demand_for_lists()?.is_some() };
+        let are_partial = self.settings.boolean(revocation::PARTIAL, false)?;
+        let revocations = Revocations { lists: self.revocation_lists()?, cover_authorities: demand_for_lists()?.is_some(), are_partial };
         Ok(Some(Trust { certificates, property, revocations }))
     }
 

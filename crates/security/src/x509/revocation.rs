@@ -1,7 +1,8 @@
 //! Revocation lists. Source: RFC 5280, sections 5 and 6.3.
 //!
 //! Invariant: where lists are in use, a peer is accepted only if a list that its authority has
-//! signed covers its certificate, has not expired, and does not name it.
+//! signed covers its certificate, has not expired, and does not name it. Only [`PARTIAL`] exempts the
+//! authorities that have no list.
 
 use std::sync::OnceLock;
 
@@ -12,6 +13,7 @@ use super::name::Name;
 use crate::ber::{self, Value};
 
 pub(crate) const PROPERTY: &str = "ssl.crl.location";
+pub(crate) const PARTIAL: &str = "ssl.crl.partial";
 
 const ISSUING_DISTRIBUTION_POINT: &str = "2.5.29.28";
 const DELTA_INDICATOR: &str = "2.5.29.27";
@@ -44,6 +46,8 @@ pub(crate) struct Revocations {
     pub(crate) lists: Vec<RevocationList>,
     /// Whether intermediate authorities need a list too, as they do in Java.
     pub(crate) cover_authorities: bool,
+    /// Whether an authority may have no list. It does not count with `cover_authorities`.
+    pub(crate) are_partial: bool,
 }
 
 /// What a check asks of the lists.
@@ -132,7 +136,7 @@ impl Revocations {
         for (at, certificate) in path.iter().enumerate() {
             let issuer = path.get(at + 1);
             let mut lists: Vec<_> = self.lists.iter().filter(|list| list.issuer == certificate.issuer).collect();
-            let needs_list = issuer.is_some() && (at == 0 || self.cover_authorities || !lists.is_empty());
+            let needs_list = issuer.is_some() && ((at == 0 && !self.are_partial) || self.cover_authorities || !lists.is_empty());
             // A trusted certificate needs no list, but a list can still revoke it.
             lists.retain(|list| issuer.is_none_or(|issuer| list.is_signed_by(issuer)));
             if demand == Demand::NotRevoked && lists.iter().any(|list| list.names(certificate)) {

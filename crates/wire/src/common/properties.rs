@@ -16,7 +16,7 @@ use super::text::{self, Utf8Reader};
 /// The properties of TLS and SASL that Kafka does not define for a broker, and whether each is a
 /// secret. Most are librdkafka's.
 #[doc(hidden)]
-pub const BEYOND_KAFKA: [(&str, bool); 11] = [
+pub const BEYOND_KAFKA: [(&str, bool); 12] = [
     ("sasl.oauthbearer.client.id", false),
     ("sasl.oauthbearer.client.secret", true),
     ("sasl.oauthbearer.header.urlencode", false),
@@ -26,6 +26,7 @@ pub const BEYOND_KAFKA: [(&str, bool); 11] = [
     ("ssl.certificate.location", false),
     ("ssl.certificate.pem", false),
     ("ssl.crl.location", false),
+    ("ssl.crl.partial", false),
     ("ssl.key.location", false),
     ("ssl.key.pem", true),
 ];

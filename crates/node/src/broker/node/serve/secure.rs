@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail};
 use ottla_security::certificates::{Directory, Request};
 use tempfile::TempDir;
-use tracing::warn;
 
 use super::command_line::Options;
 use crate::broker::config::endpoint;
@@ -65,7 +64,7 @@ impl Secured {
 }
 
 /// Returns the properties that secure a node. The revocation list speaks only for the directory's
-/// authority, so with it a truststore of the user's own would let nobody in.
+/// authority, so the other authorities in a truststore of the user's own need none.
 pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
     const LIST: &str = "ssl.crl.location";
     let stores = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
@@ -73,8 +72,7 @@ pub(super) fn node_security(options: &Options, directory: &Directory) -> String 
     if options.overrides(LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
         return text;
     }
-    warn!("with a truststore of your own, revoked certificates are refused only if you also set {LIST}");
-    text.split_inclusive('\n').filter(|line| !line.starts_with(LIST)).collect()
+    text + "ssl.crl.partial=true\n"
 }
 
 /// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
