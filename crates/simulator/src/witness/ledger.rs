@@ -18,6 +18,8 @@ pub(super) struct Ledger {
     pub(super) lost: Vec<(i64, Record)>,
     /// The operator has allowed that records below this offset are deleted.
     pub(super) deletable_below: i64,
+    /// The highest log start offset that a node has told.
+    pub(super) deleted_below: i64,
     /// The operator has allowed that records below this offset are compacted.
     pub(super) compactable_below: i64,
     /// The first contradiction since the last calm.
@@ -53,6 +55,8 @@ impl Ledger {
 
     /// Returns the first offset in a range at which a replica contradicts the ledger, and how.
     pub(super) fn contradiction(&self, replica: &Records, from: i64, to: i64) -> Option<(i64, &'static str, String)> {
+        // As in Kafka, a follower cannot learn where it diverges below the leader's log start offset.
+        let from = from.max(self.deleted_below.min(self.deletable_below));
         self.records.range(from..to.max(from)).find_map(|(&offset, record)| match replica.get(&offset) {
             Some(own) if own != record => Some((offset, "no_offset_is_given_twice", format!("has {own:?} at {offset}, not {record:?}"))),
             None if !self.is_dispensable(offset, replica) => {

@@ -196,8 +196,9 @@ impl Witness {
                         self.replay(node, known, offset)?;
                     }
                 }
-                Claim::HighWatermark { topic_id, partition, offset } => {
+                Claim::HighWatermark { topic_id, partition, offset, log_start_offset } => {
                     let key = (topic_id, partition);
+                    self.ledgers.entry(key).and_modify(|ledger| ledger.deleted_below = ledger.deleted_below.max(log_start_offset));
                     if let Some(before) = self.told.insert((connection, Some(key)), offset).filter(|&before| before > offset)
                         && let Some(ledger) = self.ledgers.get_mut(&key)
                     {

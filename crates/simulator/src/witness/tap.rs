@@ -22,6 +22,7 @@ pub(super) enum Claim {
         topic_id: Uuid,
         partition: i32,
         offset: i64,
+        log_start_offset: i64,
     },
     /// The topic has a name or an ID, depending on the version of the request.
     Acknowledged {
@@ -100,7 +101,12 @@ fn fetched(response: FetchResponse) -> Vec<Claim> {
         for data in topic.partitions.iter().filter(|data| data.error_code == 0 && data.high_watermark > 0) {
             claims.push(match topic.topic_id {
                 METADATA_TOPIC_ID => Claim::MetadataHighWatermark(data.high_watermark),
-                topic_id => Claim::HighWatermark { topic_id, partition: data.partition_index, offset: data.high_watermark },
+                topic_id => Claim::HighWatermark {
+                    topic_id,
+                    partition: data.partition_index,
+                    offset: data.high_watermark,
+                    log_start_offset: data.log_start_offset,
+                },
             });
         }
     }
