@@ -53,7 +53,8 @@ impl<L: ReplicaLog> Partition<L> {
         let log = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
-            if state.gone {
+            // The log of a replaced process stands still, and would call good positions out of range.
+            if state.gone || !self.host.is_registered() {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             state.log.clone().ok_or(ErrorCode::KafkaStorageError)?
