@@ -65,6 +65,7 @@ impl Duties<'_> {
     pub(super) fn check_change(&self, old: &Material, new: &Material, settings: &Settings) -> Result<(), SettingError> {
         if !new.has_trust_of(old) {
             check_lists(new)?;
+            check_no_list_is_lost(old, new)?;
         }
         if !new.has_keys_of(old) {
             self.check_new_keys(old, new, settings)?;
@@ -178,6 +179,18 @@ fn check_lists(new: &Material) -> Result<(), SettingError> {
         }
     }
     Ok(())
+}
+
+/// Where an authority may have no list, losing its list would let in all whom that has revoked.
+fn check_no_list_is_lost(old: &Material, new: &Material) -> Result<(), SettingError> {
+    let (Some(before), Some(after)) = (&old.trust.content, &new.trust.content) else { return Ok(()) };
+    let is_lost = |list: &&revocation::RevocationList| {
+        after.certificates.iter().any(|it| it.subject == list.issuer) && after.revocations.lists.iter().all(|it| it.issuer != list.issuer)
+    };
+    match before.revocations.lists.iter().find(is_lost).filter(|_| after.revocations.are_partial) {
+        Some(lost) => Err(SettingError(format!("{}: the list of {} is missing", revocation::PROPERTY, lost.issuer))),
+        None => Ok(()),
+    }
 }
 
 /// Checks that the node keeps a name, and that a super user stays one.
