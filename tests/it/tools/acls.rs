@@ -148,6 +148,9 @@ async fn a_removal_of_some_acls_never_takes_all() {
         let said = calls(&broker, &[line.as_str(), "--list"]).await;
         assert!(said.contains("selects nothing without a principal") && said.contains("permissionType=DENY"), "{said}");
     }
+    let said =
+        calls(&broker, &["--remove --force --topic t --deny-principal User:b --operation Read --allow-host 127.0.0.1", "--list"]).await;
+    assert!(said.contains("--allow-host has no effect") && said.contains("permissionType=DENY"), "{said}");
     let said = calls(&broker, &["--remove --force --topic t --operation All", "--list"]).await;
     assert!(said.ends_with("$ --list\n"), "{said}");
 }

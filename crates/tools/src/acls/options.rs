@@ -124,6 +124,12 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
             return Err(Usage(format!("--{name} selects nothing without a principal; {advice}")));
         }
     }
+    for (host, principal) in [("allow-host", "allow-principal"), ("deny-host", "deny-principal")] {
+        // Kafka's tool ignores the host then, and changes the other side's entries for all hosts.
+        if !session.compat() && options.has(host) && !options.has(principal) {
+            return Err(Usage(format!("--{host} has no effect without --{principal}; add that, or leave the host out")));
+        }
+    }
     options.only_with("host", &["explain"])?;
     options.only_with("dry-run", &["add", "remove"])?;
     options.only_with("force", &["add", "remove", "list"])?;
