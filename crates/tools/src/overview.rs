@@ -30,7 +30,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "client-compatibility",
         ],
     ),
-    ("Your shell", &["profile", "completion", "links"]),
+    ("Your shell", &["profile", "completion", "links", "run-class"]),
 ];
 const OTHERS: &str = "Other commands";
 

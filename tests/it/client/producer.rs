@@ -326,6 +326,8 @@ async fn the_leader_of_a_deleted_topic_does_not_hold_off_that_of_its_successor()
         let delivery = send(&producer, "x").await;
         old.wait_for::<ProduceRequest>(1).await;
         is_replaced.store(true, Ordering::SeqCst);
+        // The old leader's connection is held up, so the new one must be asked.
+        cluster.connection(2, Use::General).await.expect("connects");
         cluster.refresh(Topics::All, AutoCreate::Never).await.expect("answered");
         answer_is_due.open();
         assert_eq!(delivery.wait().await.expect("delivered").offset, Some(0));

@@ -68,7 +68,7 @@ fn the_log_does_not_call_a_setting_ignored_that_counts() {
     let node = Secured::start(
         "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.expected.issuer=ours\nssl.keystore.location=\nssl.key.location=server.pem\n\
          listener.name.ssl.ssl.certificate.location=server.pem\nconnection.first.message.timeout.ms=9000\n\
-         listener.name.sasl_ssl.oauthbearer.ssl.client.auth=required",
+         listener.name.sasl_ssl.oauthbearer.favourite.colour=blue",
     );
-    assert!(node.logged("unknown configuration").starts_with(" 'listener.name.sasl_ssl.oauthbearer.ssl.client.auth' is ignored"));
+    assert!(node.logged("unknown configuration").starts_with(" 'listener.name.sasl_ssl.oauthbearer.favourite.colour' is ignored"));
 }
