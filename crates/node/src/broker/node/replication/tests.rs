@@ -22,8 +22,8 @@ use crate::protocol::messages::{
     RegisterBrokerRecord, TopicRecord,
 };
 use crate::replication::isr_changes;
-use crate::replication::partition::Partition;
-use crate::storage::log::{AppendOrigin, Log};
+use crate::replication::partition::{FetchParams, Partition};
+use crate::storage::log::{AppendOrigin, FetchIsolation, Log};
 
 const TOPIC: Uuid = Uuid::from_u128(0x7070);
 /// Long enough that only a hang reaches it.
@@ -274,6 +274,17 @@ async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
     cluster.append(1, 1, 1).expect("appended");
     until("broker 3 fetches on", || cluster.log(3).high_watermark() == 6).await;
     assert_eq!((cluster.registration().isr.as_slice(), cluster.log(2).log_end_offset()), (&[1, 3][..], 0));
+    // A consumer that still has its connection to the old process must look elsewhere, not reset.
+    let isolation = FetchIsolation::HighWatermark;
+    let params = FetchParams {
+        fetch_offset: 6,
+        current_leader_epoch: -1,
+        last_fetched_epoch: -1,
+        max_bytes: 1000,
+        min_one_message: true,
+        isolation,
+    };
+    assert_eq!(cluster.partition(2).fetch_from_replica(&params).err(), Some(ErrorCode::NotLeaderOrFollower));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
