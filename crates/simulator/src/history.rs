@@ -225,10 +225,12 @@ fn examine(world: &mut World<'_>) -> Result<()> {
     judge(world)?;
     world.witness.conclude(&topics())?;
 
-    let mut directories = Vec::new();
+    let (mut directories, mut killed) = (Vec::new(), Vec::new());
     for index in in_service(world) {
+        let deadline_ns = world.kernel.now_ns + STOP_PATIENCE_NS;
         world.stop(index, STOP_PATIENCE_NS)?;
         let machine = &world.machines[index];
+        killed.extend((world.kernel.now_ns >= deadline_ns).then(|| format!("host{}/", machine.host)));
         directories.extend((0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)));
     }
     let tool = world.tool(world.root.clone(), &format!("check {}", directories.join(" ")))?;
@@ -236,10 +238,13 @@ fn examine(world: &mut World<'_>) -> Result<()> {
     // No file says that a topic was compacted before this replica copied it.
     let is_old_gap =
         |line: &str| line.contains("not compacted") && world.witness.ever_compacted().any(|it| line.contains(&format!("/{it}-")));
+    // A node that was killed while it waited for a controller may list a replica on its former disk.
+    let is_old_entry = |line: &str| line.contains("has no directory") && killed.iter().any(|host| line.starts_with(host));
+    let is_harmless = |line: &&str| is_old_gap(line) || is_old_entry(line) || line.starts_with("note: ");
     let lines: Vec<&str> = output.lines().collect();
     // The last line counts the findings.
-    let has_only_old_gaps = lines.len() > 1 && lines[..lines.len() - 1].iter().all(|line| is_old_gap(line) || line.starts_with("note: "));
-    require!(output.is_empty() || has_only_old_gaps || world.witness.permitted_losses() > 0, "replicas_are_equal", "{output}");
+    let are_harmless = lines.len() > 1 && lines[..lines.len() - 1].iter().all(is_harmless);
+    require!(output.is_empty() || are_harmless || world.witness.permitted_losses() > 0, "replicas_are_equal", "{output}");
     ensure!(world.witness.committed_records() > 0, "the witness has seen no record");
     Ok(())
 }
