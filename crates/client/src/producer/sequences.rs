@@ -5,6 +5,7 @@
 //! assigned under one producer id and epoch at a time. A new epoch starts at 0 when no batch of the
 //! old one is in flight, or else renumbers all that are. Batches are only renumbered after the
 //! leader has refused the oldest for its sequence, because it would store a renumbered batch twice.
+//! For the same reason a batch is not renumbered while late requests could still store it.
 //!
 //! Source: `TransactionManager`, `TxnPartitionEntry`; KIP-98, KIP-360.
 
@@ -35,6 +36,8 @@ struct InFlight {
     count: i32,
     /// Whether the batch got another sequence since it was last sent.
     reset: bool,
+    /// Whether a request with this stamp got no response, so that it can still reach the leader.
+    unanswered: bool,
 }
 
 /// What to do with a batch that a broker refused.
@@ -46,6 +49,8 @@ pub(super) enum Verdict {
     /// Retry in the same epoch, with all sequences of the partition from 0, because its leader no
     /// longer knows the producer.
     RetryFromZero,
+    /// Fail with an unknown result, because an earlier attempt can still be stored.
+    Abandon,
     Fail,
 }
 
@@ -58,6 +63,8 @@ pub(super) struct Sequences {
     in_flight: Vec<InFlight>,
     /// The sequence after a batch that was given up, and that the broker may or may not have.
     unresolved: Option<i32>,
+    /// Whether a late request can still store such a batch.
+    gap_may_close: bool,
 }
 
 impl Default for Sequences {
@@ -69,6 +76,7 @@ impl Default for Sequences {
             last_acked_offset: -1,
             in_flight: Vec::new(),
             unresolved: None,
+            gap_may_close: false,
         }
     }
 }
@@ -116,7 +124,7 @@ impl Sequences {
         }
         let stamp = Stamp { producer: current, base_sequence: self.next };
         self.next = increment_sequence(self.next, count);
-        self.in_flight.push(InFlight { batch, stamp, count, reset: false });
+        self.in_flight.push(InFlight { batch, stamp, count, reset: false, unanswered: false });
         stamp
     }
 
@@ -126,12 +134,21 @@ impl Sequences {
         for batch in &mut self.in_flight {
             batch.stamp = Stamp { producer: current, base_sequence: next };
             batch.reset = true;
+            batch.unanswered = false;
             next = increment_sequence(next, batch.count);
         }
         self.producer = Some(current);
         self.next = next;
         self.last_acked_sequence = NO_SEQUENCE;
         self.unresolved = None;
+        self.gap_may_close = false;
+    }
+
+    /// Notes that a request with the batch has got no response.
+    pub(super) fn unanswered(&mut self, batch: u64) {
+        if let Some(at) = self.position(batch) {
+            self.in_flight[at].unanswered = true;
+        }
     }
 
     /// Notes that a broker has stored the batch.
@@ -163,6 +180,7 @@ impl Sequences {
         if let Some(at) = self.position(batch) {
             let done = self.in_flight.remove(at);
             self.unresolved = Some(increment_sequence(done.stamp.base_sequence, done.count));
+            self.gap_may_close |= done.unanswered;
         }
     }
 
@@ -173,6 +191,7 @@ impl Sequences {
             return false;
         }
         self.unresolved = None;
+        self.gap_may_close = false;
         !self.is_next(self.next)
     }
 
@@ -202,6 +221,9 @@ impl Sequences {
             // The leader has acknowledged a younger batch, so it may have this one too.
             ErrorCode::OutOfOrderSequenceNumber if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) => Verdict::Retry,
             ErrorCode::OutOfOrderSequenceNumber if transactional => otherwise,
+            // Differs: the requests of an abandoned connection can close the gap and store this
+            // batch after the refusal, and a new epoch would store it again.
+            ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && it.unanswered => Verdict::Abandon,
             ErrorCode::OutOfOrderSequenceNumber => Verdict::RetryWithNewEpoch,
             _ => otherwise,
         }
@@ -214,7 +236,7 @@ impl Sequences {
         let mut base_sequence = whole.stamp.base_sequence;
         for (index, (part, count)) in parts.iter().enumerate() {
             let stamp = Stamp { producer: whole.stamp.producer, base_sequence };
-            self.in_flight.insert(at + index, InFlight { batch: *part, stamp, count: *count, reset: whole.reset });
+            self.in_flight.insert(at + index, InFlight { batch: *part, stamp, count: *count, ..whole });
             base_sequence = increment_sequence(base_sequence, *count);
         }
     }
@@ -277,6 +299,21 @@ mod tests {
         sequences.start_at_zero(SECOND);
         assert_eq!(sequences.stamp(2), Some(Stamp { producer: SECOND, base_sequence: 3 }));
         assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), Verdict::Retry);
+    }
+
+    #[test]
+    fn a_batch_is_not_renumbered_while_late_requests_can_store_it() {
+        let verdict = |unanswered: &[u64]| {
+            let mut sequences = Sequences::default();
+            sequences.assign(1, 3, FIRST);
+            sequences.assign(2, 3, FIRST);
+            unanswered.iter().for_each(|batch| sequences.unanswered(*batch));
+            sequences.given_up(1);
+            sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false)
+        };
+        assert_eq!(verdict(&[1, 2]), Verdict::Abandon);
+        assert_eq!(verdict(&[1]), Verdict::RetryWithNewEpoch, "no request with it is under way");
+        assert_eq!(verdict(&[2]), Verdict::RetryWithNewEpoch, "nothing can close the gap");
     }
 
     #[test]

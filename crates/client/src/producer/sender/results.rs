@@ -64,6 +64,7 @@ impl Sender {
                 tracing::debug!(%error, "a produce request failed");
                 self.shared.set_last_error(error);
                 self.refresh_wanted = true;
+                self.note_unanswered(&batches);
                 code
             }
         };
@@ -78,6 +79,15 @@ impl Sender {
             };
             let (topic_id, answer) = answers.remove(&batch.topic_partition).unwrap_or_else(|| (Uuid::ZERO, missing()));
             self.settle(batch, topic_id, answer);
+        }
+    }
+
+    /// Notes that the request with these batches can still reach its broker.
+    fn note_unanswered(&self, batches: &[Batch]) {
+        for batch in batches {
+            if let Some(sequences) = self.shared.accumulator().sequences(&batch.topic_partition) {
+                sequences.unanswered(batch.id);
+            }
         }
     }
 
@@ -132,6 +142,13 @@ impl Sender {
                 None => Verdict::Fail,
             }
         };
+        if verdict == Verdict::Abandon {
+            let message = format!(
+                "{} record(s) for {} may or may not be stored: their request got no response, and an older record has failed",
+                batch.record_count, batch.topic_partition
+            );
+            return self.fail(batch, ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into(), Vec::new());
+        }
         let error = ClientError::Api(ApiError::new(code, answer.error_message));
         if verdict != Verdict::Fail && in_time && attempts_left {
             tracing::debug!(partition = %batch.topic_partition, %error, attempts = batch.attempts, "retrying a batch");
@@ -218,6 +235,7 @@ impl Sender {
         for batch in &mut expired {
             batch.may_be_stored = true;
         }
+        self.note_unanswered(&expired);
         expired.extend(self.shared.accumulator().expired(now, timeout, next));
         for batch in expired {
             let error = too_late(&self.shared, batch.record_count, &batch.topic_partition);
