@@ -1,4 +1,7 @@
 //! Waits until a node is in the middle of some work on its files, and then ends it or spoils a disk.
+//!
+//! A node repeats interrupted work when it is back, so an ambush can wait for it again and strike one
+//! operation later each time. That reaches a window of a single operation.
 
 use std::path::Path;
 
@@ -7,6 +10,9 @@ use ottla_wire::common::random::Random;
 use crate::chance::pick;
 use crate::kernel::disk::Health;
 use crate::kernel::{FileOperation, MILLISECOND};
+
+/// How often an ambush that follows its work strikes again.
+const REPEATS: u64 = 8;
 
 /// Work that takes several file operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +61,9 @@ pub(crate) struct Ambush {
     /// The number of times that the work may still pass, and of operations in the fatal one.
     spared: u64,
     operations: u64,
-    has_begun: bool,
+    /// The operations since the fatal work began.
+    counted: Option<u64>,
+    repeats: u64,
     /// The time between that operation and the blow.
     delay_ns: u64,
     pub(crate) strikes_at_ns: Option<u64>,
@@ -72,20 +80,32 @@ impl Ambush {
         let operations = random.below(most_operations);
         let disk = Blow::Disk(pick(random, &[Health::Broken, Health::Broken, Health::ReadOnly, Health::Full(0)]));
         let blow = pick(random, &[Blow::Kill, Blow::PowerCut, disk]);
-        Ambush { machine, work, blow, spared, operations, has_begun: false, delay_ns, strikes_at_ns: None }
+        let once = Ambush { machine, work, blow, spared, operations, counted: None, repeats: 0, delay_ns, strikes_at_ns: None };
+        match blow {
+            Blow::Kill | Blow::PowerCut if random.one_in(2) => {
+                Ambush { operations: operations.saturating_sub(REPEATS), repeats: REPEATS, delay_ns: 0, ..once }
+            }
+            _ => once,
+        }
+    }
+
+    /// Returns the ambush that waits for the node after this one has struck.
+    pub(crate) fn again(&self) -> Option<Ambush> {
+        let repeats = self.repeats.checked_sub(1)?;
+        Some(Ambush { operations: self.operations + 1, counted: None, repeats, strikes_at_ns: None, ..*self })
     }
 
     pub(crate) fn begins(&mut self, work: Work) {
         if work == self.work {
-            self.has_begun |= self.spared == 0;
+            self.counted = self.counted.or((self.spared == 0).then_some(0));
             self.spared = self.spared.saturating_sub(1);
         }
     }
 
     pub(crate) fn counts_operation(&mut self, now_ns: u64) {
-        if self.has_begun && self.operations == 0 {
-            self.strikes_at_ns.get_or_insert(now_ns + self.delay_ns);
+        if self.counted == Some(self.operations) {
+            self.strikes_at_ns = Some(now_ns + self.delay_ns);
         }
-        self.operations = self.operations.saturating_sub(u64::from(self.has_begun));
+        self.counted = self.counted.map(|counted| counted + 1);
     }
 }

@@ -4,14 +4,15 @@
 //! ordered pairs. Then the faults end in a random order, and the cluster must become calm.
 //!
 //! Some bugs need three events, or two in a short time. So a history also has a few habits: mild
-//! faults that it repeats between the others.
+//! faults that it repeats between the others. In some histories the clients wait for answers
+//! whenever a fault begins, and in some rounds the faults outlast every timeout.
 
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 
 use crate::chance::pick;
-use crate::faults::{FAULTS, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
+use crate::faults::{FAULTS, Fault, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{OUTPUT, Role};
@@ -25,6 +26,9 @@ const ROUNDS: u64 = 5;
 /// The time in which a healed cluster must serve again: some of its longest timeouts in a row.
 const CALM_WITHIN_NS: u64 = 60 * SECOND;
 
+/// Long enough for the rest of the cluster and the clients to go on without a node.
+const LONG_OUTAGE_NS: u64 = 15 * SECOND;
+
 /// Returns the number of histories that go through every pair of faults once.
 pub(crate) fn histories_for_all_pairs() -> u64 {
     (FAULTS.len() as u64).pow(2).div_ceil(ROUNDS)
@@ -34,6 +38,7 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
     found(world)?;
     let mut old_disks = copy_disks(world)?;
     let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, HABITS)).collect();
+    let answers_late = world.random.one_in(3);
     for number in 0..ROUNDS {
         let mut round = Round::new(world, old_disks.clone());
         if world.random.one_in(12) {
@@ -47,6 +52,10 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
             faults.insert(world.random.below(faults.len() as u64 + 1) as usize, pick(&mut world.random, FAULTS));
         }
         for fault in faults {
+            if answers_late {
+                round.inflict(world, Fault::LateAnswers)?;
+                world.run_for(SECOND)?;
+            }
             round.inflict(world, fault)?;
             linger(world)?;
             for &habit in &habits {
@@ -59,6 +68,9 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
             if world.random.one_in(4) {
                 round.cure_one(world)?;
             }
+        }
+        if !round.cures.is_empty() && world.random.one_in(5) {
+            world.run_for(LONG_OUTAGE_NS)?;
         }
         while round.cure_one(world)? {
             linger(world)?;

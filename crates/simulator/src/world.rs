@@ -252,7 +252,10 @@ impl<'a> World<'a> {
                     return Ok(());
                 }
             }
-            self.machines[ambush.machine].starts_at_ns = Some(now_ns + self.random.below(3 * SECOND));
+            let again = ambush.again();
+            let most_ns = if again.is_some() { 100 * MILLISECOND } else { 3 * SECOND };
+            self.machines[ambush.machine].starts_at_ns = Some(now_ns + self.random.below(most_ns));
+            self.ambushes.extend(again);
         } else if let Some(index) = self.machines.iter().position(|machine| is_due(machine.starts_at_ns)) {
             self.start(index)?;
         } else if let Some(index) = self.clients.iter().position(|client| is_due(client.starts_at_ns)) {
