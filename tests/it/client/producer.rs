@@ -567,6 +567,33 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
     assert_eq!(log.lock().expect("no panic").values(), ["first", "expires", "younger", "last"]);
 }
 
+#[tokio::test]
+async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_next() {
+    let log = Arc::new(Mutex::new(FakeLog::default()));
+    let (appending, mut delayed) = (Arc::clone(&log), BTreeMap::new());
+    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+        let value = first_value(&request);
+        if value == "expires" || (value == "younger" && !delayed.contains_key(&value)) {
+            delayed.insert(value, request);
+            return Action::Silence;
+        }
+        let response = store(&appending, &request);
+        delayed.values().for_each(|late| drop(store(&appending, late)));
+        Action::Answer(response)
+    });
+    let broker = bound.start();
+    let producer = producer(&broker.servers(), &[("request.timeout.ms", "3000"), ("delivery.timeout.ms", "3000")]).await;
+    send(&producer, "first").await.wait().await.expect("delivered");
+    let expires = send(&producer, "expires").await;
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    let younger = send(&producer, "younger").await;
+    expires.wait().await.expect_err("never answered");
+    assert_eq!(younger.wait().await.expect_err("its result is unknown").code(), Some(ErrorCode::RequestTimedOut));
+    send(&producer, "last").await.wait().await.expect("delivered");
+    let values = log.lock().expect("no panic").values();
+    assert!(values.iter().filter(|value| *value == "younger").count() < 2, "{values:?}");
+}
+
 /// A leader that stores `older` but reports an error for it, which it does only after the next request has come. It refuses `invalid`.
 async fn doubting_the_older() -> (Fixture, Producer) {
     let log = Arc::new(Mutex::new(FakeLog::default()));
