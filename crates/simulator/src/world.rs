@@ -343,11 +343,13 @@ impl<'a> World<'a> {
             let has_twin = self.machines.iter().filter(|other| other.node_id == self.machines[index].node_id).count() > 1;
             let machine = &mut self.machines[index];
             let (life, id, host) = (machine.life.take().context("a life")?, machine.id(), machine.host);
+            let is_unfenced = self.witness.image().cluster.broker(id).is_some_and(|broker| !broker.fenced);
             let is_true = |cause: Cause| match cause {
                 Cause::DiskFault => life.had_disk_fault,
                 Cause::NoController => !life.is_ready,
-                // A controller that has just become active gives a killed process one more session.
-                Cause::SecondProcess => has_twin || (!life.is_ready && !self.witness.stopped_cleanly.contains(&id)),
+                // A controller that has just become active gives one more session to a process that
+                // was killed, or that stopped while it was cut off.
+                Cause::SecondProcess => has_twin || (!life.is_ready && (is_unfenced || !self.witness.stopped_cleanly.contains(&id))),
                 Cause::WrongFormat => machine.is_misformatted,
             };
             let is_named =
