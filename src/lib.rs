@@ -42,6 +42,7 @@
 //! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/security` |
 //! | how a client is held to its quota | `broker/quota/`, then `broker/dispatch.rs` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
+//! | what a new command can use | `crates/cli/src/lib.rs` |
 //! | what the bytes mean | `protocol/definitions/*.def`, from which the neighbouring `messages/` is generated |
 //!
 //! # Modules
@@ -52,6 +53,7 @@
 //! | Crate | Modules |
 //! |---|---|
 //! | `crates/tools` | `tools` |
+//! | `crates/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |
 //! | `crates/node` | `broker`, `coordinator`, `controller`, `replication` |
 //! | `crates/client` | `client` |
 //! | `crates/log` | `metadata`, `raft`, `storage` |

@@ -190,11 +190,6 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
     ("log", &["raft/election", "raft/engine", "raft/fetching"], "the methods of one engine are in files by their subject"),
     ("node", &["broker/dispatch", "broker/handlers/envelope"], "an Envelope carries a request of another API"),
     ("node", &["coordinator/group"], "one state machine: each kind of group can become another"),
-    (
-        "tools",
-        &["connect", "java_exception", "output", "profile", "session"],
-        "a session's report knows the errors of connecting, and connecting knows the profile",
-    ),
     ("tools", &["console_consumer"], "formatters name each other's errors"),
     ("tools", &["topics/change", "topics/configs"], "a change of configs is a change of a topic"),
     ("wire", &["protocol/api_key", "protocol/codec"], "the versions of an API are a range that the codec defines"),

@@ -38,7 +38,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let options = Options::parse(command(), &args::utf8(words.to_vec())?, false)?;
+    let options = Options::parse_among(super::other_tools, command(), &args::utf8(words.to_vec())?, false)?;
     session.choose(&options);
     if options.has("help") {
         return super::help(session, command(), true, true);

@@ -627,7 +627,7 @@ mod tests {
             }
         }
         let mut text = String::new();
-        for folder in ["src", "../tools/src"] {
+        for folder in ["src", "../cli/src", "../tools/src"] {
             read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut text);
         }
         let applied = definitions::DEFINITIONS.iter().filter(|definition| definition.effect == Effect::Applied);

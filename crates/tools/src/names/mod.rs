@@ -19,10 +19,12 @@ use std::time::Duration;
 
 use line::Line;
 
+use ottla_cli::profile;
+
 use super::exit::Exit;
 use super::group_tools::Kind;
 use super::session::{Session, runtime};
-use super::{configs, connect, profile};
+use super::{configs, connect};
 use crate::client::admin::{Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResourceType};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::clock::{Clock, SystemClock};
@@ -70,7 +72,7 @@ fn can_be_offered(name: &str) -> bool {
 
 /// Returns the actions of `ottla profile`, or the profiles after an action that takes one.
 fn profile_operands(session: &Session, line: &Line) -> Vec<String> {
-    let command = profile::command();
+    let command = crate::profile::command();
     let actions: Vec<String> =
         command.get_positionals().flat_map(|arg| arg.get_possible_values()).map(|value| value.get_name().to_owned()).collect();
     match line.words.iter().position(|word| actions.contains(word)) {

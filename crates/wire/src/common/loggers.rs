@@ -15,8 +15,10 @@ use tracing_subscriber::registry::LookupSpan;
 
 use super::inert;
 
-/// The crates of the workspace, and the names that programs use for them.
-const CRATES: [(&str, &str); 6] = [
+/// The crates of the workspace, and the names that programs use for them. The modules of
+/// `ottla_cli` keep the names that they had among the tools.
+const CRATES: &[(&str, &str)] = &[
+    ("ottla_cli", "ottla::tools"),
     ("ottla_client", "ottla::client"),
     ("ottla_log", "ottla"),
     ("ottla_node", "ottla"),
@@ -85,7 +87,7 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "tools" => format!("ottla_{module}{rest}").into(),
+        "client" | "security" | "tools" => format!("ottla_{module}{rest}").into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {
                 let place = MOVED.iter().find_map(|(name, place)| moved(path, name, place));
@@ -96,11 +98,13 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     }
 }
 
-/// Replaces the logger names in a filter such as `warn,ottla::broker=debug` by module paths.
+/// Replaces the logger names in a filter such as `warn,ottla::broker=debug` by module paths. The
+/// loggers of the tools are in two crates, so each of their names becomes two paths.
 pub fn with_module_paths(filter: &str) -> String {
-    let directives = filter.split(',').map(|directive| {
+    let directives = filter.split(',').flat_map(|directive| {
         let (name, level) = directive.split_at(directive.find('=').unwrap_or(directive.len()));
-        format!("{}{level}", module_path(name.trim()))
+        let in_cli = moved(name.trim(), "ottla::tools", "ottla_cli");
+        [module_path(name.trim()).into_owned()].into_iter().chain(in_cli).map(move |path| format!("{path}{level}"))
     });
     directives.collect::<Vec<_>>().join(",")
 }
@@ -182,6 +186,7 @@ mod tests {
             ("ottla::broker::share_groups", "ottla_node::broker::share::groups"),
             ("ottla::storage::log", "ottla_log::storage::log"),
             ("ottla::client::conn", "ottla_client::conn"),
+            ("ottla::security::tls", "ottla_security::tls"),
             ("ottla::tools", "ottla_tools"),
             ("ottla::common::clock", "ottla_wire::common::clock"),
             ("ottla", "ottla"),
@@ -191,5 +196,11 @@ mod tests {
             assert_eq!((logger_name(path), module_path(logger)), (logger.into(), path.into()));
         }
         assert_eq!(with_module_paths("warn, ottla::raft=debug,hyper=off"), "warn,ottla_log::raft=debug,hyper=off");
+    }
+
+    #[test]
+    fn what_the_commands_share_logs_as_part_of_the_tools() {
+        assert_eq!(logger_name("ottla_cli::connect"), "ottla::tools::connect");
+        assert_eq!(with_module_paths("ottla::tools::connect=debug"), "ottla_tools::connect=debug,ottla_cli::connect=debug");
     }
 }

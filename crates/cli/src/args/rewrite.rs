@@ -8,23 +8,23 @@ use std::collections::VecDeque;
 use clap::{Arg, Command};
 
 use super::former::{self, Read};
-use super::{Takes, WAIT_LIMIT, misplaced, pasted, takes};
+use super::{OtherTools, Takes, WAIT_LIMIT, misplaced, pasted, takes};
 use crate::exit::Usage;
 use crate::suggest;
 
 /// A command line rewritten for clap.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rewritten {
+pub(super) struct Rewritten {
     /// `--name` and `--name=value`, in the order in which they were given.
-    pub(crate) words: Vec<String>,
+    pub(super) words: Vec<String>,
     /// Words that belong to no flag.
-    pub(crate) stray: Vec<String>,
+    pub(super) stray: Vec<String>,
     /// The stray words that follow a flag, each with the place of that flag in `words`.
-    pub(crate) stray_after: Vec<(usize, String)>,
+    pub(super) stray_after: Vec<(usize, String)>,
     /// The number of `words` that were typed before the first of `stray`.
-    pub(crate) before_stray: usize,
+    pub(super) before_stray: usize,
     /// Notices for the user about flags that were read as other flags.
-    pub(crate) notices: Vec<String>,
+    pub(super) notices: Vec<String>,
 }
 
 /// Returns all names of an argument.
@@ -37,7 +37,7 @@ fn exactly<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
 }
 
 /// Returns the argument whose name begins with `name`, if there is exactly one.
-fn abbreviated<'a>(command: &'a Command, name: &str) -> Result<&'a Arg, Usage> {
+fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) -> Result<&'a Arg, Usage> {
     if name.is_empty() {
         return Err(Usage::new("'--=' names no option"));
     }
@@ -52,7 +52,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str) -> Result<&'a Arg, Usage> {
         [.., help] if name == "h" && help.get_id() == "help" => Ok(help),
         [] => Err(match suggest::closest(name, command.get_arguments().filter_map(Arg::get_long)) {
             Some(near) => Usage(format!("unknown option --{name}; did you mean --{near}?")),
-            None => Usage(format!("unknown option --{name}{}", misplaced::of_other_tools(command, name))),
+            None => Usage(format!("unknown option --{name}{}", misplaced::of_other_tools(command, name, other_tools))),
         }),
         _ => {
             let names = candidates.iter().filter_map(|arg| arg.get_long()).map(|long| format!("--{long}"));
@@ -71,7 +71,7 @@ fn next_value(args: &mut VecDeque<String>, lenient: bool) -> Option<String> {
 
 /// Rewrites the words after the tool's name. `strict` turns off everything that goes beyond Kafka,
 /// and uses Kafka's messages.
-pub(crate) fn rewrite(command: &Command, args: &[String], strict: bool) -> Result<Rewritten, Usage> {
+pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_tools: OtherTools) -> Result<Rewritten, Usage> {
     let mut rewritten = Rewritten::default();
     let mut args: VecDeque<String> = args.iter().cloned().collect();
     while let Some(mut word) = args.pop_front() {
@@ -110,7 +110,7 @@ pub(crate) fn rewrite(command: &Command, args: &[String], strict: bool) -> Resul
                     }
                     continue;
                 }
-                None => abbreviated(command, name)?,
+                None => abbreviated(command, name, other_tools)?,
             },
         };
         let long = arg.get_long().unwrap_or(name);

@@ -10,16 +10,16 @@ use super::Options;
 use crate::exit::Usage;
 use crate::suggest;
 
-pub(crate) struct ToolCommand {
-    pub(crate) name: &'static str,
+pub struct ToolCommand {
+    pub name: &'static str,
     /// The options that the command takes besides those of the whole tool.
-    pub(crate) options: &'static [&'static str],
+    pub options: &'static [&'static str],
 }
 
-pub(crate) struct Commands {
+pub struct Commands {
     /// The options of the whole tool. Kafka requires them before the command.
-    pub(crate) shared: &'static [&'static str],
-    pub(crate) commands: &'static [ToolCommand],
+    pub shared: &'static [&'static str],
+    pub commands: &'static [ToolCommand],
 }
 
 impl Commands {
@@ -28,13 +28,13 @@ impl Commands {
     }
 
     /// Defines the argument that selects the command.
-    pub(crate) fn arg(&self) -> Arg {
+    pub fn arg(&self) -> Arg {
         Arg::new("command").value_name("COMMAND").value_parser(PossibleValuesParser::new(self.names())).help("What to do")
     }
 
     /// Returns the name of the command that was typed. Returns an error if there is no command or
     /// more than one, or if an option belongs to another command.
-    pub(crate) fn chosen(&self, options: &Options) -> Result<&'static str, Usage> {
+    pub fn chosen(&self, options: &Options) -> Result<&'static str, Usage> {
         let choices = || self.names().collect::<Vec<_>>().join(", ");
         let typed = match options.stray() {
             [] => return Err(options.mistake("too few arguments", format!("COMMAND is missing, one of {}", choices()))),
@@ -74,7 +74,7 @@ impl Commands {
 impl Options {
     /// Returns the number that an option of a command takes. `letter` is the option's short form
     /// for the error message, as in `/-i`.
-    pub(crate) fn integer(&self, name: &str, letter: &str) -> Result<Option<i32>, Usage> {
+    pub fn integer(&self, name: &str, letter: &str) -> Result<Option<i32>, Usage> {
         let Some(text) = self.last(name) else { return Ok(None) };
         text.parse().map(Some).map_err(|_| {
             let kafkas = format!("argument --{name}{letter}: could not convert '{text}' to Integer (For input string: \"{text}\")");
@@ -83,7 +83,7 @@ impl Options {
     }
 
     /// Returns an error if the arguments name both brokers and controllers.
-    pub(crate) fn one_kind_of_server(&self) -> Result<(), Usage> {
+    pub fn one_kind_of_server(&self) -> Result<(), Usage> {
         if !(self.has("bootstrap-server") && self.has("bootstrap-controller")) {
             return Ok(());
         }

@@ -28,7 +28,7 @@ const HARMLESS: [&str; 6] = ["bootstrap-controller", "bootstrap-server", "color"
 impl Options {
     /// Returns an error if a stray word follows the value of a flag in a call that deletes or
     /// moves.
-    pub(crate) fn refuse_cut_values(&self) -> Result<(), Usage> {
+    pub fn refuse_cut_values(&self) -> Result<(), Usage> {
         let has = |flag: &str| !self.occurrences(&[flag]).is_empty();
         if !CHANGES.into_iter().any(has) || has("describe") {
             return Ok(());

@@ -5,15 +5,16 @@ use std::cmp::Reverse;
 
 use clap::{Arg, Command};
 
-use crate::{TOOLS, suggest};
+use super::OtherTools;
+use crate::suggest;
 
 /// A hint names at most this many tools.
 const NAMED: usize = 3;
 
 /// Returns the end of a message that names the tools with this option, or with a similar one. It is
 /// empty if there are none.
-pub(super) fn of_other_tools(command: &Command, name: &str) -> String {
-    let mut others: Vec<Command> = TOOLS.iter().filter(|tool| tool.name != command.get_name()).map(|tool| (tool.command)()).collect();
+pub(super) fn of_other_tools(command: &Command, name: &str, other_tools: OtherTools) -> String {
+    let mut others = other_tools(command.get_name());
     // A user most likely confused two tools with similar names.
     let common_words = |other: &Command| other.get_name().split('-').filter(|word| command.get_name().contains(word)).count();
     others.sort_by_key(|other| Reverse(common_words(other)));
@@ -33,7 +34,7 @@ fn shown_options(command: &Command) -> impl Iterator<Item = &str> {
 
 /// Returns the end of a message that names the option for a word such as `list` in
 /// `kafka-topics list`. It is empty if there is none.
-pub(crate) fn as_option(command: &Command, word: &str) -> String {
+pub fn as_option(command: &Command, word: &str) -> String {
     let meant = match word {
         "ls" => "list",
         "rm" => "delete",

@@ -8,7 +8,7 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
-pub(crate) use crate::common::errors::one_line;
+pub use crate::common::errors::one_line;
 
 /// A process's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,10 +32,10 @@ impl From<Exit> for ExitCode {
 /// A mistake in the arguments. The text is Kafka's if Kafka has one. The hint about `--help` is
 /// added when the error is printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Usage(pub(crate) String);
+pub struct Usage(pub String);
 
 impl Usage {
-    pub(crate) fn new(message: impl Into<String>) -> Usage {
+    pub fn new(message: impl Into<String>) -> Usage {
         Usage(message.into())
     }
 }
@@ -50,18 +50,18 @@ impl std::error::Error for Usage {}
 
 /// A failure of the tool's work: what happened, and advice if there is any.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(crate) message: String,
+pub struct Failure {
+    pub message: String,
     /// What the user can do next, in one clause.
-    pub(crate) advice: Option<String>,
+    pub advice: Option<String>,
 }
 
 impl Failure {
-    pub(crate) fn new(message: impl Into<String>) -> Failure {
+    pub fn new(message: impl Into<String>) -> Failure {
         Failure { message: message.into(), advice: None }
     }
 
-    pub(crate) fn advise(mut self, advice: impl Into<String>) -> Failure {
+    pub fn advise(mut self, advice: impl Into<String>) -> Failure {
         self.advice = Some(advice.into());
         self
     }
@@ -81,7 +81,7 @@ impl fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 /// Returns the beginning of a text from the input, short enough to stand in an error.
-pub(crate) fn excerpt(text: impl AsRef<[u8]>) -> String {
+pub fn excerpt(text: impl AsRef<[u8]>) -> String {
     const CHARACTERS: usize = 200;
     let bytes = text.as_ref();
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(4 * (CHARACTERS + 1))]);
@@ -92,7 +92,7 @@ pub(crate) fn excerpt(text: impl AsRef<[u8]>) -> String {
 }
 
 /// Returns whether the error means that the reader of standard output is gone.
-pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
+pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe))
 }
 

@@ -16,11 +16,11 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::args::Options;
-use super::connect::{self, ConnectError};
-use super::exit::{Exit, Failure, Usage};
-use super::output::{Format, printable, wants_color};
-use super::profile::{Consent, is_yes};
-use super::terminal::Guarded;
+use super::connect_error::{self, ConnectError};
+use super::consent::{Consent, is_yes};
+use super::exit::{Exit, Failure, Usage, is_broken_pipe};
+use super::format::{Format, wants_color};
+use super::terminal::{Guarded, printable};
 use super::{denied, secret_text};
 use crate::common::{inert, loggers};
 
@@ -28,28 +28,28 @@ use crate::common::{inert, loggers};
 const PROGRESS_AFTER: Duration = Duration::from_millis(400);
 /// The time after which the user gets a notice if a cluster does not answer, or a topic does not
 /// exist.
-pub(crate) const NOTICE_AFTER: Duration = Duration::from_secs(4);
+pub const NOTICE_AFTER: Duration = Duration::from_secs(4);
 
 /// Which of the standard streams are terminals.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Terminals {
-    pub(crate) stdin: bool,
-    pub(crate) stdout: bool,
-    pub(crate) stderr: bool,
+pub struct Terminals {
+    pub stdin: bool,
+    pub stdout: bool,
+    pub stderr: bool,
 }
 
 /// One call of one tool.
-pub(crate) struct Session {
+pub struct Session {
     /// It can be passed to a thread that writes.
-    pub(crate) out: Box<dyn Write + Send>,
-    pub(crate) err: Box<dyn Write>,
-    pub(crate) terminals: Terminals,
+    pub out: Box<dyn Write + Send>,
+    pub err: Box<dyn Write>,
+    pub terminals: Terminals,
     environment: BTreeMap<String, String>,
     /// The name under which the user called the tool: `kafka-topics`, or `ottla topics`.
     program: String,
     /// The exit code for a mistake in the arguments. It is 1 for the `kafka-*` names, as in Kafka,
     /// and 2 for `ottla <noun>`.
-    pub(crate) usage_exit: Exit,
+    pub usage_exit: Exit,
     compat: bool,
     format: Format,
     color: bool,
@@ -69,7 +69,7 @@ pub(crate) struct Session {
 
 impl Session {
     /// Creates a session with the streams and the environment of this process.
-    pub(crate) fn of_process(program: impl Into<String>, usage_exit: Exit) -> Session {
+    pub fn of_process(program: impl Into<String>, usage_exit: Exit) -> Session {
         let terminals =
             Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
         let environment =
@@ -84,7 +84,7 @@ impl Session {
         session
     }
 
-    pub(crate) fn new(
+    fn new(
         out: Box<dyn Write + Send>,
         err: Box<dyn Write>,
         terminals: Terminals,
@@ -109,21 +109,20 @@ impl Session {
             wait_limit: None,
             asked_profile: None,
             cluster: None,
-            consent: Arc::new(Consent::new(terminals)),
+            consent: Arc::new(Consent::new(terminals.stdin && terminals.stderr)),
             secrets: Vec::new(),
             has_advised: false,
         }
     }
 
     /// Creates a session for tests of arguments. It has no terminal, and its output is discarded.
-    #[cfg(test)]
-    pub(crate) fn unheard(environment: BTreeMap<String, String>) -> Session {
+    pub fn unheard(environment: BTreeMap<String, String>) -> Session {
         Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
     }
 
     /// Applies the options that every tool has (`--output`, `--color`, `--quiet`, `--yes`,
     /// `--profile`).
-    pub(crate) fn choose(&mut self, options: &Options) {
+    pub fn choose(&mut self, options: &Options) {
         let asked = if self.compat && !options.has("output") { None } else { options.last("output") };
         self.format = Format::choose(asked, self.terminals.stdout && !self.compat);
         self.color = wants_color(options.last("color"), self.terminals.stdout && !self.compat, &self.environment);
@@ -136,11 +135,11 @@ impl Session {
     }
 
     /// Limits the wait for the first connection, and each call after it.
-    pub(crate) fn limit_waits(&mut self, limit: Option<Duration>) {
+    pub fn limit_waits(&mut self, limit: Option<Duration>) {
         self.wait_limit = limit;
     }
 
-    pub(crate) fn wait_limit(&self) -> Option<Duration> {
+    pub fn wait_limit(&self) -> Option<Duration> {
         self.wait_limit
     }
 
@@ -150,7 +149,7 @@ impl Session {
     }
 
     /// Sets the name of the cluster, which questions then contain.
-    pub(crate) fn set_cluster(&mut self, name: Option<&str>) {
+    pub fn set_cluster(&mut self, name: Option<&str>) {
         self.cluster = name.map(str::to_owned);
     }
 
@@ -161,7 +160,7 @@ impl Session {
 
     /// Writes the client's log messages to standard error if `KAFKA_LOG` selects some, for example
     /// with `debug`.
-    pub(crate) fn log_to_stderr(&mut self) {
+    pub fn log_to_stderr(&mut self) {
         let Some(filter) = self.variable("KAFKA_LOG").filter(|filter| !filter.is_empty()) else { return };
         let parse =
             |filter: String| tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(&filter)).map_err(|it| it.to_string());
@@ -176,38 +175,38 @@ impl Session {
         let _ = logging.log_internal_errors(false).event_format(loggers::Line).try_init();
     }
 
-    pub(crate) fn program(&self) -> &str {
+    pub fn program(&self) -> &str {
         &self.program
     }
 
     /// Returns whether standard output and exit codes must be exactly Apache Kafka's.
-    pub(crate) fn compat(&self) -> bool {
+    pub fn compat(&self) -> bool {
         self.compat
     }
 
-    pub(crate) fn format(&self) -> Format {
+    pub fn format(&self) -> Format {
         self.format
     }
 
-    pub(crate) fn color(&self) -> bool {
+    pub fn color(&self) -> bool {
         self.color
     }
 
-    pub(crate) fn quiet(&self) -> bool {
+    pub fn quiet(&self) -> bool {
         self.quiet
     }
 
-    pub(crate) fn variables(&self) -> &BTreeMap<String, String> {
+    pub fn variables(&self) -> &BTreeMap<String, String> {
         &self.environment
     }
 
-    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+    pub fn variable(&self, name: &str) -> Option<&str> {
         self.environment.get(name).map(String::as_str)
     }
 
     /// Returns the width of the terminal in columns, or `None` if standard output is not a
     /// terminal.
-    pub(crate) fn width(&self) -> Option<usize> {
+    pub fn width(&self) -> Option<usize> {
         if !self.terminals.stdout {
             return None;
         }
@@ -215,13 +214,13 @@ impl Session {
     }
 
     /// Keeps the secrets in these arguments out of all warnings and errors.
-    pub(crate) fn hide_secrets_of(&mut self, words: &[String]) {
+    pub fn hide_secrets_of(&mut self, words: &[String]) {
         self.secrets = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}")).collect();
         self.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
     }
 
     /// Warns once if the arguments contain secrets.
-    pub(crate) fn warn_of_secrets(&mut self, options: &Options) {
+    pub fn warn_of_secrets(&mut self, options: &Options) {
         let warning = options.occurrences(&secret_text::FLAGS).into_iter().find_map(|(flag, value)| secret_text::warning(flag, value));
         if let Some(warning) = warning.filter(|_| !self.compat && !self.quiet) {
             self.warn(warning);
@@ -230,12 +229,12 @@ impl Session {
 
     /// Returns a name for a line of Kafka's text. A terminal gets a line break in it as an escape,
     /// so that the name cannot pose as several lines.
-    pub(crate) fn shown(&self, name: &str) -> String {
+    pub fn shown(&self, name: &str) -> String {
         if self.terminals.stdout { printable(name) } else { name.to_owned() }
     }
 
     /// Prints on standard error what a question is about: a heading, and a line for each name.
-    pub(crate) fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
+    pub fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
         let names: Vec<String> = names.into_iter().map(|name| printable(name.as_ref())).collect();
         writeln!(self.err, "{heading} ({}):", names.len())?;
         names.iter().try_for_each(|name| writeln!(self.err, "  {name}"))
@@ -251,7 +250,7 @@ impl Session {
     }
 
     /// Prints a line on standard error that is not an error.
-    pub(crate) fn warn(&mut self, message: impl std::fmt::Display) {
+    pub fn warn(&mut self, message: impl std::fmt::Display) {
         let message = self.for_user(message.to_string());
         // Standard error may be closed, which must not stop the work.
         let _ = writeln!(self.err, "{}: {message}", self.program);
@@ -259,11 +258,11 @@ impl Session {
 
     /// Prints an error on standard error as one line, and returns the exit code for it. After a
     /// mistake in the arguments it also prints a hint about the help.
-    pub(crate) fn report(&mut self, error: &anyhow::Error) -> Exit {
+    pub fn report(&mut self, error: &anyhow::Error) -> Exit {
         let explained = error.downcast_ref::<ConnectError>().filter(|_| !self.compat).map(ConnectError::explained);
         let kafkas = error.downcast_ref::<Failure>().filter(|_| self.compat).map(|failure| failure.message.clone());
         let mut line = explained.map(|failure| failure.to_string()).or(kafkas).unwrap_or_else(|| super::exit::one_line(error));
-        if let Some(advice) = connect::advice(error).filter(|_| !self.compat) {
+        if let Some(advice) = connect_error::advice(error).filter(|_| !self.compat) {
             line = format!("{line}; {advice}");
         }
         let line = self.for_user(line);
@@ -278,10 +277,21 @@ impl Session {
         if usage { self.usage_exit } else { Exit::FAILURE }
     }
 
+    /// Ends a call: flushes its output, prints its error as one line, and returns its exit code.
+    pub fn conclude(&mut self, result: anyhow::Result<Exit>) -> Exit {
+        // Text that was printed before an error must appear before it.
+        let flushed = self.out.flush();
+        match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
+            Ok(exit) => exit,
+            Err(error) if is_broken_pipe(&error) => Exit::SUCCESS,
+            Err(error) => self.report(&error),
+        }
+    }
+
     /// Asks the user before something is destroyed. Without a terminal nobody can answer. In that
     /// case the call fails without `--yes` if the question is `needed`; otherwise it continues, as
     /// scripts for Kafka's tools expect.
-    pub(crate) fn confirm(&mut self, question: &str, needed: bool) -> anyhow::Result<bool> {
+    pub fn confirm(&mut self, question: &str, needed: bool) -> anyhow::Result<bool> {
         if self.yes || self.compat {
             return Ok(true);
         }
@@ -307,7 +317,7 @@ impl Session {
 
     /// Awaits `work`. Shows a spinner on a terminal, and after some seconds prints `notice` on
     /// standard error.
-    pub(crate) async fn patiently<F: Future>(&mut self, message: &str, notice: &str, work: F) -> F::Output {
+    pub async fn patiently<F: Future>(&mut self, message: &str, notice: &str, work: F) -> F::Output {
         let mut work = std::pin::pin!(work);
         if let Ok(result) = tokio::time::timeout(NOTICE_AFTER, self.with_progress(message, &mut work)).await {
             return result;
@@ -318,7 +328,7 @@ impl Session {
 
     /// Prints a notice about something deprecated. It goes to standard output only in the
     /// compatible mode, as in Kafka's tools.
-    pub(crate) fn deprecated(&mut self, notice: &str) -> io::Result<()> {
+    pub fn deprecated(&mut self, notice: &str) -> io::Result<()> {
         if self.compat {
             writeln!(self.out, "{notice}")?;
         } else if !self.quiet {
@@ -329,7 +339,7 @@ impl Session {
 
     /// Awaits `work`. If it takes long, shows a spinner on standard error, provided that a user can
     /// see it.
-    pub(crate) async fn with_progress<F: Future>(&self, message: &str, work: F) -> F::Output {
+    pub async fn with_progress<F: Future>(&self, message: &str, work: F) -> F::Output {
         if self.quiet || self.compat || !self.terminals.stderr || self.consent.may_ask() {
             return work.await;
         }
@@ -346,18 +356,18 @@ impl Session {
 }
 
 /// Creates the asynchronous runtime of one call. A tool needs only one thread.
-pub(crate) fn runtime() -> anyhow::Result<Runtime> {
+pub fn runtime() -> anyhow::Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     Ok(Runtime(runtime))
 }
 
 /// Tokio's runtime, wrapped so that the code that runs a future is compiled only once. With Tokio's
 /// own generic functions, the executable contained most of each tool's code three times.
-pub(crate) struct Runtime(tokio::runtime::Runtime);
+pub struct Runtime(tokio::runtime::Runtime);
 
 impl Runtime {
     /// Runs a future until it ends.
-    pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
+    pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         let mut output = None;
         let work: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async { output = Some(future.await) });
         self.0.block_on(work);
@@ -365,7 +375,7 @@ impl Runtime {
     }
 
     /// Ends the runtime without waiting for blocking calls, such as a read of standard input.
-    pub(crate) fn shutdown_background(self) {
+    pub fn shutdown_background(self) {
         self.0.shutdown_background();
     }
 }

@@ -6,172 +6,35 @@
 mod waiting;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::time::Duration;
 
 use super::args::{FORMER_COMMAND_CONFIG, Options};
+use super::client_properties::{BOOTSTRAP_PROPERTIES, read_file};
+use super::connect_error::has_no_address;
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::java_exception;
 use super::profile;
 use super::session::{Session, runtime};
 use crate::client::admin::Admin;
-use crate::client::conn::{self, RequestError};
-use crate::client::consumer::ConsumerError;
-use crate::client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ConfigError, ProfileChooser};
-use crate::common::properties::{self, PropertiesFile};
-use crate::protocol::api_key::ApiKey;
+use crate::client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ProfileChooser};
 use crate::protocol::error_code::ErrorCode;
 
-pub(crate) use waiting::{call_limit, reach, reach_or_begin, reach_within};
-
-/// Why no configuration could be built.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectError {
-    #[error("cannot read {path}: {source}")]
-    File { path: String, source: io::Error },
-    #[error("{path}: {source}")]
-    Malformed { path: String, source: properties::ParsePropertiesError },
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-}
-
-impl ConnectError {
-    /// Returns the text of Apache Kafka's exception, which its tools print.
-    pub(crate) fn kafka_message(&self) -> String {
-        match self {
-            ConnectError::File { path, source } => match source.kind() {
-                io::ErrorKind::NotFound => path.clone(),
-                io::ErrorKind::IsADirectory => "Is a directory".to_owned(),
-                io::ErrorKind::PermissionDenied => path.clone(),
-                _ => source.to_string(),
-            },
-            ConnectError::Malformed { .. } => "Malformed \\uxxxx encoding.".to_owned(),
-            ConnectError::Config(error) if error.key() == "bootstrap.servers" => NO_ADMIN_CLIENT.to_owned(),
-            ConnectError::Config(ConfigError::Rule { key, .. }) if key == "security.protocol" => NO_ADMIN_CLIENT.to_owned(),
-            ConnectError::Config(error) => error.to_string(),
-        }
-    }
-
-    /// Returns the Java class of an I/O error.
-    pub(crate) fn kafka_exception(&self) -> Option<&'static str> {
-        match self {
-            ConnectError::File { source, .. } => Some(match source.kind() {
-                io::ErrorKind::NotFound => "java.nio.file.NoSuchFileException",
-                io::ErrorKind::PermissionDenied => "java.nio.file.AccessDeniedException",
-                _ => "java.io.IOException",
-            }),
-            _ => None,
-        }
-    }
-
-    /// Returns the error with advice for the user.
-    pub(crate) fn explained(&self) -> Failure {
-        let failure = Failure::new(self.to_string());
-        match self {
-            ConnectError::Config(ConfigError::Missing { key }) if key == "bootstrap.servers" => Failure::new("no broker to connect to")
-                .advise("give --bootstrap-server, KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file"),
-            ConnectError::Config(error) if error.key() == "bootstrap.servers" => {
-                failure.advise("addresses are HOST:PORT, as in localhost:9092, with commas between them")
-            }
-            ConnectError::Config(ConfigError::Invalid { key, value, .. }) if properties::is_quoted(value) => {
-                failure.advise(format!("write {key} without the quotes"))
-            }
-            _ => failure,
-        }
-    }
-}
-
-/// What Kafka's tools print if none of the addresses can be resolved.
-pub(crate) const NO_ADMIN_CLIENT: &str = "Failed to create new KafkaAdminClient";
-
-/// Returns an error of [`admin_config`] in the words of Kafka's exception.
-pub(crate) fn in_kafkas_words(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast_ref::<ConnectError>() {
-        Some(connect) => Failure::new(connect.kafka_message()).into(),
-        None => error,
-    }
-}
-
-/// Returns whether no address could be resolved. In this case Kafka's tools cannot even create a
-/// client.
-pub(crate) fn is_unresolvable(error: &anyhow::Error) -> bool {
-    match error.downcast_ref::<ClientError>() {
-        Some(ClientError::Connect(failures)) => waiting::has_no_address(failures),
-        _ => false,
-    }
-}
-
-/// Returns advice for a client that connected to a controller instead of a broker, or to a broker
-/// instead of a controller.
-fn wrong_listener(error: &ClientError) -> Option<&'static str> {
-    match error {
-        ClientError::Api(error) if error.code == ErrorCode::MismatchedEndpointType => {
-            Some("a broker listens there: use --bootstrap-server for it")
-        }
-        ClientError::Request(RequestError::UnsupportedVersion { api: ApiKey::Metadata, .. }) => {
-            Some("does a controller listen there? Brokers have another port, often 9092")
-        }
-        _ => None,
-    }
-}
-
-/// Unwraps a client's error, so that [`advice`] and other functions recognize it.
-pub(crate) fn unwrapped(error: ConsumerError) -> anyhow::Error {
-    match error {
-        ConsumerError::Client(error) => error.into(),
-        other => other.into(),
-    }
-}
-
-/// Returns advice for a connection that failed, if there is any.
-pub(crate) fn advice(error: &anyhow::Error) -> Option<&'static str> {
-    if let Some(advice) = error.chain().find_map(|cause| wrong_listener(cause.downcast_ref()?)) {
-        return Some(advice);
-    }
-    let failures = error.chain().find_map(|cause| match cause.downcast_ref::<ClientError>() {
-        Some(ClientError::Connect(failures)) => Some(failures),
-        _ => None,
-    })?;
-    match failures.authentication() {
-        Some(conn::AuthenticationError::Login(_)) => return Some("are the credentials right? The broker's log has the reason"),
-        Some(conn::AuthenticationError::Mechanism(_)) => return Some("set sasl.mechanism in the --command-config file"),
-        _ => {}
-    }
-    let all = |matches: fn(&conn::ConnectError) -> bool| failures.failures.iter().all(|failure| matches(&failure.error));
-    if all(|error| matches!(error, conn::ConnectError::Io(_))) {
-        Some("is a broker running there?")
-    } else if all(|error| matches!(error, conn::ConnectError::TimedOut(_))) {
-        Some("is the address right, and does a firewall let it through?")
-    } else if all(|error| matches!(error, conn::ConnectError::Resolve(_))) {
-        Some("is the name right?")
-    } else {
-        None
-    }
-}
+pub use super::client_properties::read_properties;
+pub use super::connect_error::{ConnectError, NO_ADMIN_CLIENT, advice, in_kafkas_words, is_unresolvable, unwrapped};
+pub use waiting::{Client, call_limit, reach, reach_or_begin, reach_within};
 
 /// Returns the bootstrap addresses as text for people.
-pub(crate) fn describe_servers(config: &ClientConfig) -> String {
+pub fn describe_servers(config: &ClientConfig) -> String {
     config.bootstrap_servers().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 /// Reads a properties file, and warns of lines that its author probably did not mean.
-pub(crate) fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
+pub fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
     let file = read_file(path)?;
     for warning in file.warnings {
         session.warn(format_args!("{path}: {warning}"));
     }
     Ok(file.properties)
-}
-
-/// Reads a properties file without printing warnings.
-pub(crate) fn read_properties(path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
-    Ok(read_file(path)?.properties)
-}
-
-fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
-    // This reports the same error as Java for a directory, which can be opened but not read.
-    let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
-    properties::read(&bytes).map_err(|source| ConnectError::Malformed { path: path.to_owned(), source })
 }
 
 /// Returns the brokers' addresses from the environment.
@@ -181,19 +44,19 @@ fn environment(session: &Session) -> Option<String> {
 
 /// Returns the same addresses, or `None` in the compatible mode, because Kafka's tools do not read
 /// this variable.
-pub(crate) fn environment_unless_compat(session: &Session) -> Option<String> {
+pub fn environment_unless_compat(session: &Session) -> Option<String> {
     environment(session).filter(|_| !session.compat())
 }
 
 /// Returns what chooses the profile for a client. Every client's configuration starts with it,
 /// because a profile can forbid changes.
-pub(crate) fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
+pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
     profile::active(session, session.asked_profile())
 }
 
 /// Returns a client's configuration from the environment, the files that the flags `files` name,
 /// and `--bootstrap-server`.
-pub(crate) fn client_builder(
+pub fn client_builder(
     session: &mut Session,
     options: &Options,
     kind: ClientKind,
@@ -211,11 +74,8 @@ pub(crate) fn client_builder(
     Ok(builder)
 }
 
-/// The properties that tell an admin client where to connect first.
-pub(crate) const BOOTSTRAP_PROPERTIES: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
-
 /// Returns whether the configuration says where to connect, even without `--bootstrap-server`.
-pub(crate) fn has_servers(session: &Session, options: &Options) -> bool {
+pub fn has_servers(session: &Session, options: &Options) -> bool {
     if options.has("bootstrap-server") || options.value_if_defined("bootstrap-controller").is_ok_and(|value| value.is_some()) {
         return true;
     }
@@ -235,12 +95,12 @@ pub(crate) fn has_servers(session: &Session, options: &Options) -> bool {
 }
 
 /// Returns an error if nothing says where to connect.
-pub(crate) fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
+pub fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     require_servers_or(session, options, "Missing required argument \"[bootstrap-server]\"")
 }
 
 /// Does the same as [`require_servers`] for a tool that has its own message in Kafka.
-pub(crate) fn require_servers_or(session: &Session, options: &Options, kafkas: &str) -> Result<(), Usage> {
+pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) -> Result<(), Usage> {
     if has_servers(session, options) {
         return Ok(());
     }
@@ -250,7 +110,7 @@ pub(crate) fn require_servers_or(session: &Session, options: &Options, kafkas: &
 
 /// Returns the error of those Kafka tools that check the addresses first
 /// (`ToolsUtils.validateBootstrapServer`).
-pub(crate) fn check_addresses(session: &Session, options: &Options, flag: &str) -> Result<(), Usage> {
+pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Result<(), Usage> {
     let servers = options.value(flag)?.unwrap_or_default();
     match ClientConfig::with_servers(ClientKind::Admin, servers) {
         _ if !session.compat() => Ok(()),
@@ -262,7 +122,7 @@ pub(crate) fn check_addresses(session: &Session, options: &Options, flag: &str) 
 
 /// Returns an admin client's configuration from `--bootstrap-server` or `--bootstrap-controller`,
 /// `--command-config` and the environment, and prints its warnings. `timeout_ms` limits each call.
-pub(crate) fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option<u64>) -> anyhow::Result<ClientConfig> {
+pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option<u64>) -> anyhow::Result<ClientConfig> {
     let properties = match command_config(session, options)? {
         Some(path) => properties_file(session, path)?,
         None => BTreeMap::new(),
@@ -294,7 +154,7 @@ fn command_config<'a>(session: &mut Session, options: &'a Options) -> anyhow::Re
 
 /// Returns an admin client's configuration from the `properties` of a file. The arguments and the
 /// environment say where to connect.
-pub(crate) fn admin_builder(
+pub fn admin_builder(
     session: &Session,
     options: &Options,
     mut properties: BTreeMap<String, String>,
@@ -320,7 +180,7 @@ pub(crate) fn admin_builder(
 
 /// Connects an admin client as [`reach`] does. With `KAFKA_CLI_COMPAT` a cluster that cannot be
 /// reached is the timeout that Kafka's tool gets for `call`, its first call.
-pub(crate) async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
+pub async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
     let connected = reach(session, config).await;
     connected.map_err(|error| if session.compat() && is_unreached(&error) { no_node_assignment(call) } else { error })
 }
@@ -328,7 +188,7 @@ pub(crate) async fn admin(session: &Session, config: &ClientConfig, call: &str) 
 /// Returns whether Kafka's client would have tried again until the time limit of its call was over.
 fn is_unreached(error: &ClientError) -> bool {
     match error {
-        ClientError::Connect(failures) => failures.authentication().is_none() && !waiting::has_no_address(failures),
+        ClientError::Connect(failures) => failures.authentication().is_none() && !has_no_address(failures),
         ClientError::TimedOut { call, .. } => *call == "connect",
         _ => false,
     }
@@ -342,7 +202,7 @@ fn no_node_assignment(call: &str) -> ClientError {
 /// Connects an admin client to the cluster that the arguments name, and runs `work` with it. With
 /// `KAFKA_CLI_COMPAT` an error has the words of the exception that Kafka's tool would have caught;
 /// `call` is the first call that Kafka's tool makes.
-pub(crate) fn with_admin(
+pub fn with_admin(
     session: &mut Session,
     options: &Options,
     call: &str,
@@ -353,7 +213,7 @@ pub(crate) fn with_admin(
 }
 
 /// Does the same as [`with_admin`] with a complete configuration.
-pub(crate) fn with_client(
+pub fn with_client(
     session: &mut Session,
     config: &ClientConfig,
     work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
@@ -372,13 +232,13 @@ pub(crate) fn with_client(
 const TIMEOUT_EXCEPTION: &str = "org.apache.kafka.common.errors.TimeoutException: ";
 
 /// Returns the message of an error of [`with_admin`] that is one of Java's timeouts.
-pub(crate) fn timeout_message(error: &anyhow::Error) -> Option<String> {
+pub fn timeout_message(error: &anyhow::Error) -> Option<String> {
     error.to_string().strip_prefix(TIMEOUT_EXCEPTION).map(str::to_owned)
 }
 
 /// In the compatible mode, returns the error in the words of the exception that Kafka's tool would
 /// have caught. `call` is the call that it was waiting for.
-pub(crate) fn in_words_of_an_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
+pub fn in_words_of_an_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         _ if !session.compat() || is_broken_pipe(&error) => error,
         Some(cause) if is_unreached(cause) => Failure::new(java_exception::exception(&no_node_assignment(call))).into(),

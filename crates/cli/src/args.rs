@@ -2,7 +2,7 @@
 //! Kafka's own parser (jopt-simple).
 //!
 //! Names, help texts, shell completions and man pages all come from the clap definitions. Before
-//! clap parses a command line, [`rewrite`] turns each word into `--name=value`, because jopt-simple
+//! clap parses a command line, `rewrite` turns each word into `--name=value`, because jopt-simple
 //! has other rules than clap:
 //! - `--topic t`, `--topic=t` and `-topic t` are the same; there are no one-letter flags;
 //! - a flag that needs a value takes the next word, whatever that word looks like
@@ -14,7 +14,7 @@
 //!
 //! Beyond Kafka: users may shorten a name as long as it stays unambiguous, and `--execute=false` is
 //! refused instead of read as `--execute`. The parser also understands flags of earlier releases
-//! ([`former`]), and the dashes and quotes of web pages ([`pasted`]).
+//! (`former`), and the dashes and quotes of web pages (`pasted`).
 
 mod commands;
 mod former;
@@ -35,34 +35,34 @@ use super::exit::Usage;
 use super::secret_text::is_secret;
 use rewrite::rewrite;
 
-pub(crate) use commands::{Commands, ToolCommand};
-pub(crate) use misplaced::as_option;
+pub use commands::{Commands, ToolCommand};
+pub use misplaced::as_option;
 
 /// Defines a flag without a value.
-pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
+pub fn flag(name: &'static str, help: &'static str) -> Arg {
     // Users may repeat the flag.
     Arg::new(name).long(name).action(ArgAction::SetTrue).overrides_with(name).help(help)
 }
 
 /// Defines a flag that needs a value. All repeated values are kept; the code that reads them
 /// decides whether it accepts more than one.
-pub(crate) fn value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+pub fn value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::Append).num_args(1).allow_hyphen_values(true).value_name(value_name).help(help)
 }
 
 /// Defines a flag with an optional value.
-pub(crate) fn optional_value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+pub fn optional_value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
     value(name, value_name, help).num_args(0..=1).require_equals(true).default_missing_value("")
 }
 
 /// Defines a flag that takes all words up to the next flag, at least one, as argparse4j's
 /// `nargs("+")` does.
-pub(crate) fn values(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+pub fn values(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
     value(name, value_name, help).num_args(1..).require_equals(true)
 }
 
 /// Defines a flag that takes the name of a file.
-pub(crate) fn file(name: &'static str, help: &'static str) -> Arg {
+pub fn file(name: &'static str, help: &'static str) -> Arg {
     value(name, "FILE", help).value_hint(ValueHint::FilePath)
 }
 
@@ -70,12 +70,12 @@ pub(crate) fn file(name: &'static str, help: &'static str) -> Arg {
 pub(crate) const HELP_COLUMNS: usize = 110;
 
 /// Defines a command without arguments. [`with_general_args`] completes the definition.
-pub(crate) fn command(name: &'static str, about: &'static str) -> Command {
+pub fn command(name: &'static str, about: &'static str) -> Command {
     Command::new(name).about(about).disable_help_flag(true).disable_version_flag(true).max_term_width(HELP_COLUMNS)
 }
 
 /// Adds the flags that every tool has. They come last in the help.
-pub(crate) fn with_general_args(mut command: Command) -> Command {
+pub fn with_general_args(mut command: Command) -> Command {
     // A tool that takes the addresses of brokers also takes the name of a profile.
     let connects = command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list"));
     if connects {
@@ -117,12 +117,12 @@ pub(crate) fn with_general_args(mut command: Command) -> Command {
 const WAIT_LIMIT: &str = "wait-limit";
 
 /// Defines `--timeout` for a tool that does not have it in Kafka. The session keeps its value.
-pub(crate) fn wait_limit(help: &'static str) -> Arg {
+pub fn wait_limit(help: &'static str) -> Arg {
     value(WAIT_LIMIT, "MS", help).long("timeout")
 }
 
 /// Defines the flags that say which cluster to connect to, and as which user.
-pub(crate) fn connection_args() -> [Arg; 2] {
+pub fn connection_args() -> [Arg; 2] {
     [
         value("bootstrap-server", "HOST:PORT,...", "The brokers to connect to first")
             .help_heading("Connection")
@@ -137,7 +137,7 @@ pub(crate) fn connection_args() -> [Arg; 2] {
 }
 
 /// Defines the flag for tools that can also ask controllers. It replaces `--bootstrap-server`.
-pub(crate) fn bootstrap_controller() -> Arg {
+pub fn bootstrap_controller() -> Arg {
     value("bootstrap-controller", "HOST:PORT,...", "The controllers to connect to first, in place of brokers")
         .help_heading("Connection")
         .value_hint(ValueHint::Other)
@@ -145,13 +145,13 @@ pub(crate) fn bootstrap_controller() -> Arg {
 
 /// Defines the former name that a tool had for `--command-config`. It still works and prints a
 /// notice.
-pub(crate) fn former_command_config(long: &'static str) -> Arg {
+pub fn former_command_config(long: &'static str) -> Arg {
     file(FORMER_COMMAND_CONFIG, "The former name of --command-config").long(long).hide(true)
 }
 
 /// The id of the argument that [`former_command_config`] defines, whatever its name on the command
 /// line is.
-pub(crate) const FORMER_COMMAND_CONFIG: &str = "former-command-config";
+pub const FORMER_COMMAND_CONFIG: &str = "former-command-config";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Takes {
@@ -174,7 +174,7 @@ fn takes(arg: &Arg) -> Takes {
 }
 
 /// Joins names for a sentence: `a, b or c`.
-pub(crate) fn listed(names: impl IntoIterator<Item = impl Into<String>>, last: &str) -> String {
+pub fn listed(names: impl IntoIterator<Item = impl Into<String>>, last: &str) -> String {
     let mut names: Vec<String> = names.into_iter().map(Into::into).collect();
     match names.pop() {
         Some(name) if names.is_empty() => name,
@@ -183,9 +183,12 @@ pub(crate) fn listed(names: impl IntoIterator<Item = impl Into<String>>, last: &
     }
 }
 
+/// Returns the definitions of all tools except the one with this name.
+pub type OtherTools = fn(&str) -> Vec<Command>;
+
 /// The parsed arguments of one call.
 #[derive(Clone, Debug)]
-pub(crate) struct Options {
+pub struct Options {
     matches: ArgMatches,
     stray: Vec<String>,
     /// The stray words that follow a flag, each with the place of that flag in `given`.
@@ -204,8 +207,14 @@ pub(crate) struct Options {
 impl Options {
     /// Parses the words after the tool's name. `strict` applies only Kafka's rules and uses Kafka's
     /// messages.
-    pub(crate) fn parse(command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
-        let rewritten = rewrite(&command, args, strict)?;
+    pub fn parse(command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
+        Options::parse_among(|_| Vec::new(), command, args, strict)
+    }
+
+    /// Does the same as [`Options::parse`]. The error for an unknown option names the other tools
+    /// that have it.
+    pub fn parse_among(other_tools: OtherTools, command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
+        let rewritten = rewrite(&command, args, strict, other_tools)?;
         let name = command.get_name().to_owned();
         let long = |word: &String| word.trim_start_matches('-').split('=').next().unwrap_or_default().to_owned();
         let renamed = command.get_arguments().filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())));
@@ -219,41 +228,41 @@ impl Options {
     }
 
     /// Selects Kafka's error messages or ours.
-    pub(crate) fn worded_by_kafka(mut self, in_kafkas_words: bool) -> Options {
+    pub fn worded_by_kafka(mut self, in_kafkas_words: bool) -> Options {
         self.in_kafkas_words = in_kafkas_words;
         self
     }
 
     /// Returns whether error messages use Kafka's words.
-    pub(crate) fn is_worded_by_kafka(&self) -> bool {
+    pub fn is_worded_by_kafka(&self) -> bool {
         self.in_kafkas_words
     }
 
     /// Returns the words as the user typed them.
-    pub(crate) fn typed(&self) -> &[String] {
+    pub fn typed(&self) -> &[String] {
         &self.typed
     }
 
     /// Returns the name and value of every occurrence of these flags, in the order in which they
     /// were given.
-    pub(crate) fn occurrences(&self, names: &[&str]) -> Vec<(&str, &str)> {
+    pub fn occurrences(&self, names: &[&str]) -> Vec<(&str, &str)> {
         let words = self.given.iter().map(|word| word.trim_start_matches('-'));
         words.map(|word| word.split_once('=').unwrap_or((word, ""))).filter(|(name, _)| names.contains(name)).collect()
     }
 
     /// Returns the words that belong to no flag.
-    pub(crate) fn stray(&self) -> &[String] {
+    pub fn stray(&self) -> &[String] {
         &self.stray
     }
 
     /// Returns notices for the user about flags that were read as other flags.
-    pub(crate) fn notices(&self) -> &[String] {
+    pub fn notices(&self) -> &[String] {
         &self.notices
     }
 
     /// Returns an error about the arguments, in Kafka's words in the compatible mode and otherwise
     /// in ours.
-    pub(crate) fn mistake(&self, kafkas: impl Into<String>, ours: impl Into<String>) -> Usage {
+    pub fn mistake(&self, kafkas: impl Into<String>, ours: impl Into<String>) -> Usage {
         Usage(if self.in_kafkas_words { kafkas.into() } else { ours.into() })
     }
 
@@ -268,18 +277,18 @@ impl Options {
     }
 
     /// Returns whether the flag was given on the command line.
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.matches.value_source(name) == Some(ValueSource::CommandLine)
     }
 
     /// Returns all values of a flag in order, or none if the flag was not given. A value that was
     /// left out is an empty string.
-    pub(crate) fn values(&self, name: &str) -> Vec<&str> {
+    pub fn values(&self, name: &str) -> Vec<&str> {
         self.matches.get_many::<String>(name).map(|values| values.map(String::as_str).collect()).unwrap_or_default()
     }
 
     /// Returns the single value of a flag.
-    pub(crate) fn value(&self, name: &str) -> Result<Option<&str>, Usage> {
+    pub fn value(&self, name: &str) -> Result<Option<&str>, Usage> {
         match self.values(name)[..] {
             [] => Ok(None),
             [value] => Ok(Some(value)),
@@ -292,12 +301,12 @@ impl Options {
     }
 
     /// Returns the single value of a flag as a number.
-    pub(crate) fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Usage> {
+    pub fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Usage> {
         self.value(name)?.map(|value| value.parse().map_err(|_| self.not_a_number(name, value))).transpose()
     }
 
     /// Returns the error for a value that is not a number that the flag accepts.
-    pub(crate) fn not_a_number(&self, name: &str, value: &str) -> Usage {
+    pub fn not_a_number(&self, name: &str, value: &str) -> Usage {
         let ours = match value.parse::<i128>() {
             Ok(_) => format!("--{name} {value} is out of range"),
             Err(_) => format!("--{name} takes a number, not '{value}'"),
@@ -306,12 +315,12 @@ impl Options {
     }
 
     /// Returns the value of `--profile`, which only tools that connect to a cluster have.
-    pub(crate) fn profile(&self) -> Option<&str> {
+    pub fn profile(&self) -> Option<&str> {
         self.matches.try_get_many::<String>("profile").ok().flatten()?.next_back().map(String::as_str)
     }
 
     /// Returns the value of the flag that [`wait_limit`] defines.
-    pub(crate) fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
+    pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
         let Some(text) = self.matches.try_get_many::<String>(WAIT_LIMIT).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
         let millis: u64 = text.parse().map_err(|_| Usage(format!("--timeout takes milliseconds, as in --timeout 5000, not '{text}'")))?;
         Ok(Some(Duration::from_millis(millis)))
@@ -319,12 +328,12 @@ impl Options {
 
     /// Returns the last value of a flag that may be repeated and has a fixed choice of values
     /// (`--output`, `--color`).
-    pub(crate) fn last(&self, name: &str) -> Option<&str> {
+    pub fn last(&self, name: &str) -> Option<&str> {
         self.values(name).last().copied()
     }
 
     /// Returns an error if `used` was given together with one of `others`.
-    pub(crate) fn conflict(&self, used: &str, others: &[&str]) -> Result<(), Usage> {
+    pub fn conflict(&self, used: &str, others: &[&str]) -> Result<(), Usage> {
         let other = others.iter().find(|other| self.has(used) && self.has(other));
         let used = self.long_of(used);
         match other {
@@ -337,7 +346,7 @@ impl Options {
     }
 
     /// Returns an error if `name` was not given.
-    pub(crate) fn require(&self, name: &str) -> Result<(), Usage> {
+    pub fn require(&self, name: &str) -> Result<(), Usage> {
         if self.has(name) {
             return Ok(());
         }
@@ -350,7 +359,7 @@ impl Options {
     }
 
     /// Returns an error if `name` was given without any of `with`.
-    pub(crate) fn only_with(&self, name: &str, with: &[&str]) -> Result<(), Usage> {
+    pub fn only_with(&self, name: &str, with: &[&str]) -> Result<(), Usage> {
         if self.has(name) && !with.iter().any(|other| self.has(other)) {
             let with = listed(with.iter().map(|other| format!("--{other}")), "or");
             return Err(self.mistake(
@@ -388,7 +397,7 @@ fn explain(error: &clap::Error, strict: bool) -> Usage {
 }
 
 /// Returns the words of a command line as text. Kafka's names and patterns are always UTF-8.
-pub(crate) fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usage> {
+pub fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usage> {
     args.into_iter().map(|arg| arg.into_string().map_err(|arg| Usage(format!("{} is not UTF-8", arg.to_string_lossy())))).collect()
 }
 
@@ -413,6 +422,10 @@ mod tests {
 
     fn words(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()
+    }
+
+    fn rewrite(command: &Command, args: &[String], strict: bool) -> Result<rewrite::Rewritten, Usage> {
+        super::rewrite(command, args, strict, |_| Vec::new())
     }
 
     fn rewritten(line: &str) -> Result<String, String> {

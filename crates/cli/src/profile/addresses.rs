@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-use crate::connect::BOOTSTRAP_PROPERTIES;
+use crate::client_properties::BOOTSTRAP_PROPERTIES;
 
 /// Hosts and ports, each in one spelling.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

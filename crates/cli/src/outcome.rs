@@ -10,7 +10,7 @@ use super::session::Session;
 
 /// Collects the result for each item. If there is only one item, its error ends the call. If there
 /// are several, each error is reported with the item's name.
-pub(crate) struct Outcome {
+pub struct Outcome {
     several: bool,
     exit: Exit,
     /// The changes for `--output json`.
@@ -19,13 +19,13 @@ pub(crate) struct Outcome {
 
 impl Outcome {
     /// Creates the result for a call with this number of items.
-    pub(crate) fn of(items: usize) -> Outcome {
+    pub fn of(items: usize) -> Outcome {
         Outcome { several: items > 1, exit: Exit::SUCCESS, done: Vec::new() }
     }
 
     /// Records a change. `text` describes it for people, if it should be printed, and `document`
     /// describes it for programs.
-    pub(crate) fn done(&mut self, session: &mut Session, text: Option<&str>, document: Value) -> io::Result<()> {
+    pub fn done(&mut self, session: &mut Session, text: Option<&str>, document: Value) -> io::Result<()> {
         if session.format() == Format::Json {
             self.done.push(document);
         } else if let Some(text) = text {
@@ -34,7 +34,7 @@ impl Outcome {
         Ok(())
     }
 
-    pub(crate) fn failed(&mut self, session: &mut Session, name: &str, error: impl Into<anyhow::Error>) -> anyhow::Result<()> {
+    pub fn failed(&mut self, session: &mut Session, name: &str, error: impl Into<anyhow::Error>) -> anyhow::Result<()> {
         let error = error.into();
         // Kafka's tool ends at the first error.
         if !self.several || session.compat() {
@@ -45,7 +45,7 @@ impl Outcome {
     }
 
     /// Prints the collected documents, and returns the exit code of the whole call.
-    pub(crate) fn finish(self, session: &mut Session) -> anyhow::Result<Exit> {
+    pub fn finish(self, session: &mut Session) -> anyhow::Result<Exit> {
         if session.format() == Format::Json {
             print_json(session, &self.done)?;
         }

@@ -4,7 +4,6 @@ use std::io::{self, BufRead, Write};
 use std::sync::{Mutex, PoisonError};
 
 use crate::common::inert;
-use crate::session::Terminals;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
@@ -24,8 +23,9 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
-    pub(crate) fn new(terminals: Terminals) -> Consent {
-        Consent { can_ask: terminals.stdin && terminals.stderr, state: Mutex::default() }
+    /// `can_ask` says whether a user can see a question and answer it.
+    pub(crate) fn new(can_ask: bool) -> Consent {
+        Consent { can_ask, state: Mutex::default() }
     }
 
     /// Records that the user has agreed, either with `--yes` or by answering a question of the
@@ -34,7 +34,7 @@ impl Consent {
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = State::Given;
     }
 
-    pub(super) fn expect_question(&self) {
+    pub(crate) fn expect_question(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if *state == State::Unasked {
             *state = State::Expected;
@@ -48,7 +48,7 @@ impl Consent {
 
     /// Asks the user, unless there is an answer already. Returns an error if the request must not
     /// be sent.
-    pub(super) fn ask(&self, profile: &str) -> Result<(), String> {
+    pub(crate) fn ask(&self, profile: &str) -> Result<(), String> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if matches!(*state, State::Unasked | State::Expected) {
             if !self.can_ask {

@@ -11,31 +11,32 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
+use crate::client_properties::read_properties;
 use crate::common::{suggest, text};
 use crate::exit::Failure;
+use crate::json_fields::refuse_repeated_fields;
 use crate::session::Session;
-use crate::{connect, json_file};
 
 /// One named cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Entry {
+pub struct Entry {
     /// A properties file that is read at each call. `properties` take precedence over it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) file: Option<String>,
+    pub file: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) properties: BTreeMap<String, String>,
+    pub properties: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) read_only: bool,
+    pub read_only: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) ask_first: bool,
+    pub ask_first: bool,
 }
 
 impl Entry {
     /// Returns all client properties.
-    pub(super) fn merged(&self) -> anyhow::Result<BTreeMap<String, String>> {
+    pub fn merged(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let mut merged = match &self.file {
-            Some(path) => connect::read_properties(path)?,
+            Some(path) => read_properties(path)?,
             None => BTreeMap::new(),
         };
         merged.extend(self.properties.clone());
@@ -45,12 +46,12 @@ impl Entry {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Profiles {
+pub struct Profiles {
     /// The profile that is used if the user names no other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) current: Option<String>,
+    pub current: Option<String>,
     #[serde(default)]
-    pub(super) profiles: BTreeMap<String, Entry>,
+    pub profiles: BTreeMap<String, Entry>,
 }
 
 /// Returns the path of the file: in `$KAFKA_CONFIG_DIR`, or in the directory `ottla` in the user's
@@ -81,7 +82,7 @@ pub(super) fn replace(path: &Path, content: &impl Serialize) -> io::Result<()> {
 
 impl Profiles {
     /// Returns the user's profiles, or none if there is no file.
-    pub(super) fn load(session: &Session) -> anyhow::Result<Profiles> {
+    pub fn load(session: &Session) -> anyhow::Result<Profiles> {
         let Some(path) = path(session) else { return Ok(Profiles::default()) };
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -94,11 +95,11 @@ impl Profiles {
         }
         let context = || format!("{} is not a list of profiles", path.display());
         let profiles = serde_json::from_str(&text).with_context(context)?;
-        json_file::refuse_repeated_fields(&text, false).with_context(context)?;
+        refuse_repeated_fields(&text, false).with_context(context)?;
         Ok(profiles)
     }
 
-    pub(super) fn save(&self, session: &Session) -> anyhow::Result<()> {
+    pub fn save(&self, session: &Session) -> anyhow::Result<()> {
         let Some(path) = path(session) else {
             return Err(Failure::new("there is no folder for profiles").advise("set HOME or KAFKA_CONFIG_DIR").into());
         };
@@ -108,7 +109,7 @@ impl Profiles {
         replace(&path, self).with_context(|| format!("cannot write {}", path.display()))
     }
 
-    pub(super) fn get(&self, name: &str) -> Result<&Entry, Failure> {
+    pub fn get(&self, name: &str) -> Result<&Entry, Failure> {
         self.profiles.get(name).ok_or_else(|| {
             let failure = Failure::new(format!("there is no profile '{name}'"));
             match suggest::closest(name, self.profiles.keys().map(String::as_str)) {

@@ -19,15 +19,21 @@ static MARK: OnceLock<String> = OnceLock::new();
 
 /// Returns text for standard output whose control characters the terminal is meant to obey. The
 /// text must contain nothing that somebody else chose, and must be written in one piece.
-pub(crate) fn own(codes: &str) -> String {
+pub fn own(codes: &str) -> String {
     let mark = MARK.get().map_or("", String::as_str);
     [mark, codes, mark].concat()
 }
 
 /// Does the same as [`own`] for bytes.
-pub(crate) fn own_bytes(codes: &[u8]) -> Vec<u8> {
+pub fn own_bytes(codes: &[u8]) -> Vec<u8> {
     let mark = MARK.get().map_or(&[][..], String::as_bytes);
     [mark, codes, mark].concat()
+}
+
+/// Escapes the control characters in `text`, line breaks and tabs too. A group's id, for example,
+/// may contain any.
+pub fn printable(text: &str) -> String {
+    inert::escaped(text, &[]).into_owned()
 }
 
 /// A stream that shows control characters, and bytes that are not UTF-8, as escapes.

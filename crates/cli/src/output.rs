@@ -15,47 +15,12 @@ use super::session::Session;
 use super::terminal::own;
 use crate::common::inert;
 
-/// The form of a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
-    /// Kafka's own text.
-    Plain,
-    Table,
-    Json,
-}
-
-impl Format {
-    /// Returns the format that `--output` or `KAFKA_OUTPUT` names. The default on a terminal is a
-    /// table.
-    pub(crate) fn choose(asked: Option<&str>, terminal: bool) -> Format {
-        match asked {
-            Some("json") => Format::Json,
-            Some("table") => Format::Table,
-            Some(_) => Format::Plain,
-            None if terminal => Format::Table,
-            None => Format::Plain,
-        }
-    }
-}
-
-/// Returns whether to print colours. `--color` takes precedence over everything; then follow
-/// NO_COLOR (if not empty), CLICOLOR_FORCE, CLICOLOR=0, TERM=dumb, and whether standard output is a
-/// terminal.
-pub(crate) fn wants_color(asked: Option<&str>, terminal: bool, environment: &BTreeMap<String, String>) -> bool {
-    let variable = |name: &str| environment.get(name).map(String::as_str).filter(|value| !value.is_empty());
-    match asked {
-        Some("always") => true,
-        Some("never") => false,
-        _ if variable("NO_COLOR").is_some() => false,
-        _ if variable("CLICOLOR_FORCE").is_some_and(|value| value != "0") => true,
-        _ if variable("CLICOLOR") == Some("0") || variable("TERM") == Some("dumb") => false,
-        _ => terminal,
-    }
-}
+pub use super::format::Format;
+pub use super::terminal::printable;
 
 /// The importance of a cell, which decides its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Tone {
+pub enum Tone {
     #[default]
     Normal,
     Good,
@@ -69,7 +34,7 @@ pub(crate) enum Tone {
 
 /// Returns `text` with the terminal's codes for its tone. The codes select the normal colours of
 /// the terminal's palette, because the bright ones cannot be read on a white background.
-pub(crate) fn paint(text: &str, tone: Tone, color: bool) -> String {
+pub fn paint(text: &str, tone: Tone, color: bool) -> String {
     let code = match tone {
         _ if !color || text.is_empty() => return text.to_owned(),
         Tone::Normal => return text.to_owned(),
@@ -96,9 +61,9 @@ fn styled(cell: Cell, tone: Tone, color: bool) -> Cell {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TableCell {
-    pub(crate) text: String,
-    pub(crate) tone: Tone,
+pub struct TableCell {
+    pub text: String,
+    pub tone: Tone,
 }
 
 impl<T: ToString> From<T> for TableCell {
@@ -108,14 +73,14 @@ impl<T: ToString> From<T> for TableCell {
 }
 
 impl TableCell {
-    pub(crate) fn toned(text: impl ToString, tone: Tone) -> TableCell {
+    pub fn toned(text: impl ToString, tone: Tone) -> TableCell {
         TableCell { text: text.to_string(), tone }
     }
 }
 
 /// Which part of a text is replaced by an ellipsis if the text is too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
+pub enum Cut {
     End,
     /// For names, because both their beginnings and their ends are needed to distinguish them. They
     /// say what a row is about, so other columns shrink first.
@@ -127,7 +92,7 @@ pub(crate) enum Cut {
 
 /// A column of a table, and how it shrinks on a narrow terminal.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Column {
+pub struct Column {
     heading: &'static str,
     short_heading: &'static str,
     /// Numbers are aligned to the right and never cut.
@@ -138,43 +103,43 @@ pub(crate) struct Column {
 }
 
 /// Returns a column of text.
-pub(crate) const fn text(heading: &'static str) -> Column {
+pub const fn text(heading: &'static str) -> Column {
     Column { heading, short_heading: heading, numeric: false, cut: Cut::End, optional: false, whole: false }
 }
 
 /// Returns a column of numbers.
-pub(crate) const fn number(heading: &'static str) -> Column {
+pub const fn number(heading: &'static str) -> Column {
     Column { heading, short_heading: heading, numeric: true, cut: Cut::End, optional: false, whole: false }
 }
 
 impl Column {
     /// Sets a shorter heading for narrow terminals.
-    pub(crate) const fn or(self, short_heading: &'static str) -> Column {
+    pub const fn or(self, short_heading: &'static str) -> Column {
         Column { short_heading, ..self }
     }
 
-    pub(crate) const fn cut(self, cut: Cut) -> Column {
+    pub const fn cut(self, cut: Cut) -> Column {
         Column { cut, ..self }
     }
 
     /// Allows the table to leave out this column before it cuts anything important.
-    pub(crate) const fn optional(self) -> Column {
+    pub const fn optional(self) -> Column {
         Column { optional: true, ..self }
     }
 
     /// Continues a text that is too long on further lines, instead of cutting it.
-    pub(crate) const fn whole(self) -> Column {
+    pub const fn whole(self) -> Column {
         Column { whole: true, ..self }
     }
 
-    pub(crate) fn heading(&self, short: bool) -> &'static str {
+    pub fn heading(&self, short: bool) -> &'static str {
         if short { self.short_heading } else { self.heading }
     }
 }
 
 /// A table for people.
 #[derive(Clone, Debug)]
-pub(crate) struct Table {
+pub struct Table {
     columns: Vec<Column>,
     rows: Vec<Vec<TableCell>>,
     /// The texts below rows, by the row's index.
@@ -182,7 +147,7 @@ pub(crate) struct Table {
 }
 
 /// The number of blanks between two columns.
-pub(crate) const GAP: usize = 2;
+pub const GAP: usize = 2;
 /// A text of this width can usually still be distinguished from others. Optional columns are left
 /// out if other texts would be narrower.
 const READABLE: usize = 20;
@@ -198,11 +163,11 @@ struct Layout {
 }
 
 impl Table {
-    pub(crate) fn new(columns: impl Into<Vec<Column>>) -> Table {
+    pub fn new(columns: impl Into<Vec<Column>>) -> Table {
         Table { columns: columns.into(), rows: Vec::new(), notes: BTreeMap::new() }
     }
 
-    pub(crate) fn row(&mut self, cells: impl Into<Vec<TableCell>>) {
+    pub fn row(&mut self, cells: impl Into<Vec<TableCell>>) {
         let mut cells = cells.into();
         debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
         for cell in &mut cells {
@@ -214,7 +179,7 @@ impl Table {
     }
 
     /// Adds a text below the last row.
-    pub(crate) fn note(&mut self, text: &str) {
+    pub fn note(&mut self, text: &str) {
         self.notes.insert(self.rows.len().saturating_sub(1), text.to_owned());
     }
 
@@ -268,7 +233,7 @@ impl Table {
     }
 
     /// Returns the table as text, with a line end after each line. Without `width` nothing is cut.
-    pub(crate) fn render(&self, width: Option<usize>, color: bool) -> String {
+    pub fn render(&self, width: Option<usize>, color: bool) -> String {
         let layout = self.layout(width);
         let mut drawing = Drawing::new();
         drawing.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
@@ -328,21 +293,15 @@ impl Table {
         text
     }
 
-    pub(crate) fn print(&self, session: &mut Session) -> io::Result<()> {
+    pub fn print(&self, session: &mut Session) -> io::Result<()> {
         let text = self.render(session.width(), session.color());
         session.out.write_all(text.as_bytes())
     }
 }
 
-/// Escapes the control characters in `text`, line breaks and tabs too. A group's id, for example,
-/// may contain any.
-pub(crate) fn printable(text: &str) -> String {
-    inert::escaped(text, &[]).into_owned()
-}
-
 /// Wraps the text into lines of at most `width` columns; only a longer word exceeds it. Returns at
 /// least one line.
-pub(crate) fn wrapped(text: &str, width: usize) -> Vec<String> {
+pub fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
         match lines.last_mut().filter(|line| line.width() + 1 + word.width() <= width) {
@@ -355,7 +314,7 @@ pub(crate) fn wrapped(text: &str, width: usize) -> Vec<String> {
 
 /// Splits `text` into pieces of at most `width` columns, without losing a character. Returns at
 /// least one piece.
-pub(crate) fn pieces(text: &str, width: usize) -> Vec<String> {
+pub fn pieces(text: &str, width: usize) -> Vec<String> {
     let (mut pieces, mut piece, mut used) = (Vec::new(), String::new(), 0);
     for character in text.chars() {
         let needed = character.width().unwrap_or(0);
@@ -372,7 +331,7 @@ pub(crate) fn pieces(text: &str, width: usize) -> Vec<String> {
 
 /// Returns `text` in at most `width` columns of the terminal, with an ellipsis in place of the part
 /// that was cut.
-pub(crate) fn cut(text: &str, width: usize, part: Cut) -> String {
+pub fn cut(text: &str, width: usize, part: Cut) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
@@ -397,7 +356,7 @@ pub(crate) fn cut(text: &str, width: usize, part: Cut) -> String {
 }
 
 /// Prints a result as JSON, indented on a terminal and on one line in a pipe.
-pub(crate) fn print_json(session: &mut Session, value: &impl Serialize) -> anyhow::Result<()> {
+pub fn print_json(session: &mut Session, value: &impl Serialize) -> anyhow::Result<()> {
     if session.terminals.stdout {
         serde_json::to_writer_pretty(&mut session.out, value).map_err(io::Error::from)?;
     } else {
@@ -409,14 +368,14 @@ pub(crate) fn print_json(session: &mut Session, value: &impl Serialize) -> anyho
 
 /// Pads cells as Java's `%-Ns` does. Each cell except the last is filled up to its width and never
 /// cut, and one blank separates two cells.
-pub(crate) fn pad(cells: &[(&str, usize)]) -> String {
+pub fn pad(cells: &[(&str, usize)]) -> String {
     let padded: Vec<String> = cells.iter().map(|(text, width)| format!("{text:<width$}")).collect();
     padded.join(" ")
 }
 
 /// Formats rows and headings as `ToolsUtils.prettyPrintTable` does. Each cell is filled up to the
 /// width of its column, and a tab ends it.
-pub(crate) fn tabbed(headings: &[&str], rows: &[Vec<String>]) -> String {
+pub fn tabbed(headings: &[&str], rows: &[Vec<String>]) -> String {
     let length = |text: &str| text.encode_utf16().count();
     let width = |at: usize| rows.iter().map(|row| length(&row[at])).chain([length(headings[at])]).max().unwrap_or(0);
     let widths: Vec<usize> = (0..headings.len()).map(width).collect();
@@ -434,39 +393,21 @@ pub(crate) fn tabbed(headings: &[&str], rows: &[Vec<String>]) -> String {
 }
 
 /// The text in a column without a value.
-pub(crate) const MISSING: &str = "-";
+pub const MISSING: &str = "-";
 
 /// Returns the value as text, or a dash if there is none.
-pub(crate) fn or_missing<T: ToString>(value: &Option<T>) -> String {
+pub fn or_missing<T: ToString>(value: &Option<T>) -> String {
     value.as_ref().map_or_else(|| MISSING.to_owned(), ToString::to_string)
 }
 
 /// Returns the width of the widest text, but at least `least`.
-pub(crate) fn widest<'a>(texts: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
+pub fn widest<'a>(texts: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
     texts.into_iter().map(|text| text.chars().count()).max().unwrap_or(0).max(least)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn environment(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
-    }
-
-    #[test]
-    fn the_order_of_what_decides_on_colour() {
-        let color = |asked, terminal, pairs: &[(&str, &str)]| wants_color(asked, terminal, &environment(pairs));
-        assert!(color(None, true, &[]));
-        assert!(!color(None, false, &[]));
-        assert!(!color(None, true, &[("NO_COLOR", "1"), ("CLICOLOR_FORCE", "1")]));
-        assert!(color(None, true, &[("NO_COLOR", "")]));
-        assert!(color(None, false, &[("CLICOLOR_FORCE", "1"), ("CLICOLOR", "0")]));
-        assert!(!color(None, true, &[("CLICOLOR", "0")]));
-        assert!(!color(None, true, &[("TERM", "dumb")]));
-        assert!(color(Some("always"), false, &[("NO_COLOR", "1")]));
-        assert!(!color(Some("never"), true, &[("CLICOLOR_FORCE", "1")]));
-    }
 
     #[test]
     fn a_table_aligns_numbers_right_and_cuts_the_widest_text_only() {

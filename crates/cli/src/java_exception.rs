@@ -5,23 +5,23 @@ use crate::client::ClientError;
 use crate::client::admin::Results;
 use crate::client::conn::AuthenticationError;
 use crate::common::topic_partition::TopicPartition;
-use crate::connect::{self, ConnectError};
+use crate::connect_error::{ConnectError, NO_ADMIN_CLIENT, is_unresolvable};
 use crate::exit::one_line;
 
 /// A failed call.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
-pub(crate) struct KafkaFailure {
+pub struct KafkaFailure {
     /// The message of the exception that Kafka's tool would have caught.
-    pub(crate) kafka: String,
+    pub kafka: String,
     #[source]
-    pub(crate) error: ClientError,
+    pub error: ClientError,
 }
 
 /// Returns the message of the exception that Kafka's tool would have caught.
-pub(crate) fn message(error: &anyhow::Error) -> String {
-    if connect::is_unresolvable(error) {
-        return connect::NO_ADMIN_CLIENT.to_owned();
+pub fn message(error: &anyhow::Error) -> String {
+    if is_unresolvable(error) {
+        return NO_ADMIN_CLIENT.to_owned();
     }
     if let Some(failure) = error.downcast_ref::<KafkaFailure>() {
         return failure.kafka.clone();
@@ -33,7 +33,7 @@ pub(crate) fn message(error: &anyhow::Error) -> String {
 }
 
 /// Returns the text of a Java exception, which is its class and its message.
-pub(crate) fn exception(error: &ClientError) -> String {
+pub fn exception(error: &ClientError) -> String {
     if let Some(refusal) = error.authentication() {
         return format!("org.apache.kafka.common.errors.{}: {}", refusal.exception(), bare_message(error));
     }
@@ -45,17 +45,17 @@ pub(crate) fn exception(error: &ClientError) -> String {
 
 /// Returns the failure of a call for which Kafka's tool waits, and whose exception it wraps once
 /// more.
-pub(crate) fn thrown(error: ClientError) -> anyhow::Error {
+pub fn thrown(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: format!("java.util.concurrent.ExecutionException: {}", exception(&error)), error }.into()
 }
 
 /// Returns the failure of a call for which Kafka's tool waits.
-pub(crate) fn awaited(error: ClientError) -> anyhow::Error {
+pub fn awaited(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: exception(&error), error }.into()
 }
 
 /// Returns a failure from which Kafka's tool extracts the cause.
-pub(crate) fn unwrapped(error: ClientError) -> anyhow::Error {
+pub fn unwrapped(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: bare_message(&error), error }.into()
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn bare_message(error: &ClientError) -> String {
 
 /// Returns an error if some offsets of a group were not set. As in Kafka's client, its message
 /// names all such partitions.
-pub(crate) fn check_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()> {
+pub fn check_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()> {
     let failed: Vec<(String, ClientError)> =
         outcomes.into_iter().filter_map(|(partition, outcome)| Some((partition.to_string(), outcome.err()?))).collect();
     let names: Vec<&str> = failed.iter().map(|(partition, _)| partition.as_str()).collect();

@@ -6,7 +6,7 @@
 use crate::output::wrapped;
 
 /// Returns the text in lines of at most `width` columns. Only a longer word exceeds that.
-pub(crate) fn fitted(text: &str, width: usize) -> String {
+pub fn fitted(text: &str, width: usize) -> String {
     let mut lines = Vec::new();
     for line in text.replace("\\\n", "").lines() {
         if line.starts_with("  ") {

@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::exit::Exit;
 
 /// The exit code after SIGHUP, which a tool gets when its terminal is closed.
-pub(crate) const HUNG_UP: Exit = Exit(129);
+pub const HUNG_UP: Exit = Exit(129);
 
 /// Whether `nohup` started this process. It is read once, because a process that listens for a
 /// signal no longer ignores it.
@@ -19,7 +19,7 @@ static IGNORES_HANGUP: LazyLock<bool> = LazyLock::new(|| {
 });
 
 /// Listens for Ctrl-C and similar signals. Before it is created, they end the process as usual.
-pub(crate) struct Signals {
+pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
     /// `None` if the tool must continue after its terminal is closed.
@@ -27,7 +27,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    pub(crate) fn listen() -> io::Result<Signals> {
+    pub fn listen() -> io::Result<Signals> {
         Ok(Signals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
@@ -36,7 +36,7 @@ impl Signals {
     }
 
     /// Waits for the next signal. Returns its exit code, which is 128 plus the signal's number.
-    pub(crate) async fn next(&mut self) -> Exit {
+    pub async fn next(&mut self) -> Exit {
         let hangup = async { self.hangup.as_mut()?.recv().await };
         tokio::select! {
             _ = self.interrupt.recv() => Exit::INTERRUPTED,

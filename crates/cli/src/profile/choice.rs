@@ -13,9 +13,9 @@ use std::sync::{Arc, OnceLock};
 
 use super::addresses::{self, Addresses};
 use super::clusters::{COMMON_IDS, Clusters, Seen};
-use super::consent::Consent;
 use super::store::{Entry, Profiles};
 use crate::client::{ChangeGuard, Profile, ProfileChooser};
+use crate::consent::Consent;
 use crate::protocol::api_key::ApiKey;
 use crate::session::Session;
 

@@ -1,10 +1,10 @@
 //! Recognizes secrets in `NAME=VALUE` texts by their names, and keeps them out of messages.
 
 /// The text in place of a secret.
-pub(crate) const HIDDEN: &str = "[hidden]";
+pub const HIDDEN: &str = "[hidden]";
 
 /// Returns whether the value of this setting must not be shown. A misspelt password counts too.
-pub(crate) fn is_secret(name: &str) -> bool {
+pub fn is_secret(name: &str) -> bool {
     const PARTS: [&str; 10] =
         ["passw", "pasw", "passphrase", "secret", "jaas", "keystore.key", "key.pem", "oauthbearer.config", "token", "hmac"];
     const HARMLESS_ENDS: [&str; 4] = [".url", "file", ".ms", "tokenauth"];
@@ -13,7 +13,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 }
 
 /// Returns the name of each secret in the text, and all that follows its `=`.
-pub(crate) fn secrets(text: &str) -> impl Iterator<Item = (&str, &str)> {
+pub fn secrets(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.match_indices('=').filter_map(|(at, _)| {
         let name = text[..at].trim_end().rsplit(['=', ',', '[', ' ']).next()?;
         Some((name, &text[at + 1..])).filter(|(name, rest)| is_secret(name) && !rest.is_empty())
@@ -22,7 +22,7 @@ pub(crate) fn secrets(text: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// Returns the text without the value of the first secret in it, and without everything after that
 /// value.
-pub(crate) fn hide(text: &str) -> String {
+pub fn hide(text: &str) -> String {
     match secrets(text).next() {
         Some((_, rest)) => format!("{}{HIDDEN}{}", &text[..text.len() - rest.len()], if text.ends_with(']') { "]" } else { "" }),
         None => text.to_owned(),
@@ -30,11 +30,11 @@ pub(crate) fn hide(text: &str) -> String {
 }
 
 /// The flags whose values may contain secrets.
-pub(crate) const FLAGS: [&str; 7] =
+pub const FLAGS: [&str; 7] =
     ["command-property", "producer-property", "consumer-property", "producer-props", "add-config", "add-scram", "hmac"];
 
 /// Returns a warning if the value of one of [`FLAGS`] contains a secret.
-pub(crate) fn warning(flag: &str, value: &str) -> Option<String> {
+pub fn warning(flag: &str, value: &str) -> Option<String> {
     // A JAAS text is harmless if it only refers to its password.
     let is_spelt_out = |(name, rest): (&str, &str)| !name.contains("jaas") && !rest.trim_start_matches(['"', '\'']).starts_with("${");
     let way_out = match flag {

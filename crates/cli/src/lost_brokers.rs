@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use super::output::printable;
 use super::session::Session;
+use super::terminal::printable;
 use crate::client::Cluster;
 use crate::client::lost_brokers::LostBrokers;
 
@@ -17,19 +17,19 @@ use crate::client::lost_brokers::LostBrokers;
 const GRACE: Duration = Duration::from_secs(1);
 
 /// The notices of one client, for a tool that prints them itself.
-pub(crate) struct Notices {
+pub struct Notices {
     lost: watch::Receiver<LostBrokers>,
     told: LostBrokers,
     waiting: VecDeque<String>,
 }
 
 impl Notices {
-    pub(crate) fn of(cluster: &Cluster) -> Notices {
+    pub fn of(cluster: &Cluster) -> Notices {
         Notices { lost: cluster.lost_brokers(), told: LostBrokers::new(), waiting: VecDeque::new() }
     }
 
     /// Waits for the next notice. The future can be dropped without losing a notice.
-    pub(crate) async fn next(&mut self) -> String {
+    pub async fn next(&mut self) -> String {
         loop {
             if let Some(notice) = self.waiting.pop_front() {
                 return notice;
@@ -50,7 +50,7 @@ impl Notices {
 
 /// Prints notices until it is dropped.
 #[must_use = "the notices end when this is dropped"]
-pub(crate) struct Printing(Option<AbortHandle>);
+pub struct Printing(Option<AbortHandle>);
 
 impl Drop for Printing {
     fn drop(&mut self) {
@@ -63,7 +63,7 @@ impl Drop for Printing {
 impl Session {
     /// Prints notices about lost brokers as long as the returned guard lives, unless `--quiet` was
     /// given.
-    pub(crate) fn tell_of_lost_brokers(&self, cluster: &Cluster) -> Printing {
+    pub fn tell_of_lost_brokers(&self, cluster: &Cluster) -> Printing {
         if self.quiet() {
             return Printing(None);
         }

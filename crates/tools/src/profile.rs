@@ -1,18 +1,5 @@
 //! `ottla profile` stores clusters under names. Users need not type addresses and properties, and
 //! are less likely to mistake production for a test cluster.
-//!
-//! Every tool that connects uses the profile that `--profile` or `KAFKA_PROFILE` names, or
-//! otherwise the one that `ottla profile use` has selected ([`choice`]). Flags and files take
-//! precedence over the profile's properties.
-//!
-//! Invariant: changes that a profile forbids are refused at the place where requests are sent
-//! ([`ChangeGuard`](crate::client::ChangeGuard)), whichever tool sends them.
-
-mod addresses;
-mod choice;
-mod clusters;
-mod consent;
-mod store;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -20,11 +7,8 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::{Arg, Command};
+use ottla_cli::profile::{Entry, Profiles, active};
 use serde_json::json;
-
-pub(crate) use choice::Choice;
-pub(crate) use consent::{Consent, is_yes};
-use store::{Entry, Profiles};
 
 use super::args::{self, Options, file, flag, value};
 use super::connect;
@@ -32,16 +16,10 @@ use super::exit::{Exit, Failure, Usage};
 use super::output::{self, Format, Table, TableCell, Tone, text};
 use super::secret_text::{HIDDEN, is_secret};
 use super::session::{Session, runtime};
-use crate::client::{Admin, ClientConfig, ClientKind, ProfileChooser};
+use crate::client::{Admin, ClientConfig, ClientKind};
 
 /// How long `create` and `use` wait for the cluster of a profile with a guard.
 const MEET_WITHIN: Duration = Duration::from_secs(2);
-
-/// Returns what chooses the profile for the clients of this call. `asked` is the value of
-/// `--profile`.
-pub(crate) fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
-    Ok(Choice::read(session, asked)?.into_chooser())
-}
 
 /// Connects to the cluster of a profile that has a guard, so that the guard learns the cluster's
 /// id.
@@ -72,11 +50,6 @@ fn warn_of_variables(session: &mut Session, profiles: &Profiles) {
     if let Some(warning) = overriding {
         session.warn(warning);
     }
-}
-
-/// Returns the names of all profiles, or none if the file cannot be read.
-pub(crate) fn names(session: &Session) -> Vec<String> {
-    Profiles::load(session).unwrap_or_default().profiles.into_keys().collect()
 }
 
 pub(super) fn command() -> Command {
@@ -110,7 +83,7 @@ pub(super) fn command() -> Command {
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     let words = args::utf8(words.iter().cloned())?;
     session.hide_secrets_of(&words);
-    let options = Options::parse(command(), &words, false)?;
+    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
     session.choose(&options);
     if options.has("help") {
         return super::help(session, command(), true, true);
@@ -310,9 +283,11 @@ mod tests {
     #[test]
     fn every_client_of_a_tool_begins_with_the_profile() {
         let mut found = Vec::new();
-        without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
-        // `profile/mod.rs` builds a configuration only to check a new profile.
-        found.retain(|path| !path.ends_with("profile/mod.rs"));
+        for folder in ["src", "../cli/src"] {
+            without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);
+        }
+        // This file builds a configuration only to check a new profile.
+        found.retain(|path| !path.ends_with("src/profile.rs"));
         assert!(found.is_empty(), "use connect::client_builder, or add .profile_from(connect::profile(session)?): {found:?}");
     }
 }

@@ -5,14 +5,14 @@ use std::io::{self, BufRead, Write};
 use anyhow::Context;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use super::connect::ConnectError;
+use super::connect_error::ConnectError;
 use super::exit::Failure;
 use super::session::Session;
 use crate::common::text;
 
 /// Returns the password in a file. The file must have a single line, and a line end after it is
 /// ignored.
-pub(crate) fn from_file(path: &str) -> anyhow::Result<String> {
+pub fn from_file(path: &str) -> anyhow::Result<String> {
     let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
     let content = text::decode(&bytes);
     let mut lines = text::lines(&content).filter(|line| !line.is_empty());
@@ -26,7 +26,7 @@ pub(crate) fn from_file(path: &str) -> anyhow::Result<String> {
 }
 
 /// Asks twice for a new password on the terminal. Returns `None` if the user presses Ctrl-C.
-pub(crate) fn ask(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
+pub fn ask(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
     if !(session.terminals.stdin && session.terminals.stderr) {
         let failure = Failure::new("there is no password, and no terminal to ask for one");
         return Err(failure.advise("give --password-file FILE, which may be /dev/stdin").into());

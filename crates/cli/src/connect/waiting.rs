@@ -13,13 +13,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::client::admin::Admin;
-use crate::client::conn::{ConnectError, ConnectFailures, RequestError};
+use crate::client::conn::{ConnectError, RequestError};
 use crate::client::consumer::{Consumer, ConsumerError};
 use crate::client::producer::Producer;
 use crate::client::share_consumer::{ShareConsumer, ShareConsumerError};
 use crate::client::{ClientConfig, ClientError, ClientKind};
-use crate::output::printable;
+use crate::connect_error::has_no_address;
 use crate::session::{NOTICE_AFTER, Session};
+use crate::terminal::printable;
 
 /// The pause after the first attempt. It doubles until it reaches [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -31,7 +32,7 @@ const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A client of the library.
-pub(crate) trait Client: Sized {
+pub trait Client: Sized {
     type Error: From<ClientError>;
 
     /// Makes one attempt.
@@ -90,18 +91,18 @@ impl Client for ShareConsumer {
 }
 
 /// Returns how long one call of this client may take.
-pub(crate) fn call_limit(config: &ClientConfig) -> Duration {
+pub fn call_limit(config: &ClientConfig) -> Duration {
     config.millis(if config.kind() == ClientKind::Producer { "max.block.ms" } else { "default.api.timeout.ms" })
 }
 
 /// Connects a client. Waits for the cluster as long as one call may take.
-pub(crate) async fn reach<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
+pub async fn reach<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
     reach_within(session, config, Some(call_limit(config))).await
 }
 
 /// Connects a client. Waits for the cluster as long as `--timeout` says, or else for `limit`, or
 /// else without end. Returns the error of the last attempt.
-pub(crate) async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
     let config = &limited(session, config);
     // The upper bound keeps the deadline within the range of the clock.
     let limit = session.wait_limit().or(limit).map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
@@ -139,7 +140,7 @@ pub(crate) async fn reach_within<C: Client>(session: &Session, config: &ClientCo
 /// Does the same as [`reach_within`], for a tool that begins its work without a broker in Kafka. In
 /// the compatible mode this returns a client that connects later, so that single records fail and
 /// not the whole call.
-pub(crate) async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+pub async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
     if !session.compat() {
         return reach_within(session, config, limit).await;
     }
@@ -173,11 +174,6 @@ fn may_pass(session: &Session, error: &ClientError) -> bool {
         ClientError::Request(RequestError::TimedOut { .. }) | ClientError::TimedOut { .. } => true,
         _ => false,
     }
-}
-
-/// Returns whether none of the names could be resolved.
-pub(super) fn has_no_address(failures: &ConnectFailures) -> bool {
-    failures.failures.iter().all(|failure| matches!(failure.error, ConnectError::Resolve(_)))
 }
 
 /// Returns whether something has answered, but cannot be talked to. A port that only closes

@@ -1,0 +1,141 @@
+//! Why a client could not be configured or could not connect, in Kafka's words and with advice.
+
+use std::io;
+
+use crate::client::conn::{self, ConnectFailures, RequestError};
+use crate::client::consumer::ConsumerError;
+use crate::client::{ClientError, ConfigError};
+use crate::common::properties;
+use crate::exit::Failure;
+use crate::protocol::api_key::ApiKey;
+use crate::protocol::error_code::ErrorCode;
+
+/// Why no configuration could be built.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error("cannot read {path}: {source}")]
+    File { path: String, source: io::Error },
+    #[error("{path}: {source}")]
+    Malformed { path: String, source: properties::ParsePropertiesError },
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+}
+
+impl ConnectError {
+    /// Returns the text of Apache Kafka's exception, which its tools print.
+    pub fn kafka_message(&self) -> String {
+        match self {
+            ConnectError::File { path, source } => match source.kind() {
+                io::ErrorKind::NotFound => path.clone(),
+                io::ErrorKind::IsADirectory => "Is a directory".to_owned(),
+                io::ErrorKind::PermissionDenied => path.clone(),
+                _ => source.to_string(),
+            },
+            ConnectError::Malformed { .. } => "Malformed \\uxxxx encoding.".to_owned(),
+            ConnectError::Config(error) if error.key() == "bootstrap.servers" => NO_ADMIN_CLIENT.to_owned(),
+            ConnectError::Config(ConfigError::Rule { key, .. }) if key == "security.protocol" => NO_ADMIN_CLIENT.to_owned(),
+            ConnectError::Config(error) => error.to_string(),
+        }
+    }
+
+    /// Returns the Java class of an I/O error.
+    pub fn kafka_exception(&self) -> Option<&'static str> {
+        match self {
+            ConnectError::File { source, .. } => Some(match source.kind() {
+                io::ErrorKind::NotFound => "java.nio.file.NoSuchFileException",
+                io::ErrorKind::PermissionDenied => "java.nio.file.AccessDeniedException",
+                _ => "java.io.IOException",
+            }),
+            _ => None,
+        }
+    }
+
+    /// Returns the error with advice for the user.
+    pub fn explained(&self) -> Failure {
+        let failure = Failure::new(self.to_string());
+        match self {
+            ConnectError::Config(ConfigError::Missing { key }) if key == "bootstrap.servers" => Failure::new("no broker to connect to")
+                .advise("give --bootstrap-server, KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file"),
+            ConnectError::Config(error) if error.key() == "bootstrap.servers" => {
+                failure.advise("addresses are HOST:PORT, as in localhost:9092, with commas between them")
+            }
+            ConnectError::Config(ConfigError::Invalid { key, value, .. }) if properties::is_quoted(value) => {
+                failure.advise(format!("write {key} without the quotes"))
+            }
+            _ => failure,
+        }
+    }
+}
+
+/// What Kafka's tools print if none of the addresses can be resolved.
+pub const NO_ADMIN_CLIENT: &str = "Failed to create new KafkaAdminClient";
+
+/// Returns a [`ConnectError`] in the words of Kafka's exception.
+pub fn in_kafkas_words(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref::<ConnectError>() {
+        Some(connect) => Failure::new(connect.kafka_message()).into(),
+        None => error,
+    }
+}
+
+/// Returns whether no address could be resolved. In this case Kafka's tools cannot even create a
+/// client.
+pub fn is_unresolvable(error: &anyhow::Error) -> bool {
+    match error.downcast_ref::<ClientError>() {
+        Some(ClientError::Connect(failures)) => has_no_address(failures),
+        _ => false,
+    }
+}
+
+/// Returns advice for a client that connected to a controller instead of a broker, or to a broker
+/// instead of a controller.
+fn wrong_listener(error: &ClientError) -> Option<&'static str> {
+    match error {
+        ClientError::Api(error) if error.code == ErrorCode::MismatchedEndpointType => {
+            Some("a broker listens there: use --bootstrap-server for it")
+        }
+        ClientError::Request(RequestError::UnsupportedVersion { api: ApiKey::Metadata, .. }) => {
+            Some("does a controller listen there? Brokers have another port, often 9092")
+        }
+        _ => None,
+    }
+}
+
+/// Unwraps a client's error, so that [`advice`] and other functions recognize it.
+pub fn unwrapped(error: ConsumerError) -> anyhow::Error {
+    match error {
+        ConsumerError::Client(error) => error.into(),
+        other => other.into(),
+    }
+}
+
+/// Returns advice for a connection that failed, if there is any.
+pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
+    if let Some(advice) = error.chain().find_map(|cause| wrong_listener(cause.downcast_ref()?)) {
+        return Some(advice);
+    }
+    let failures = error.chain().find_map(|cause| match cause.downcast_ref::<ClientError>() {
+        Some(ClientError::Connect(failures)) => Some(failures),
+        _ => None,
+    })?;
+    match failures.authentication() {
+        Some(conn::AuthenticationError::Login(_)) => return Some("are the credentials right? The broker's log has the reason"),
+        Some(conn::AuthenticationError::Mechanism(_)) => return Some("set sasl.mechanism in the --command-config file"),
+        _ => {}
+    }
+    let all = |matches: fn(&conn::ConnectError) -> bool| failures.failures.iter().all(|failure| matches(&failure.error));
+    if all(|error| matches!(error, conn::ConnectError::Io(_))) {
+        Some("is a broker running there?")
+    } else if all(|error| matches!(error, conn::ConnectError::TimedOut(_))) {
+        Some("is the address right, and does a firewall let it through?")
+    } else if all(|error| matches!(error, conn::ConnectError::Resolve(_))) {
+        Some("is the name right?")
+    } else {
+        None
+    }
+}
+
+/// Returns whether none of the names could be resolved.
+pub(crate) fn has_no_address(failures: &ConnectFailures) -> bool {
+    failures.failures.iter().all(|failure| matches!(failure.error, conn::ConnectError::Resolve(_)))
+}

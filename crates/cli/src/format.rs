@@ -1,0 +1,64 @@
+//! Chooses the form of a result, and whether it has colours.
+
+use std::collections::BTreeMap;
+
+/// The form of a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Kafka's own text.
+    Plain,
+    Table,
+    Json,
+}
+
+impl Format {
+    /// Returns the format that `--output` or `KAFKA_OUTPUT` names. The default on a terminal is a
+    /// table.
+    pub(crate) fn choose(asked: Option<&str>, terminal: bool) -> Format {
+        match asked {
+            Some("json") => Format::Json,
+            Some("table") => Format::Table,
+            Some(_) => Format::Plain,
+            None if terminal => Format::Table,
+            None => Format::Plain,
+        }
+    }
+}
+
+/// Returns whether to print colours. `--color` takes precedence over everything; then follow
+/// NO_COLOR (if not empty), CLICOLOR_FORCE, CLICOLOR=0, TERM=dumb, and whether standard output is a
+/// terminal.
+pub(crate) fn wants_color(asked: Option<&str>, terminal: bool, environment: &BTreeMap<String, String>) -> bool {
+    let variable = |name: &str| environment.get(name).map(String::as_str).filter(|value| !value.is_empty());
+    match asked {
+        Some("always") => true,
+        Some("never") => false,
+        _ if variable("NO_COLOR").is_some() => false,
+        _ if variable("CLICOLOR_FORCE").is_some_and(|value| value != "0") => true,
+        _ if variable("CLICOLOR") == Some("0") || variable("TERM") == Some("dumb") => false,
+        _ => terminal,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn environment(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+        pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    #[test]
+    fn the_order_of_what_decides_on_colour() {
+        let color = |asked, terminal, pairs: &[(&str, &str)]| wants_color(asked, terminal, &environment(pairs));
+        assert!(color(None, true, &[]));
+        assert!(!color(None, false, &[]));
+        assert!(!color(None, true, &[("NO_COLOR", "1"), ("CLICOLOR_FORCE", "1")]));
+        assert!(color(None, true, &[("NO_COLOR", "")]));
+        assert!(color(None, false, &[("CLICOLOR_FORCE", "1"), ("CLICOLOR", "0")]));
+        assert!(!color(None, true, &[("CLICOLOR", "0")]));
+        assert!(!color(None, true, &[("TERM", "dumb")]));
+        assert!(color(Some("always"), false, &[("NO_COLOR", "1")]));
+        assert!(!color(Some("never"), true, &[("CLICOLOR_FORCE", "1")]));
+    }
+}

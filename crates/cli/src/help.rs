@@ -1,0 +1,73 @@
+//! Answers `--help` and `--version`.
+
+use std::ffi::OsString;
+use std::io::Write;
+
+use clap::{Arg, Command, ValueHint};
+
+use crate::exit::{Exit, Usage};
+use crate::session::Session;
+use crate::{args, examples, terminal};
+
+/// The release of Apache Kafka whose flags and texts these tools copy.
+pub const KAFKA_VERSION: &str = "4.3.0";
+
+/// Prints the help on standard output. In the compatible mode, tools with jopt-simple print it on
+/// standard error and fail. Tools with argparse4j print it on standard output, and `is_success`
+/// says whether they succeed.
+pub fn help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
+    let program = session.program().to_owned();
+    // Clap would wrap the examples as prose, so they are printed separately.
+    let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
+    let examples = command.get_after_help().map(|text| format!("\n{}\n", examples::fitted(&text.to_string(), width))).unwrap_or_default();
+    let mut command = command.after_help(None::<&'static str>);
+    let text = command.clone().bin_name(program).render_help();
+    if session.compat() && !by_argparse {
+        if let Some(about) = command.get_about() {
+            writeln!(session.err, "{about}")?;
+        }
+        write!(session.err, "{}{examples}", command.render_help())?;
+        return Ok(Exit::FAILURE);
+    }
+    if session.color() {
+        write!(session.out, "{}{examples}", terminal::own(&text.ansi().to_string()))?;
+    } else {
+        write!(session.out, "{text}{examples}")?;
+    }
+    Ok(if session.compat() && !is_success { Exit::FAILURE } else { Exit::SUCCESS })
+}
+
+/// Prints the version of Kafka, and outside the compatible mode also ours.
+pub fn version(session: &mut Session) -> anyhow::Result<Exit> {
+    if session.compat() {
+        writeln!(session.out, "{KAFKA_VERSION}")?;
+    } else {
+        writeln!(session.out, "{KAFKA_VERSION} (ottla {})", env!("CARGO_PKG_VERSION"))?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the operands of a command whose only option is `--help`, and checks their number.
+/// Returns `None` after it has printed the help.
+pub fn operands<'a>(session: &mut Session, command: Command, words: &'a [OsString]) -> anyhow::Result<Option<&'a [OsString]>> {
+    if words.iter().any(|word| ["-h", "--help", "-help"].iter().any(|help| word == help)) {
+        help(session, command, true, true)?;
+        return Ok(None);
+    }
+    let wanted: Vec<&Arg> = command.get_positionals().collect();
+    if let Some(option) = words.iter().map(|word| word.to_string_lossy()).find(|word| word.starts_with('-')) {
+        let is_for_directory = wanted.iter().any(|arg| arg.get_value_hint() == ValueHint::DirPath);
+        let hint = if is_for_directory { format!("; a directory of that name is './{option}'") } else { String::new() };
+        return Err(Usage(format!("unknown option '{option}'{hint}")).into());
+    }
+    if let Some(missing) = wanted.get(words.len()) {
+        let name = missing.get_value_names().and_then(|names| names.first()).map(ToString::to_string).unwrap_or_default();
+        let choices: Vec<String> = missing.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
+        let choices = if choices.is_empty() { String::new() } else { format!(", one of {}", choices.join(", ")) };
+        return Err(Usage(format!("{name} is missing{choices}")).into());
+    }
+    match words.get(wanted.len()) {
+        Some(extra) => Err(Usage(format!("unexpected argument '{}'", extra.to_string_lossy())).into()),
+        None => Ok(Some(words)),
+    }
+}

@@ -1,0 +1,39 @@
+//! What the commands of `ottla` share. This crate has no API: any release may change all of it.
+//!
+//! A command defines and parses its flags with [`args`], runs in a [`session`], reaches a cluster
+//! with [`connect`], prints its result with [`output`], and ends with an [`exit`] code. Only
+//! [`exit::Exit`] and [`help::KAFKA_VERSION`] are promised, because `ottla::tools` exports them.
+//!
+//! Invariant: this crate knows no single command, and reaches a cluster only as a client. Each
+//! group of modules below uses only itself and the groups after it.
+
+// What a command does in its session.
+pub mod connect;
+pub mod examples;
+pub mod help;
+pub mod java_exception;
+pub mod lost_brokers;
+pub mod outcome;
+pub mod output;
+pub mod profile;
+pub mod secret;
+pub mod signals;
+
+// One call of one command.
+pub mod args;
+pub mod session;
+
+// What works without a session.
+mod client_properties;
+mod connect_error;
+mod consent;
+mod denied;
+pub mod exit;
+mod format;
+pub mod json_fields;
+pub mod secret_text;
+pub mod terminal;
+
+use ottla_client as client;
+use ottla_wire::common::suggest;
+use ottla_wire::{common, protocol};

@@ -1,0 +1,30 @@
+//! Profiles, which are clusters that the user has stored under names with `ottla profile`.
+//!
+//! Every tool that connects uses the profile that `--profile` or `KAFKA_PROFILE` names, or
+//! otherwise the one that `ottla profile use` has selected (`choice`). Flags and files take
+//! precedence over the profile's properties.
+//!
+//! Invariant: changes that a profile forbids are refused at the place where requests are sent
+//! ([`ChangeGuard`](crate::client::ChangeGuard)), whichever tool sends them.
+
+mod addresses;
+mod choice;
+mod clusters;
+mod store;
+
+use crate::client::ProfileChooser;
+use crate::session::Session;
+
+pub(crate) use choice::Choice;
+pub use store::{Entry, Profiles};
+
+/// Returns what chooses the profile for the clients of this call. `asked` is the value of
+/// `--profile`.
+pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
+    Ok(Choice::read(session, asked)?.into_chooser())
+}
+
+/// Returns the names of all profiles, or none if the file cannot be read.
+pub fn names(session: &Session) -> Vec<String> {
+    Profiles::load(session).unwrap_or_default().profiles.into_keys().collect()
+}

@@ -1,0 +1,95 @@
+//! What each of Kafka's tools defines, and the steps from its arguments to its work.
+
+use std::ffi::OsString;
+use std::io::Write;
+
+use clap::Command;
+
+use crate::args::{self, Options};
+use crate::exit::{Exit, Usage};
+use crate::session::Session;
+use crate::{KAFKA_COMMIT, KAFKA_VERSION, help, other_tools, version};
+
+/// The parser that Kafka's own tool uses, which decides how help and errors appear.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Parser {
+    /// Help is printed on standard error and counts as a failure.
+    Jopt,
+    /// Works like `Jopt`, but a call without arguments prints which arguments are missing, and no
+    /// help.
+    JoptWithRequired,
+    /// Help is printed on standard output and counts as a success. There is no `--version`, and
+    /// users may shorten the names of flags.
+    Argparse4j,
+    /// Works like `Argparse4j`, but help counts as a failure, because the tool parses with
+    /// `parseArgsOrFail`.
+    Argparse4jOrFail,
+}
+
+pub(crate) struct Tool {
+    /// Kafka's name for the tool, such as `kafka-topics`.
+    pub(crate) name: &'static str,
+    pub(crate) parser: Parser,
+    /// Defines the arguments. Help, completions and man pages are generated from this definition
+    /// too.
+    pub(crate) command: fn() -> Command,
+    /// Runs the tool. If it returns an error, that is printed on one line.
+    pub(crate) run: fn(&mut Session, &Options) -> anyhow::Result<Exit>,
+}
+
+impl Tool {
+    /// Returns the word after `ottla` that selects this tool.
+    pub(crate) fn noun(&self) -> &'static str {
+        self.name.trim_start_matches("kafka-")
+    }
+}
+
+/// Parses the words after the name of a tool, answers `--help` and `--version`, and otherwise runs
+/// the tool.
+pub(crate) fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
+    let command = (tool.command)();
+    let words = args::utf8(words)?;
+    session.hide_secrets_of(&words);
+    let takes_words = command.get_positionals().next().is_some();
+    let by_argparse = !matches!(tool.parser, Parser::Jopt | Parser::JoptWithRequired);
+    let parsed = Options::parse_among(other_tools, command.clone(), &words, session.compat() && !by_argparse);
+    // This tool of Kafka's catches the exceptions of its parser.
+    let is_caught = session.compat() && tool.name == "kafka-get-offsets";
+    let parsed = parsed.map_err(|usage| if is_caught { Usage(format!("Error occurred: {usage}")) } else { usage });
+    let options = parsed?.worded_by_kafka(session.compat());
+    session.choose(&options);
+    let asks_nothing = words.is_empty() && !(by_argparse && takes_words) && tool.parser != Parser::JoptWithRequired;
+    if options.has("help") || (session.compat() && asks_nothing) {
+        let is_success = (takes_words || words.is_empty()) && tool.parser != Parser::Argparse4jOrFail;
+        return help(session, command, by_argparse, is_success);
+    }
+    if options.has("version") {
+        // Of Kafka's tools that use argparse4j, only one has `--version`, with the short form `-v`.
+        // Tools that accept arguments without names count them before they look for `--version`, so
+        // they refuse it too.
+        let has_version = command.get_arguments().any(|arg| arg.get_id() == "version" && arg.get_all_aliases().is_some());
+        return if has_version && session.compat() {
+            writeln!(session.out, "{KAFKA_VERSION} (Commit:{KAFKA_COMMIT})")?;
+            Ok(Exit::SUCCESS)
+        } else if session.compat() && (by_argparse || takes_words) {
+            Err(Usage::new("unrecognized arguments: '--version'").into())
+        } else {
+            version(session)
+        };
+    }
+    if by_argparse && !takes_words && !options.stray().is_empty() {
+        return Err(Usage(format!("unrecognized arguments: '{}'", options.stray().join(" "))).into());
+    }
+    if !takes_words && !session.compat() {
+        options.refuse_cut_values()?;
+    }
+    for word in options.stray().iter().filter(|_| !takes_words) {
+        session.warn(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
+    }
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+    session.warn_of_secrets(&options);
+    session.limit_waits(options.wait_limit()?);
+    (tool.run)(session, &options)
+}
