@@ -31,6 +31,7 @@ mod denied;
 pub mod exit;
 mod format;
 pub mod json_fields;
+mod progress;
 pub mod secret_text;
 pub mod terminal;
 

@@ -168,7 +168,11 @@ impl Table {
     }
 
     pub fn row(&mut self, cells: impl Into<Vec<TableCell>>) {
-        let mut cells = cells.into();
+        self.push(cells.into());
+    }
+
+    /// This is apart from [`Table::row`], which is compiled for each number of columns.
+    fn push(&mut self, mut cells: Vec<TableCell>) {
         debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
         for cell in &mut cells {
             if cell.text.contains(inert::is_obeyed) {

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{self, BufRead, BufWriter, IsTerminal, Write};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,12 +19,11 @@ use super::connect_error::{self, ConnectError};
 use super::consent::{Consent, is_yes};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::format::{Format, wants_color};
+use super::progress::{self, Accompanied, Boxed};
 use super::terminal::{Guarded, printable};
 use super::{denied, secret_text};
 use crate::common::{inert, loggers};
 
-/// A spinner appears only after this time, because it would only flicker during shorter work.
-const PROGRESS_AFTER: Duration = Duration::from_millis(400);
 /// The time after which the user gets a notice if a cluster does not answer, or a topic does not
 /// exist.
 pub const NOTICE_AFTER: Duration = Duration::from_secs(4);
@@ -317,13 +315,17 @@ impl Session {
 
     /// Awaits `work`. Shows a spinner on a terminal, and after some seconds prints `notice` on
     /// standard error.
-    pub async fn patiently<F: Future>(&mut self, message: &str, notice: &str, work: F) -> F::Output {
-        let mut work = std::pin::pin!(work);
-        if let Ok(result) = tokio::time::timeout(NOTICE_AFTER, self.with_progress(message, &mut work)).await {
-            return result;
-        }
-        self.warn(notice);
-        work.await
+    pub fn patiently<'a, T>(&'a mut self, message: &str, notice: &'a str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
+        Accompanied::new(Box::pin(work), self.spinner_then_notice(message, notice))
+    }
+
+    fn spinner_then_notice<'a>(&'a mut self, message: &str, notice: &'a str) -> Boxed<'a, ()> {
+        let spinner = self.spinner(message);
+        Box::pin(async move {
+            // The spinner never ends by itself.
+            let _ = tokio::time::timeout(NOTICE_AFTER, spinner).await;
+            self.warn(notice);
+        })
     }
 
     /// Prints a notice about something deprecated. It goes to standard output only in the
@@ -339,19 +341,13 @@ impl Session {
 
     /// Awaits `work`. If it takes long, shows a spinner on standard error, provided that a user can
     /// see it.
-    pub async fn with_progress<F: Future>(&self, message: &str, work: F) -> F::Output {
-        if self.quiet || self.compat || !self.terminals.stderr || self.consent.may_ask() {
-            return work.await;
-        }
-        let mut work = std::pin::pin!(work);
-        if let Ok(result) = tokio::time::timeout(PROGRESS_AFTER, &mut work).await {
-            return result;
-        }
-        let spinner = indicatif::ProgressBar::new_spinner().with_message(printable(message));
-        spinner.enable_steady_tick(Duration::from_millis(100));
-        let result = work.await;
-        spinner.finish_and_clear();
-        result
+    pub fn with_progress<'a, T>(&self, message: &str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
+        Accompanied::new(Box::pin(work), self.spinner(message))
+    }
+
+    fn spinner(&self, message: &str) -> Boxed<'static, ()> {
+        let is_hidden = self.quiet || self.compat || !self.terminals.stderr || self.consent.may_ask();
+        progress::spinner((!is_hidden).then(|| printable(message)))
     }
 }
 
@@ -369,7 +365,7 @@ impl Runtime {
     /// Runs a future until it ends.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         let mut output = None;
-        let work: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async { output = Some(future.await) });
+        let work: Boxed<'_, ()> = Box::pin(async { output = Some(future.await) });
         self.0.block_on(work);
         output.expect("the future has ended")
     }

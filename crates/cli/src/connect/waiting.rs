@@ -19,6 +19,7 @@ use crate::client::producer::Producer;
 use crate::client::share_consumer::{ShareConsumer, ShareConsumerError};
 use crate::client::{ClientConfig, ClientError, ClientKind};
 use crate::connect_error::has_no_address;
+use crate::progress::Boxed;
 use crate::session::{NOTICE_AFTER, Session};
 use crate::terminal::printable;
 
@@ -32,11 +33,11 @@ const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A client of the library.
-pub trait Client: Sized {
+pub trait Client: Sized + 'static {
     type Error: From<ClientError>;
 
-    /// Makes one attempt.
-    async fn open(config: &ClientConfig) -> Result<Self, Self::Error>;
+    /// Makes one attempt. The future is boxed, so that its code is compiled here and only once.
+    fn open(config: &ClientConfig) -> Boxed<'_, Result<Self, Self::Error>>;
 
     /// Returns the error of the connection, unless the attempt failed for another reason.
     fn cause(error: &Self::Error) -> Option<&ClientError>;
@@ -45,8 +46,8 @@ pub trait Client: Sized {
 impl Client for Admin {
     type Error = ClientError;
 
-    async fn open(config: &ClientConfig) -> Result<Admin, ClientError> {
-        Admin::connect(config).await
+    fn open(config: &ClientConfig) -> Boxed<'_, Result<Admin, ClientError>> {
+        Box::pin(Admin::connect(config))
     }
 
     fn cause(error: &ClientError) -> Option<&ClientError> {
@@ -57,8 +58,8 @@ impl Client for Admin {
 impl Client for Producer {
     type Error = ClientError;
 
-    async fn open(config: &ClientConfig) -> Result<Producer, ClientError> {
-        Producer::connect(config).await
+    fn open(config: &ClientConfig) -> Boxed<'_, Result<Producer, ClientError>> {
+        Box::pin(Producer::connect(config))
     }
 
     fn cause(error: &ClientError) -> Option<&ClientError> {
@@ -69,8 +70,8 @@ impl Client for Producer {
 impl Client for Consumer {
     type Error = ConsumerError;
 
-    async fn open(config: &ClientConfig) -> Result<Consumer, ConsumerError> {
-        Consumer::new(config).await
+    fn open(config: &ClientConfig) -> Boxed<'_, Result<Consumer, ConsumerError>> {
+        Box::pin(Consumer::new(config))
     }
 
     fn cause(error: &ConsumerError) -> Option<&ClientError> {
@@ -81,8 +82,8 @@ impl Client for Consumer {
 impl Client for ShareConsumer {
     type Error = ShareConsumerError;
 
-    async fn open(config: &ClientConfig) -> Result<ShareConsumer, ShareConsumerError> {
-        ShareConsumer::new(config).await
+    fn open(config: &ClientConfig) -> Boxed<'_, Result<ShareConsumer, ShareConsumerError>> {
+        Box::pin(ShareConsumer::new(config))
     }
 
     fn cause(error: &ShareConsumerError) -> Option<&ClientError> {

@@ -1,0 +1,96 @@
+//! Shows a spinner while work takes long.
+//!
+//! The futures here are boxed, so that this code is compiled once and not for each call of a tool.
+
+use std::future::{Future, pending};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use indicatif::ProgressBar;
+
+/// A spinner appears only after this time, because it would only flicker during shorter work.
+const PROGRESS_AFTER: Duration = Duration::from_millis(400);
+
+/// A future whose type is erased.
+pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+
+/// A future that runs some work, and a companion beside it. It ends when the work ends, and then
+/// drops the companion.
+#[must_use = "the work runs only when it is awaited"]
+pub struct Accompanied<'a, T> {
+    work: Boxed<'a, T>,
+    companion: Option<Boxed<'a, ()>>,
+}
+
+impl<'a, T> Accompanied<'a, T> {
+    pub(crate) fn new(work: Boxed<'a, T>, companion: Boxed<'a, ()>) -> Accompanied<'a, T> {
+        Accompanied { work, companion: Some(companion) }
+    }
+}
+
+impl<T> Future for Accompanied<'_, T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let polled = self.work.as_mut().poll(context);
+        if polled.is_ready() || self.companion.as_mut().is_some_and(|companion| companion.as_mut().poll(context).is_ready()) {
+            self.companion = None;
+        }
+        polled
+    }
+}
+
+/// Returns a future that never ends. If there is a message, it shows a spinner with it until it is
+/// dropped.
+pub(crate) fn spinner(message: Option<String>) -> Boxed<'static, ()> {
+    Box::pin(async move {
+        let Some(message) = message else { return pending().await };
+        tokio::time::sleep(PROGRESS_AFTER).await;
+        let spinner = Spinner(ProgressBar::new_spinner().with_message(message));
+        spinner.0.enable_steady_tick(Duration::from_millis(100));
+        pending().await
+    })
+}
+
+/// Clears its line when it is dropped.
+struct Spinner(ProgressBar);
+
+impl Drop for Spinner {
+    fn drop(&mut self) {
+        self.0.finish_and_clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+    use std::task::Waker;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn the_work_outlives_its_companion_but_not_the_other_way_round() {
+        let mut context = Context::from_waker(Waker::noop());
+        for companion_ends in [false, true] {
+            let (finish, work) = oneshot::channel();
+            let alive = Rc::new(());
+            let held = Rc::clone(&alive);
+            let companion = async move {
+                let _held = held;
+                if !companion_ends {
+                    pending::<()>().await;
+                }
+            };
+            let mut both = Accompanied::new(Box::pin(work), Box::pin(companion));
+            assert!(Pin::new(&mut both).poll(&mut context).is_pending());
+            assert!(Pin::new(&mut both).poll(&mut context).is_pending());
+            assert_eq!(Rc::strong_count(&alive), if companion_ends { 1 } else { 2 });
+            finish.send(7).unwrap();
+            assert_eq!(Pin::new(&mut both).poll(&mut context), Poll::Ready(Ok(7)));
+            assert_eq!(Rc::strong_count(&alive), 1);
+        }
+    }
+}
