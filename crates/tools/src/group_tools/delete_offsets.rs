@@ -8,6 +8,7 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
+use super::partitions::look_up;
 use super::target::committed;
 use super::{Kind, explain};
 use crate::args::Options;
@@ -19,7 +20,6 @@ use crate::java_exception::{exception, thrown};
 use crate::output::{Cut, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, widest};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
-use crate::topic_partitions::topic_partitions;
 
 /// The result for each partition. Partition -1 stands for a whole topic that does not exist.
 type Outcomes = Results<TopicPartition, ()>;
@@ -34,24 +34,8 @@ pub(crate) async fn of_topics(
     group: &str,
     topics: &[&str],
 ) -> anyhow::Result<Exit> {
-    let mut missing = Outcomes::new();
-    let mut partitions = BTreeSet::new();
-    let mut whole_topics = Vec::new();
-    for topic in topics {
-        if topic.contains(':') {
-            partitions.extend(topic_partitions(options, topic)?);
-        } else {
-            whole_topics.push((*topic).to_owned());
-        }
-    }
-    for (topic, description) in admin.describe_topics(&whole_topics).await {
-        match description {
-            Ok(description) => {
-                partitions.extend(description.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
-            }
-            Err(error) => drop(missing.insert(TopicPartition::new(topic, -1), Err(error))),
-        }
-    }
+    let (partitions, errors) = look_up(options, admin, topics).await?;
+    let missing = errors.into_iter().map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error))).collect();
     of_partitions(session, options, admin, kind, group, partitions, missing).await
 }
 

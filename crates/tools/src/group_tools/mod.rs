@@ -11,6 +11,7 @@ pub(crate) mod lag;
 pub(crate) mod list;
 pub(crate) mod partitions;
 mod plan_file;
+pub(crate) mod reset_flags;
 pub(crate) mod resets;
 pub(crate) mod target;
 

@@ -14,15 +14,15 @@ use crate::session::Session;
 use crate::topic_partitions::topic_partitions;
 use crate::{java_exception, suggest};
 
-/// Returns the partitions of these topics. A topic may be given with its partitions, as in
-/// `topic:0,1,2`.
-pub(crate) async fn named_partitions(
-    session: &Session,
+/// Returns the partitions of these topics, and the errors of the topics that cannot be described. A
+/// topic may be given with its partitions, as in `topic:0,1,2`.
+pub(super) async fn look_up(
     options: &Options,
     admin: &Admin,
     topics: &[&str],
-) -> anyhow::Result<BTreeSet<TopicPartition>> {
+) -> anyhow::Result<(BTreeSet<TopicPartition>, Vec<(String, ClientError)>)> {
     let mut partitions = BTreeSet::new();
+    let mut errors = Vec::new();
     let mut whole_topics = Vec::new();
     for topic in topics {
         if topic.contains(':') {
@@ -36,10 +36,24 @@ pub(crate) async fn named_partitions(
             Ok(description) => {
                 partitions.extend(description.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
             }
-            Err(error) => return Err(no_such_topic(session, admin, &topic, error).await),
+            Err(error) => errors.push((topic, error)),
         }
     }
-    Ok(partitions)
+    Ok((partitions, errors))
+}
+
+/// Does the same as [`look_up`], but fails for the first topic that cannot be described.
+pub(crate) async fn named_partitions(
+    session: &Session,
+    options: &Options,
+    admin: &Admin,
+    topics: &[&str],
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
+    let (partitions, errors) = look_up(options, admin, topics).await?;
+    match errors.into_iter().next() {
+        Some((topic, error)) => Err(no_such_topic(session, admin, &topic, error).await),
+        None => Ok(partitions),
+    }
 }
 
 /// Explains an error about a topic. For a topic that does not exist it suggests the most similar

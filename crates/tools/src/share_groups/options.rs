@@ -7,6 +7,7 @@ use clap::Command;
 use crate::args::{self, Options, connection_args, flag, optional_value, value};
 use crate::exit::Usage;
 use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, need_groups, need_servers, one_action};
+use crate::group_tools::reset_flags;
 use crate::session::Session;
 
 pub(super) fn command() -> Command {
@@ -43,12 +44,9 @@ pub(super) fn command() -> Command {
         .args([
             flag("dry-run", "Only show what would be done"),
             flag("execute", "Do it"),
-            flag("to-earliest", "To the first offset there is"),
-            flag("to-latest", "To the end"),
-            value("to-datetime", "TIME", "To the first record since a moment").long_help(
-                "To the first record since a moment: 2026-01-31T08:30:00.000, UTC unless it ends in an offset such as +02:00. \
-                 Seconds and their fraction may be left out, the time of day too; -2h is two hours ago",
-            ),
+            reset_flags::to_earliest(),
+            reset_flags::to_latest(),
+            reset_flags::to_datetime(),
         ])
         .after_help(
             "Examples:\n  \

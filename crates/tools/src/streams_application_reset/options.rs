@@ -8,6 +8,7 @@ use clap::Command;
 use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::exit::Usage;
 use crate::group_tools::arguments::at_most_one_of;
+use crate::group_tools::reset_flags;
 use crate::session::Session;
 
 pub(super) fn command() -> Command {
@@ -29,16 +30,13 @@ pub(super) fn command() -> Command {
         ])
         .next_help_heading("Where to reset the input topics")
         .args([
-            flag("to-earliest", "To the first offset there is (the default)"),
-            flag("to-latest", "To the end"),
-            value("to-offset", "OFFSET", "To this offset"),
-            value("shift-by", "N", "By so many offsets forward, or back when negative"),
-            value("to-datetime", "TIME", "To the first record since a moment").long_help(
-                "To the first record since a moment: 2026-01-31T08:30:00.000, UTC unless it ends in an offset such as +02:00. \
-                 Seconds and their fraction may be left out, the time of day too; -2h is two hours ago",
-            ),
-            value("by-duration", "DURATION", "To the first record since so long ago: P1DT2H3M4S"),
-            file("from-file", "To the offsets in a CSV file: lines of TOPIC,PARTITION,OFFSET"),
+            reset_flags::to_earliest().help("To the first offset there is (the default)"),
+            reset_flags::to_latest(),
+            reset_flags::to_offset(),
+            reset_flags::shift_by(),
+            reset_flags::to_datetime(),
+            reset_flags::by_duration(),
+            reset_flags::from_file().help("To the offsets in a CSV file: lines of TOPIC,PARTITION,OFFSET"),
         ])
         .after_help(
             "The state that the application keeps on its own disks stays: delete the directory state.dir, or call KafkaStreams.cleanUp(),\n\

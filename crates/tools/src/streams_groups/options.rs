@@ -4,9 +4,10 @@
 
 use clap::Command;
 
-use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
+use crate::args::{self, Options, connection_args, flag, optional_value, value};
 use crate::exit::Usage;
 use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, need_groups, need_servers, one_action};
+use crate::group_tools::reset_flags;
 use crate::session::Session;
 
 pub(super) fn command() -> Command {
@@ -36,22 +37,8 @@ pub(super) fn command() -> Command {
             flag("verbose", "With --describe: more columns (offsets, epochs, target assignments)"),
         ])
         .next_help_heading("Reset offsets")
-        .args([
-            flag("dry-run", "Only show what would be done"),
-            flag("execute", "Do it"),
-            flag("export", "Print the new offsets as CSV, which --from-file reads"),
-            flag("to-earliest", "To the first offset there is"),
-            flag("to-latest", "To the end"),
-            flag("to-current", "To the offset committed now"),
-            value("to-offset", "OFFSET", "To this offset"),
-            value("shift-by", "N", "By so many offsets forward, or back when negative"),
-            value("to-datetime", "TIME", "To the first record since a moment").long_help(
-                "To the first record since a moment: 2026-01-31T08:30:00.000, UTC unless it ends in an offset such as +02:00. \
-                 Seconds and their fraction may be left out, the time of day too; -2h is two hours ago",
-            ),
-            value("by-duration", "DURATION", "To the first record since so long ago: P1DT2H3M4S"),
-            file("from-file", "To the offsets in a CSV file: lines of TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET"),
-        ])
+        .args([flag("dry-run", "Only show what would be done"), flag("execute", "Do it")])
+        .args(reset_flags::all())
         .next_help_heading("Internal topics")
         .args([
             value(
