@@ -228,7 +228,7 @@ impl Change {
             if level == 0 && upgrade_type == UpgradeType::Upgrade {
                 let kafkas =
                     "The upgradeType flag should be set to SAFE_DOWNGRADE or UNSAFE_DOWNGRADE when the provided maxVersionLevel:0 is < 1.";
-                let ours = format!("level 0 is no upgrade; 'disable --feature {name}' takes it out of use");
+                let ours = format!("level 0 is not an upgrade; 'disable --feature {name}' takes it out of use");
                 return Err(Failure::new(if session.compat() { kafkas.to_owned() } else { ours }).into());
             }
             if level < 0 {

@@ -64,7 +64,7 @@ pub(super) fn command() -> Command {
         .next_help_heading("To create one")
         .args([
             value("bootstrap-server", "HOST:PORT,...", "The brokers to connect to first"),
-            file("command-config", "Properties file with client settings, read anew at each call"),
+            file("command-config", "Properties file with client settings, read again at each call"),
             value("command-property", "NAME=VALUE", "A client property, which overrides the file's; may be repeated"),
             flag("read-only", "Refuse whatever would change the cluster"),
             flag("ask-first", "Ask before anything is changed; scripts need --yes"),

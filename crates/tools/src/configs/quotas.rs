@@ -276,7 +276,7 @@ pub(super) async fn alter(
 pub(super) fn check(session: &Session, request: &Request, changes: &Changes) -> anyhow::Result<()> {
     check_names(session, &request.types, changes)?;
     if !(changes.appended.is_empty() && changes.subtracted.is_empty()) {
-        return Err(Failure::new("quotas and credentials are no lists: use --add-config and --delete-config").into());
+        return Err(Failure::new("quotas and credentials are not lists: use --add-config and --delete-config").into());
     }
     if !changes.names().any(|name| is_scram(name)) {
         return Ok(());

@@ -71,8 +71,8 @@ pub(crate) fn command() -> Command {
             ),
             value("topic-id", "ID", "The id of the topic to describe"),
             flag("exclude-internal", "Leave out Kafka's own topics when listing or describing"),
-            flag("if-exists", "With --alter, --delete, --describe: a topic that does not exist is no error"),
-            flag("if-not-exists", "With --create: a topic that exists already is no error"),
+            flag("if-exists", "With --alter, --delete, --describe: a topic that does not exist is not an error"),
+            flag("if-not-exists", "With --create: a topic that already exists is not an error"),
         ])
         .next_help_heading("Create and alter")
         .args([
