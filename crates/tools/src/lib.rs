@@ -230,6 +230,7 @@ pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) ->
     // This handles `ottla help topics`.
     if let [help, command] = &args[..]
         && help == "help"
+        && command != "--all"
     {
         args = vec![command.clone(), "--help".into()];
     }
@@ -256,8 +257,8 @@ pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) ->
         // The completions of the shells call this.
         (None, "complete") => names::run(&mut session, &rest),
         (None, "-V" | "--version" | "-version") => version(&mut session),
-        (None, "help" | "-h" | "--help" | "-help") => overview(&mut session, &described),
-        (None, "") => overview(&mut session, &described).map(|_| Exit(2)),
+        (None, "help" | "-h" | "--help" | "-help") => overview(&mut session, &described, rest.iter().any(|word| word == "--all")),
+        (None, "") => overview(&mut session, &described, false).map(|_| Exit(2)),
         (None, other) => Err(overview::unknown_command(other, &commands(&described)).into()),
     };
     session.conclude(result).into()
@@ -273,7 +274,8 @@ fn commands(others: &[OwnCommand]) -> Vec<(String, String)> {
     commands
 }
 
-fn overview(session: &mut Session, others: &[OwnCommand]) -> anyhow::Result<Exit> {
-    overview::print(session, &commands(others))?;
+fn overview(session: &mut Session, others: &[OwnCommand], shows_all: bool) -> anyhow::Result<Exit> {
+    let print = if shows_all { overview::print_all } else { overview::print_everyday };
+    print(session, &commands(others))?;
     Ok(Exit::SUCCESS)
 }

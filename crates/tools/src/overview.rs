@@ -1,14 +1,46 @@
-//! Prints `ottla --help`, and finds the command that a user meant by an unknown word.
+//! Prints `ottla --help` and `ottla help --all`, and finds the command that a user meant by an
+//! unknown word.
 
 use std::io::{self, Write};
 
 use crate::exit::Usage;
-use crate::output::{Tone, paint, wrapped};
+use crate::output::{Tone, paint, widest, wrapped};
 use crate::session::Session;
 use crate::suggest;
 
-/// The commands by subject, each list with the most used first. A command that is missing here is
-/// shown under [`OTHERS`].
+/// The commands of `ottla --help`, each with its purpose in words that fit on one line. The whole
+/// text must fit on a screen of 24 lines, together with the next prompt.
+const EVERYDAY: &[(&str, &[(&str, &str)])] = &[
+    (
+        "To begin",
+        &[
+            ("quickstart", "See a broker and the tools at work"),
+            ("serve", "Run a broker on this machine"),
+            ("links", "Make the tools available under Kafka's own names"),
+        ],
+    ),
+    (
+        "Topics and records",
+        &[
+            ("topics", "Create, list, describe, alter and delete topics"),
+            ("console-producer", "Send each line of standard input to a topic"),
+            ("console-consumer", "Read records of topics and print them"),
+            ("consumer-groups", "Show the lag of consumer groups, and reset their offsets"),
+        ],
+    ),
+    (
+        "Clusters",
+        &[
+            ("profile", "Keep clusters under names, and choose one"),
+            ("cluster", "Show a cluster's id and the addresses of its nodes"),
+            ("configs", "Show and change the configs of topics, brokers and users"),
+            ("acls", "List, add and remove access control lists (ACLs)"),
+        ],
+    ),
+];
+
+/// The commands of `ottla help --all` by subject, each list with the most used first. A command
+/// that is missing here is shown under [`OTHERS`].
 const GROUPS: &[(&str, &[&str])] = &[
     ("To begin", &["quickstart", "serve", "topics", "console-producer", "console-consumer", "consumer-groups"]),
     ("Records", &["console-share-consumer", "get-offsets", "delete-records"]),
@@ -47,31 +79,44 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["list", "ls"], "topics --list"),
 ];
 
-/// The width of the names. A longer name gets a line of its own.
-const NAMES: usize = 20;
 const COLUMNS: usize = 79;
 
-/// Prints the commands, which are given as name and purpose.
-pub(super) fn print(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
+/// A title, and the name and purpose of each command below it.
+type Group<'a> = (&'a str, Vec<(&'a str, &'a str)>);
+
+/// Prints the everyday commands. `commands` are the names and purposes of all that exist.
+pub(super) fn print_everyday(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
+    let exists = |(name, _): &(&str, &str)| commands.iter().any(|(known, _)| known == name);
+    let groups: Vec<Group> = EVERYDAY.iter().map(|(title, rows)| (*title, rows.iter().copied().filter(exists).collect())).collect();
+    print(session, &groups)?;
+    writeln!(session.out, "\n'ottla help COMMAND' explains a command. 'ottla help --all' lists all {}.", commands.len())
+}
+
+/// Prints all commands, which are given as name and purpose.
+pub(super) fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
+    let rows = || commands.iter().map(|(name, about)| (name.as_str(), about.as_str()));
+    let named = |names: &[&str]| names.iter().filter_map(|name| rows().find(|(known, _)| known == name)).collect();
+    let mut groups: Vec<Group> = GROUPS.iter().map(|(title, names)| (*title, named(names))).collect();
+    groups.push((OTHERS, rows().filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name))).collect()));
+    print(session, &groups)?;
+    writeln!(session.out, "\n'ottla help COMMAND' explains a command. 'ottla links' makes the tools")?;
+    writeln!(session.out, "available under Kafka's own names, such as kafka-topics.")
+}
+
+fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
     let color = session.color();
     let out = &mut session.out;
     writeln!(out, "Kafka as one native program: the broker and its command-line tools.\n\nUsage: ottla COMMAND [OPTIONS]")?;
-    let is_listed = |name: &&str| GROUPS.iter().any(|(_, names)| names.contains(name));
-    let others: Vec<&str> = commands.iter().map(|(name, _)| name.as_str()).filter(|name| !is_listed(name)).collect();
-    for (title, names) in GROUPS.iter().copied().chain([(OTHERS, &others[..])]).filter(|(_, names)| !names.is_empty()) {
+    let width = widest(groups.iter().flat_map(|(_, rows)| rows).map(|(name, _)| *name), 0);
+    for (title, rows) in groups.iter().filter(|(_, rows)| !rows.is_empty()) {
         writeln!(out, "\n{}", paint(&format!("{title}:"), Tone::Strong, color))?;
-        for (name, about) in names.iter().filter_map(|name| commands.iter().find(|(known, _)| known == name)) {
-            let mut name = name.as_str();
-            if name.len() > NAMES {
-                writeln!(out, "  {}", std::mem::take(&mut name))?;
-            }
-            for line in wrapped(about, COLUMNS - NAMES - 4) {
-                writeln!(out, "  {:<NAMES$}  {line}", std::mem::take(&mut name))?;
+        for &(mut name, about) in rows {
+            for line in wrapped(about, COLUMNS.saturating_sub(width + 4)) {
+                writeln!(out, "  {:<width$}  {line}", std::mem::take(&mut name))?;
             }
         }
     }
-    writeln!(out, "\n'ottla COMMAND --help' explains a command. 'ottla links' makes the tools")?;
-    writeln!(out, "available under Kafka's own names, such as kafka-topics.")
+    Ok(())
 }
 
 /// Returns the error for a word that is not a command.

@@ -131,7 +131,7 @@ fn unknown(session: &Session, class: &str) -> Failure {
     let advice = match (GONE.iter().find(|(gone, _)| *gone == typed), near) {
         (Some((_, instead)), _) => (*instead).to_owned(),
         (None, Some((_, current, _))) => format!("did you mean {current}?"),
-        (None, None) => "ottla runs no Java, and 'ottla --help' lists its tools".to_owned(),
+        (None, None) => "ottla runs no Java, and 'ottla help --all' lists its tools".to_owned(),
     };
     Failure::new(format!("no tool has the class {class}")).advise(advice)
 }

@@ -69,14 +69,45 @@ async fn examples_can_be_pasted() {
     assert!(continued > 0);
 }
 
+/// Returns the commands in an overview, and checks that all their purposes begin in one column.
+fn commands_in(overview: &str) -> Vec<&str> {
+    let rows: Vec<&str> = overview.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+    let names: Vec<&str> = rows.iter().filter_map(|row| row.split(' ').next()).collect();
+    let longest = names.iter().map(|name| name.len()).max().expect("a command");
+    for (row, name) in rows.iter().zip(&names) {
+        assert_eq!(row.len() - row[name.len()..].trim_start().len(), longest + 2, "{row}");
+    }
+    names.into_iter().filter(|name| !name.is_empty()).collect()
+}
+
 #[tokio::test]
-async fn the_overview_is_grouped_and_complete() {
+async fn the_everyday_commands_fit_on_one_screen() {
     let overview = shown("ottla --help", 80).await;
     assert_fits(&overview, 80);
-    assert!(overview.contains("\nTo begin:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
-    for tool in tools().iter().filter_map(|tool| tool.strip_prefix("kafka-")) {
-        assert!(["  ", "\n"].iter().any(|gap| overview.contains(&format!("\n  {tool}{gap}"))), "{tool}: {overview}");
+    // The last line of the screen is for the prompt.
+    assert!(overview.lines().count() < 24, "{overview}");
+    assert!(overview.contains("\nTo begin:\n  quickstart ") && overview.contains("'ottla help --all'"), "{overview}");
+    let commands = commands_in(&overview);
+    assert!(["serve", "topics", "console-producer", "console-consumer"].iter().all(|name| commands.contains(name)), "{overview}");
+    for line in ["ottla help", "ottla -h", "ottla"] {
+        assert_eq!(String::from_utf8_lossy(&call(line).output().await.stdout), overview, "{line}");
     }
+}
+
+#[tokio::test]
+async fn the_long_overview_has_every_command_once() {
+    let overview = shown("ottla help --all", 80).await;
+    assert_fits(&overview, 80);
+    assert!(overview.contains("\nTo begin:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
+    let tools = tools();
+    let mut expected = vec!["certificates", "check", "completion", "environment", "links", "profile", "quickstart", "serve"];
+    expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
+    expected.sort_unstable();
+    let mut commands = commands_in(&overview);
+    commands.sort_unstable();
+    assert_eq!(commands, expected);
+    assert!(shown("ottla --help", 80).await.contains(&format!("lists all {}.", commands.len())));
+    assert_eq!(shown("ottla --help --all", 80).await, overview);
 }
 
 #[tokio::test]

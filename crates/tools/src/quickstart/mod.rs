@@ -86,7 +86,7 @@ That was the tour. Its broker has ended and removed its data. To go on:
   export KAFKA_BOOTSTRAP_SERVERS=localhost:9092
                                let the commands above work with it
   ottla links ~/.local/bin     have the tools under Kafka's own names too
-  ottla --help                 see all commands";
+  ottla help --all             see all commands";
 
 pub(super) fn command() -> Command {
     Command::new("quickstart")
