@@ -161,6 +161,16 @@ fn modules_that_keep_the_name_of_their_logger_exist() {
 }
 
 #[test]
+fn no_launcher_gets_an_empty_test_program() {
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).expect("the manifest");
+    for file in files_below(&root().join("src/bin"), "rs") {
+        let name = file.file_stem().expect("a name").to_string_lossy();
+        let entry = format!("{{ name = \"{name}\", test = false, bench = false, doc = false }}");
+        assert!(manifest.contains(&entry), "add {entry} to `bin` in Cargo.toml");
+    }
+}
+
+#[test]
 fn nothing_is_left_over() {
     // Written apart, so that this file does not find itself.
     let markers =
