@@ -6,8 +6,23 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use ottla::broker::dispatch::SERVED;
+use ottla::common::loggers;
 
-/// A module of a crate that has several, and the modules it may use besides itself. What a crate may use its `Cargo.toml` says.
+/// Each folder in `crates`, and the others on which it may depend. Only the tools, the node and the simulator use `log`, and only
+/// the facade uses `node` and `tools`: a service reaches a cluster as a client, and builds without the broker.
+const CRATE_MAY_USE: &[(&str, &[&str])] = &[
+    ("wire", &[]),
+    ("security", &["wire"]),
+    ("log", &["wire"]),
+    ("client", &["wire", "security"]),
+    ("service", &["wire", "security"]),
+    ("cli", &["wire", "security", "client"]),
+    ("node", &["wire", "security", "log", "client", "service"]),
+    ("tools", &["wire", "security", "log", "client", "cli"]),
+    ("simulator", &["wire", "security", "log", "client"]),
+];
+
+/// A module of a crate that has several, and the modules it may use besides itself.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("wire/src/common", &[]),
     ("wire/src/protocol", &["common"]),
@@ -20,21 +35,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("node/src/broker", &["common", "protocol", "storage", "raft", "metadata", "client", "replication", "controller", "coordinator"]),
 ];
 
-/// Folders in `crates` whose comments are checked for plain English. Add a folder once its comments are rewritten.
-const PLAIN: &[&str] = &[
-    "client/src",
-    "log/src/metadata",
-    "log/src/storage",
-    "node/src/broker",
-    "node/src/controller",
-    "node/src/coordinator",
-    "node/src/replication",
-    "security/src",
-    "simulator/src",
-    "tools/src",
-    "wire/src/common",
-    "wire/src/protocol",
-];
+/// Folders in `crates` whose comments are not checked for plain English. Remove a folder once its comments are rewritten.
+const NOT_REWRITTEN: &[&str] = &["log/src/raft"];
 
 /// What a plain comment does not contain, and what it says instead.
 const NOT_PLAIN: &[(&str, &str)] = &[
@@ -55,6 +57,12 @@ fn root() -> &'static Path {
 
 fn crates() -> PathBuf {
     root().join("crates")
+}
+
+/// Returns the names of the folders in `crates`.
+fn crate_names() -> BTreeSet<String> {
+    let entries = std::fs::read_dir(crates()).expect("the crates").map(|entry| entry.expect("a readable folder"));
+    entries.filter(|entry| entry.path().is_dir()).map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }
 
 fn files_below(folder: &Path, extension: &str) -> Vec<PathBuf> {
@@ -80,6 +88,26 @@ fn used(text: &str) -> BTreeSet<&str> {
     text.split("crate::").skip(1).filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next()).collect()
 }
 
+/// Returns the crates of the workspace on which a crate or its tests depend, as `Cargo.lock` records it.
+fn dependencies(owner: &str) -> Vec<String> {
+    let lock = std::fs::read_to_string(root().join("Cargo.lock")).expect("the lock file");
+    let package = lock.split("[[package]]\n").find(|package| package.starts_with(&format!("name = \"ottla-{owner}\"\n")));
+    let lines = package.unwrap_or_else(|| panic!("crates/{owner} is not called ottla-{owner}")).lines();
+    let names = lines.filter_map(|line| line.strip_prefix(" \"")?.strip_suffix("\","));
+    names.filter(|name| name.starts_with("ottla")).map(|name| name.trim_start_matches("ottla-").to_owned()).collect()
+}
+
+#[test]
+fn crates_use_only_what_stands_below_them() {
+    assert!(dependencies("client").contains(&"wire".to_owned()), "Cargo.lock has another format");
+    for owner in crate_names() {
+        let Some((_, may_use)) = CRATE_MAY_USE.iter().find(|(name, _)| *name == owner) else { panic!("{owner} is not in the table") };
+        for used in dependencies(&owner) {
+            assert!(may_use.contains(&used.as_str()), "{owner} may not use {used}");
+        }
+    }
+}
+
 #[test]
 fn modules_use_only_what_stands_below_them() {
     let mut wrong = Vec::new();
@@ -99,7 +127,7 @@ fn modules_use_only_what_stands_below_them() {
 
 #[test]
 fn every_module_is_in_the_table_and_opens_with_its_purpose() {
-    for owner in ["log", "node", "wire"] {
+    for owner in MAY_USE.iter().filter_map(|(folder, _)| folder.split('/').next()).collect::<BTreeSet<_>>() {
         for entry in std::fs::read_dir(crates().join(owner).join("src")).expect("the sources are there") {
             let path = entry.expect("a readable folder").path();
             let folder = path.strip_prefix(crates()).expect("below the crates").display().to_string();
@@ -153,8 +181,27 @@ fn the_docs_list_what_is_served() {
 }
 
 #[test]
+fn every_module_has_a_logger_whose_level_users_can_set() {
+    // The simulator is not part of the product.
+    for owner in crate_names().iter().filter(|owner| *owner != "simulator") {
+        for entry in std::fs::read_dir(crates().join(owner).join("src")).expect("the sources are there") {
+            let file = entry.expect("a readable folder").path();
+            let files = if file.is_dir() { files_below(&file, "rs") } else { vec![file.clone()] };
+            let logs = files.iter().any(|file| std::fs::read_to_string(file).is_ok_and(|text| text.contains("tracing::")));
+            if !logs || file.ends_with("lib.rs") {
+                continue;
+            }
+            let path = format!("ottla_{}::{}", owner.replace('-', "_"), file.file_stem().expect("a name").to_string_lossy());
+            let logger = loggers::logger_name(&path);
+            let is_selected = loggers::with_module_paths(&logger).split(',').any(|selected| selected == path);
+            assert!(logger.starts_with("ottla::") && is_selected, "add {path} to crates/wire/src/common/loggers.rs");
+        }
+    }
+}
+
+#[test]
 fn modules_that_keep_the_name_of_their_logger_exist() {
-    for (name, place) in ottla::common::loggers::MOVED {
+    for (name, place) in loggers::MOVED {
         let path = crates().join("node/src").join(place.replace("::", "/"));
         assert!(path.join("mod.rs").exists() || path.with_extension("rs").exists(), "{name} is not in {}", path.display());
     }
@@ -210,8 +257,8 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
 fn no_two_files_import_each_other() {
     let mut known = vec![false; CIRCLES.len()];
     let mut new = Vec::new();
-    for owner in ["client", "log", "node", "security", "simulator", "tools", "wire"] {
-        let src = crates().join(owner).join("src");
+    for owner in crate_names() {
+        let src = crates().join(&owner).join("src");
         for circle in imports::circles(&src, &files_below(&src, "rs")) {
             let is_in =
                 |file: &String, place: &&str| file.strip_prefix(*place).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -277,7 +324,8 @@ fn comments(text: &str) -> Vec<(usize, String)> {
 #[test]
 fn comments_are_plain_english() {
     let mut wrong = Vec::new();
-    for file in PLAIN.iter().flat_map(|folder| files_below(&crates().join(folder), "rs")) {
+    let sources = crate_names().into_iter().flat_map(|owner| files_below(&crates().join(owner).join("src"), "rs"));
+    for file in sources.filter(|file| !NOT_REWRITTEN.iter().any(|folder| file.starts_with(crates().join(folder)))) {
         let text = std::fs::read_to_string(&file).expect("a readable file");
         if text.starts_with("// Generated by") || file.components().any(|part| part.as_os_str() == "admin") {
             continue;

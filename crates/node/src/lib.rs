@@ -1,7 +1,8 @@
 //! Everything that makes a node of a Kafka cluster: [`broker`] serves requests, [`controller`] decides about
 //! the metadata, [`coordinator`] keeps groups and transactions, and [`replication`] the partitions.
 //!
-//! A crate of its own so that an edit in a tool does not compile it. Programs use it as `ottla::broker` and so on.
+//! A crate of its own so that an edit in a tool does not compile it. Programs use it as
+//! `ottla::broker` and so on.
 
 pub mod broker;
 pub mod controller;
