@@ -1,0 +1,547 @@
+//! The arguments of the `kafka-*` tools. They are defined with clap and parsed by the rules of
+//! Kafka's own parser (jopt-simple).
+//!
+//! Names, help texts, shell completions and man pages all come from the clap definitions. Before
+//! clap parses a command line, `rewrite` turns each word into `--name=value`, because jopt-simple
+//! has other rules than clap:
+//! - `--topic t`, `--topic=t` and `-topic t` are the same; there are no one-letter flags;
+//! - a flag that needs a value takes the next word, whatever that word looks like
+//!   (`--shift-by -5`);
+//! - a flag with an optional value (`--state`) takes the next word unless that begins with `-` and
+//!   is not a number;
+//! - words that belong to no flag are ignored (here: with a warning);
+//! - a single-valued flag that is given twice is an error only when the tool reads its value.
+//!
+//! Beyond Kafka: users may shorten a name as long as it stays unambiguous, and `--execute=false` is
+//! refused instead of read as `--execute`. The parser also understands flags of earlier releases
+//! (`former`), and the dashes and quotes of web pages (`pasted`).
+
+mod commands;
+mod former;
+mod misplaced;
+mod pasted;
+mod rewrite;
+mod unquoted;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::str::FromStr;
+use std::time::Duration;
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+
+use super::exit::Usage;
+use super::secret_text::is_secret;
+use rewrite::rewrite;
+
+pub use commands::{Commands, ToolCommand};
+pub use misplaced::as_option;
+
+/// Defines a flag without a value.
+pub fn flag(name: &'static str, help: &'static str) -> Arg {
+    // Users may repeat the flag.
+    Arg::new(name).long(name).action(ArgAction::SetTrue).overrides_with(name).help(help)
+}
+
+/// Defines a flag that needs a value. All repeated values are kept; the code that reads them
+/// decides whether it accepts more than one.
+pub fn value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::Append).num_args(1).allow_hyphen_values(true).value_name(value_name).help(help)
+}
+
+/// Defines a flag with an optional value.
+pub fn optional_value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+    value(name, value_name, help).num_args(0..=1).require_equals(true).default_missing_value("")
+}
+
+/// Defines a flag that takes all words up to the next flag, at least one, as argparse4j's
+/// `nargs("+")` does.
+pub fn values(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+    value(name, value_name, help).num_args(1..).require_equals(true)
+}
+
+/// Defines a flag that takes the name of a file.
+pub fn file(name: &'static str, help: &'static str) -> Arg {
+    value(name, "FILE", help).value_hint(ValueHint::FilePath)
+}
+
+/// The largest width of a help, because longer lines are hard to read.
+pub(crate) const HELP_COLUMNS: usize = 110;
+
+/// Defines a command without arguments. [`with_general_args`] completes the definition.
+pub fn command(name: &'static str, about: &'static str) -> Command {
+    Command::new(name).about(about).disable_help_flag(true).disable_version_flag(true).max_term_width(HELP_COLUMNS)
+}
+
+/// Adds the flags that every tool has. They come last in the help.
+pub fn with_general_args(mut command: Command) -> Command {
+    // A tool that takes the addresses of brokers also takes the name of a profile.
+    let connects = command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list"));
+    if connects {
+        let help = "The cluster of this name (see 'ottla profile') [default: KAFKA_PROFILE, or the one in use]";
+        command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
+    }
+    // In some of Kafka's tools `--timeout` has a meaning already, or is short for `--timeout-ms`.
+    if !command.get_arguments().any(|arg| arg.get_long().is_some_and(|long| long.starts_with("timeout"))) {
+        command = command.arg(match connects {
+            true => wait_limit("The most time to wait for a broker, and for each call [default: as in Kafka]").help_heading("Connection"),
+            false => wait_limit("Changes nothing here, because this tool waits for no cluster").help_heading("General"),
+        });
+    }
+    command.next_help_heading("General").args([
+        Arg::new("output")
+            .long("output")
+            .action(ArgAction::Append)
+            .num_args(1)
+            .value_name("FORMAT")
+            .value_parser(["plain", "table", "json"])
+            .help("How to print the result: Kafka's text, a table, or JSON [default: a table on a terminal, else plain]")
+            .env("KAFKA_OUTPUT")
+            .hide_env_values(true),
+        Arg::new("color")
+            .long("color")
+            .action(ArgAction::Append)
+            .num_args(1)
+            .value_name("WHEN")
+            .value_parser(["auto", "always", "never"])
+            .help("Colour the output [default: auto]"),
+        flag("yes", "Delete and overwrite without asking"),
+        flag("quiet", "Print no progress and no notices on standard error"),
+        flag("help", "Print this help"),
+        flag("version", "Print the version of Kafka that this tool is compatible with"),
+    ])
+}
+
+/// The id of `--timeout` in the tools that do not have this flag in Kafka.
+const WAIT_LIMIT: &str = "wait-limit";
+
+/// Defines `--timeout` for a tool that does not have it in Kafka. The session keeps its value.
+pub fn wait_limit(help: &'static str) -> Arg {
+    value(WAIT_LIMIT, "MS", help).long("timeout")
+}
+
+/// Defines the flags that say which cluster to connect to, and as which user.
+pub fn connection_args() -> [Arg; 2] {
+    [
+        value("bootstrap-server", "HOST:PORT,...", "The brokers to connect to first")
+            .help_heading("Connection")
+            .long_help(
+                "The brokers to connect to first. Without it: bootstrap.servers in the --command-config file, \
+                 then --profile, then the environment variable KAFKA_BOOTSTRAP_SERVERS, then the profile in use",
+            )
+            .value_hint(ValueHint::Other),
+        file("command-config", "Properties file with client settings (security, timeouts), as for Kafka's clients")
+            .help_heading("Connection"),
+    ]
+}
+
+/// Defines the flag for tools that can also ask controllers. It replaces `--bootstrap-server`.
+pub fn bootstrap_controller() -> Arg {
+    value("bootstrap-controller", "HOST:PORT,...", "The controllers to connect to first, in place of brokers")
+        .help_heading("Connection")
+        .value_hint(ValueHint::Other)
+}
+
+/// Defines the former name that a tool had for `--command-config`. It still works and prints a
+/// notice.
+pub fn former_command_config(long: &'static str) -> Arg {
+    file(FORMER_COMMAND_CONFIG, "The former name of --command-config").long(long).hide(true)
+}
+
+/// The id of the argument that [`former_command_config`] defines, whatever its name on the command
+/// line is.
+pub const FORMER_COMMAND_CONFIG: &str = "former-command-config";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Takes {
+    Nothing,
+    Optional,
+    Value,
+    Values,
+}
+
+fn takes(arg: &Arg) -> Takes {
+    if !arg.get_action().takes_values() {
+        Takes::Nothing
+    } else if arg.get_num_args().is_some_and(|range| range.min_values() == 0) {
+        Takes::Optional
+    } else if arg.get_num_args().is_some_and(|range| range.max_values() > 1) {
+        Takes::Values
+    } else {
+        Takes::Value
+    }
+}
+
+/// Joins names for a sentence: `a, b or c`.
+pub fn listed(names: impl IntoIterator<Item = impl Into<String>>, last: &str) -> String {
+    let mut names: Vec<String> = names.into_iter().map(Into::into).collect();
+    match names.pop() {
+        Some(name) if names.is_empty() => name,
+        Some(name) => format!("{} {last} {name}", names.join(", ")),
+        None => String::new(),
+    }
+}
+
+/// Returns the definitions of all tools except the one with this name.
+pub type OtherTools = fn(&str) -> Vec<Command>;
+
+/// The parsed arguments of one call.
+#[derive(Clone, Debug)]
+pub struct Options {
+    matches: ArgMatches,
+    stray: Vec<String>,
+    /// The stray words that follow a flag, each with the place of that flag in `given`.
+    stray_after: Vec<(usize, String)>,
+    /// The flags that were typed before the first stray word.
+    leading: Vec<String>,
+    notices: Vec<String>,
+    /// The names on the command line of those flags whose id is different.
+    longs: BTreeMap<String, String>,
+    in_kafkas_words: bool,
+    typed: Vec<String>,
+    /// The flags as `--name` and `--name=value`, in the order in which they were given.
+    given: Vec<String>,
+}
+
+impl Options {
+    /// Parses the words after the tool's name. `strict` applies only Kafka's rules and uses Kafka's
+    /// messages.
+    pub fn parse(command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
+        Options::parse_among(|_| Vec::new(), command, args, strict)
+    }
+
+    /// Does the same as [`Options::parse`]. The error for an unknown option names the other tools
+    /// that have it.
+    pub fn parse_among(other_tools: OtherTools, command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
+        let rewritten = rewrite(&command, args, strict, other_tools)?;
+        let name = command.get_name().to_owned();
+        let long = |word: &String| word.trim_start_matches('-').split('=').next().unwrap_or_default().to_owned();
+        let renamed = command.get_arguments().filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())));
+        let longs = renamed.filter(|(id, long)| id != long).collect();
+        let leading = rewritten.words.iter().take(rewritten.before_stray).map(long).collect();
+        let given = rewritten.words.clone();
+        let matches =
+            command.try_get_matches_from(std::iter::once(name).chain(rewritten.words)).map_err(|error| explain(&error, strict))?;
+        let (typed, stray, notices) = (args.to_vec(), rewritten.stray, rewritten.notices);
+        Ok(Options { matches, stray, stray_after: rewritten.stray_after, leading, notices, longs, in_kafkas_words: strict, typed, given })
+    }
+
+    /// Selects Kafka's error messages or ours.
+    pub fn worded_by_kafka(mut self, in_kafkas_words: bool) -> Options {
+        self.in_kafkas_words = in_kafkas_words;
+        self
+    }
+
+    /// Returns whether error messages use Kafka's words.
+    pub fn is_worded_by_kafka(&self) -> bool {
+        self.in_kafkas_words
+    }
+
+    /// Returns the words as the user typed them.
+    pub fn typed(&self) -> &[String] {
+        &self.typed
+    }
+
+    /// Returns the name and value of every occurrence of these flags, in the order in which they
+    /// were given.
+    pub fn occurrences(&self, names: &[&str]) -> Vec<(&str, &str)> {
+        let words = self.given.iter().map(|word| word.trim_start_matches('-'));
+        words.map(|word| word.split_once('=').unwrap_or((word, ""))).filter(|(name, _)| names.contains(name)).collect()
+    }
+
+    /// Returns the words that belong to no flag.
+    pub fn stray(&self) -> &[String] {
+        &self.stray
+    }
+
+    /// Returns notices for the user about flags that were read as other flags.
+    pub fn notices(&self) -> &[String] {
+        &self.notices
+    }
+
+    /// Returns an error about the arguments, in Kafka's words in the compatible mode and otherwise
+    /// in ours.
+    pub fn mistake(&self, kafkas: impl Into<String>, ours: impl Into<String>) -> Usage {
+        Usage(if self.in_kafkas_words { kafkas.into() } else { ours.into() })
+    }
+
+    /// Returns the single value of a flag, or `None` if this tool does not define the flag.
+    pub(crate) fn value_if_defined(&self, name: &str) -> Result<Option<&str>, Usage> {
+        if self.matches.try_contains_id(name).is_ok() { self.value(name) } else { Ok(None) }
+    }
+
+    /// Returns the name that a flag has on the command line, given its id.
+    pub(crate) fn long_of<'a>(&'a self, id: &'a str) -> &'a str {
+        self.longs.get(id).map_or(id, String::as_str)
+    }
+
+    /// Returns whether the flag was given on the command line.
+    pub fn has(&self, name: &str) -> bool {
+        self.matches.value_source(name) == Some(ValueSource::CommandLine)
+    }
+
+    /// Returns all values of a flag in order, or none if the flag was not given. A value that was
+    /// left out is an empty string.
+    pub fn values(&self, name: &str) -> Vec<&str> {
+        self.matches.get_many::<String>(name).map(|values| values.map(String::as_str).collect()).unwrap_or_default()
+    }
+
+    /// Returns the single value of a flag.
+    pub fn value(&self, name: &str) -> Result<Option<&str>, Usage> {
+        match self.values(name)[..] {
+            [] => Ok(None),
+            [value] => Ok(Some(value)),
+            _ if is_secret(name) && !self.in_kafkas_words => Err(Usage(format!("--{name} takes one value"))),
+            [first, second, ..] => Err(self.mistake(
+                format!("Found multiple arguments for option {name}, but you asked for only one"),
+                format!("--{name} takes one value, but was given '{first}' and '{second}'"),
+            )),
+        }
+    }
+
+    /// Returns the single value of a flag as a number.
+    pub fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Usage> {
+        self.value(name)?.map(|value| value.parse().map_err(|_| self.not_a_number(name, value))).transpose()
+    }
+
+    /// Returns the error for a value that is not a number that the flag accepts.
+    pub fn not_a_number(&self, name: &str, value: &str) -> Usage {
+        let ours = match value.parse::<i128>() {
+            Ok(_) => format!("--{name} {value} is out of range"),
+            Err(_) => format!("--{name} takes a number, not '{value}'"),
+        };
+        self.mistake(format!("Cannot parse argument '{value}' of option {name}"), ours)
+    }
+
+    /// Returns the value of `--profile`, which only tools that connect to a cluster have.
+    pub fn profile(&self) -> Option<&str> {
+        self.matches.try_get_many::<String>("profile").ok().flatten()?.next_back().map(String::as_str)
+    }
+
+    /// Returns the value of the flag that [`wait_limit`] defines.
+    pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
+        let Some(text) = self.matches.try_get_many::<String>(WAIT_LIMIT).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
+        let millis: u64 = text.parse().map_err(|_| Usage(format!("--timeout takes milliseconds, as in --timeout 5000, not '{text}'")))?;
+        Ok(Some(Duration::from_millis(millis)))
+    }
+
+    /// Returns the last value of a flag that may be repeated and has a fixed choice of values
+    /// (`--output`, `--color`).
+    pub fn last(&self, name: &str) -> Option<&str> {
+        self.values(name).last().copied()
+    }
+
+    /// Returns an error if `used` was given together with one of `others`.
+    pub fn conflict(&self, used: &str, others: &[&str]) -> Result<(), Usage> {
+        let other = others.iter().find(|other| self.has(used) && self.has(other));
+        let used = self.long_of(used);
+        match other {
+            Some(other) => Err(self.mistake(
+                format!("Option \"[{used}]\" can't be used with option \"[{other}]\""),
+                format!("--{used} and --{other} cannot be used together"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns an error if `name` was not given.
+    pub fn require(&self, name: &str) -> Result<(), Usage> {
+        if self.has(name) {
+            return Ok(());
+        }
+        // The user typed the name without its flag, as in `kafka-topics --describe orders`.
+        let meant = match &self.stray[..] {
+            [word] => format!("; did you mean --{name} {word}?"),
+            _ => String::new(),
+        };
+        Err(self.mistake(format!("Missing required argument \"[{name}]\""), format!("--{name} is missing{meant}")))
+    }
+
+    /// Returns an error if `name` was given without any of `with`.
+    pub fn only_with(&self, name: &str, with: &[&str]) -> Result<(), Usage> {
+        if self.has(name) && !with.iter().any(|other| self.has(other)) {
+            let with = listed(with.iter().map(|other| format!("--{other}")), "or");
+            return Err(self.mistake(
+                format!("Option(s) [{name}] are unavailable given other options on the command line"),
+                format!("--{name} works only with {with}"),
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Turns clap's message into one line in the style of our other messages.
+fn explain(error: &clap::Error, strict: bool) -> Usage {
+    use clap::error::{ContextKind, ContextValue};
+    let text = |kind| match error.get(kind) {
+        Some(ContextValue::String(text)) => text.clone(),
+        _ => String::new(),
+    };
+    if error.kind() != clap::error::ErrorKind::InvalidValue {
+        let rendered = error.render().to_string();
+        let first = rendered.lines().next().unwrap_or_default();
+        return Usage(first.trim_start_matches("error: ").to_owned());
+    }
+    let option = text(ContextKind::InvalidArg);
+    let option = option.split_whitespace().next().unwrap_or_default().trim_start_matches('-');
+    let value = text(ContextKind::InvalidValue);
+    if strict {
+        return Usage(format!("Cannot parse argument '{value}' of option {option}"));
+    }
+    let valid = match error.get(ContextKind::ValidValue) {
+        Some(ContextValue::Strings(valid)) => listed(valid.iter().cloned(), "or"),
+        _ => String::new(),
+    };
+    Usage(format!("--{option} takes {valid}, not '{value}'"))
+}
+
+/// Returns the words of a command line as text. Kafka's names and patterns are always UTF-8.
+pub fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usage> {
+    args.into_iter().map(|arg| arg.into_string().map_err(|arg| Usage(format!("{} is not UTF-8", arg.to_string_lossy())))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample() -> Command {
+        with_general_args(command("sample", "for tests").args(connection_args()).args([
+            flag("list", ""),
+            flag("execute", ""),
+            flag("exact", ""),
+            value("topic", "T", ""),
+            value("topic-id", "T", ""),
+            value("include", "REGEX", ""),
+            value("key", "KEY", ""),
+            optional_value("state", "S", ""),
+            value("shift-by", "N", "").alias("shift"),
+            values("property", "NAME=VALUE", ""),
+        ]))
+    }
+
+    fn words(line: &str) -> Vec<String> {
+        line.split(' ').map(str::to_owned).collect()
+    }
+
+    fn rewrite(command: &Command, args: &[String], strict: bool) -> Result<rewrite::Rewritten, Usage> {
+        super::rewrite(command, args, strict, |_| Vec::new())
+    }
+
+    fn rewritten(line: &str) -> Result<String, String> {
+        rewrite(&sample(), &words(line), false).map(|it| it.words.join(" ")).map_err(|it| it.0)
+    }
+
+    #[test]
+    fn one_dash_two_dashes_equals_and_blank_are_the_same() {
+        for line in ["--topic t", "--topic=t", "-topic t", "-topic=t", "--topic==t", "--topic = t"] {
+            assert_eq!(rewritten(line), Ok("--topic=t".into()), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_needed_value_is_the_next_word_whatever_it_looks_like() {
+        assert_eq!(rewritten("--shift-by -5 --topic --list"), Ok("--shift-by=-5 --topic=--list".into()));
+        assert_eq!(rewritten("--list --topic"), Err("--topic needs a value: --topic T".into()));
+    }
+
+    #[test]
+    fn an_optional_value_is_the_next_word_unless_it_is_a_flag() {
+        assert_eq!(rewritten("--state --list"), Ok("--state --list".into()));
+        assert_eq!(rewritten("--state Empty --list"), Ok("--state=Empty --list".into()));
+        assert_eq!(rewritten("--list --state"), Ok("--list --state".into()));
+        assert_eq!(rewritten("--state -1"), Ok("--state=-1".into()));
+    }
+
+    #[test]
+    fn a_flag_of_many_values_takes_all_words_up_to_the_next_flag() {
+        assert_eq!(rewritten("--property a=1 b=2 --list c"), Ok("--property=a=1 --property=b=2 --list".into()));
+        assert_eq!(rewritten("--property=a=1 b=2"), Ok("--property=a=1 --property=b=2".into()));
+        let options = Options::parse(sample(), &words("--property a=1 b=-2 --list --property=c"), false).unwrap();
+        assert_eq!(options.values("property"), ["a=1", "b=-2", "c"]);
+    }
+
+    #[test]
+    fn unambiguous_beginnings_are_enough_but_not_in_strict_mode() {
+        assert_eq!(rewritten("--exe"), Ok("--execute".into()));
+        assert_eq!(rewritten("--topic t"), Ok("--topic=t".into()));
+        assert_eq!(rewritten("--shift 3"), Ok("--shift-by=3".into()));
+        assert_eq!(rewritten("--ex"), Err("--ex is ambiguous; it could be --execute or --exact".into()));
+        assert_eq!(rewritten("--exekute"), Err("unknown option --exekute; did you mean --execute?".into()));
+        let strict = rewrite(&sample(), &words("--exe"), true);
+        assert_eq!(strict, Err(Usage("exe is not a recognized option".into())));
+    }
+
+    #[test]
+    fn a_value_for_a_bare_flag_is_refused() {
+        assert_eq!(rewritten("--execute=false"), Err("--execute takes no value; leave out '=false'".into()));
+    }
+
+    #[test]
+    fn stray_words_are_kept_apart() {
+        let result = rewrite(&sample(), &words("one --list two -- --three"), false).unwrap();
+        assert_eq!((result.words, result.stray), (words("--list"), words("one two --three")));
+    }
+
+    #[test]
+    fn what_a_web_page_made_of_a_command_line_is_read_as_it_was_meant() {
+        for line in ["—-list", "–list", "—list", "−−list", "-‑list", "\u{a0}--list", "--list\u{a0}"] {
+            assert_eq!(rewritten(line), Ok("--list".into()), "{line}");
+        }
+        assert_eq!(rewritten("--bootstrap‑server h:1 ––topic=t"), Ok("--bootstrap-server=h:1 --topic=t".into()));
+        assert_eq!(rewritten("--topic\u{a0}t\u{a0}--list"), Ok("--topic=t --list".into()));
+        assert_eq!(rewritten("--topic “t” --include ‘a|b’ --property “a=b”"), Ok("--topic=t --include=a|b --property=a=b".into()));
+        // Values that are the user's own text may contain any character.
+        assert_eq!(rewritten("--key “–k” --property a=\u{a0}"), Ok("--key=“–k” --property=a=\u{a0}".into()));
+        assert_eq!(rewritten("--key==k --include==k"), Ok("--key==k --include==k".into()));
+        assert!(rewrite(&sample(), &words("–list"), true).unwrap().words.is_empty());
+    }
+
+    #[test]
+    fn flags_of_earlier_releases_name_their_successors() {
+        let read = |line: &str| rewrite(&sample(), &words(line), false).map(|it| (it.words.join(" "), it.notices.join("; ")));
+        let renamed = "--broker-list is now called --bootstrap-server";
+        assert_eq!(read("--broker-list h:1"), Ok(("--bootstrap-server=h:1".into(), renamed.into())));
+        let unneeded = "--new-consumer has no effect: there is no other consumer now";
+        assert_eq!(read("--new-consumer --list"), Ok(("--list".into(), unneeded.into())));
+        assert_eq!(read("--threads 5 --list").unwrap().0, "--list");
+        assert_eq!(read("--threads=5 --list").unwrap().0, "--list");
+        assert_eq!(
+            rewritten("--list --zookeeper localhost:2181"),
+            Err("Kafka no longer uses ZooKeeper; in place of --zookeeper, name a broker: --bootstrap-server localhost:9092".into())
+        );
+        assert!(rewritten("--zookeeper=zk1:2181,zk2:2181/kafka").unwrap_err().ends_with("--bootstrap-server HOST:9092"));
+        assert!(rewritten("--blacklist t").unwrap_err().starts_with("--blacklist no longer exists: use --include"));
+        for former in ["--broker-list", "--zookeeper", "--whitelist"] {
+            assert!(rewrite(&sample(), &words(&format!("{former} x")), true).unwrap_err().0.ends_with(" is not a recognized option"));
+        }
+    }
+
+    #[test]
+    fn values_are_read_by_name() {
+        let line = words("--topic a --topic b --shift-by x --state");
+        let options = Options::parse(sample(), &line, false).unwrap();
+        assert_eq!(options.values("topic"), ["a", "b"]);
+        assert_eq!(options.value("topic"), Err(Usage("--topic takes one value, but was given 'a' and 'b'".into())));
+        assert_eq!(options.value("state"), Ok(Some("")));
+        assert_eq!(options.parsed::<i64>("shift-by"), Err(Usage("--shift-by takes a number, not 'x'".into())));
+        assert!(!options.has("list"));
+        assert_eq!(options.value("topic-id"), Ok(None));
+        let strict = Options::parse(sample(), &line, true).unwrap();
+        assert_eq!(strict.value("topic"), Err(Usage("Found multiple arguments for option topic, but you asked for only one".into())));
+        assert_eq!(strict.parsed::<i64>("shift-by"), Err(Usage("Cannot parse argument 'x' of option shift-by".into())));
+    }
+
+    #[test]
+    fn a_missing_flag_is_found_in_a_stray_word() {
+        let missing = |line| Options::parse(sample(), &words(line), false).unwrap().require("topic").unwrap_err().0;
+        assert_eq!(missing("--list"), "--topic is missing");
+        assert_eq!(missing("--list orders"), "--topic is missing; did you mean --topic orders?");
+    }
+
+    #[test]
+    fn a_wrong_choice_names_the_right_ones() {
+        let error = Options::parse(sample(), &words("--output xml"), false).unwrap_err();
+        assert_eq!(error.0, "--output takes plain, table or json, not 'xml'");
+    }
+}

@@ -1,0 +1,95 @@
+//! The commands of a tool, such as `describe` in `kafka-features describe`. Argparse4j calls them
+//! subparsers.
+//!
+//! Beyond Kafka: options may stand both before and after the command.
+
+use clap::Arg;
+use clap::builder::PossibleValuesParser;
+
+use super::Options;
+use crate::exit::Usage;
+use crate::suggest;
+
+pub struct ToolCommand {
+    pub name: &'static str,
+    /// The options that the command takes besides those of the whole tool.
+    pub options: &'static [&'static str],
+}
+
+pub struct Commands {
+    /// The options of the whole tool. Kafka requires them before the command.
+    pub shared: &'static [&'static str],
+    pub commands: &'static [ToolCommand],
+}
+
+impl Commands {
+    fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.commands.iter().map(|command| command.name)
+    }
+
+    /// Defines the argument that selects the command.
+    pub fn arg(&self) -> Arg {
+        Arg::new("command").value_name("COMMAND").value_parser(PossibleValuesParser::new(self.names())).help("What to do")
+    }
+
+    /// Returns the name of the command that was typed. Returns an error if there is no command or
+    /// more than one, or if an option belongs to another command.
+    pub fn chosen(&self, options: &Options) -> Result<&'static str, Usage> {
+        let choices = || self.names().collect::<Vec<_>>().join(", ");
+        let typed = match options.stray() {
+            [] => return Err(options.mistake("too few arguments", format!("COMMAND is missing, one of {}", choices()))),
+            [typed, ..] => typed,
+        };
+        let Some(command) = self.commands.iter().find(|command| command.name == typed) else {
+            let near = suggest::closest(typed, self.names());
+            let hint = near.map_or_else(|| format!("choose one of {}", choices()), |near| format!("did you mean '{near}'?"));
+            return Err(Usage(format!("invalid choice: '{typed}'; {hint}")));
+        };
+        if let [_, words @ ..] = options.stray()
+            && !words.is_empty()
+        {
+            return Err(Usage(format!("unrecognized arguments: '{}'", words.join(" "))));
+        }
+        let mut others = self.commands.iter().flat_map(|command| command.options);
+        if let Some(option) = others.find(|option| options.has(option) && !command.options.contains(option)) {
+            return Err(Usage(format!("{} does not take --{option}", command.name)));
+        }
+        self.check_places(options, command)?;
+        Ok(command.name)
+    }
+
+    /// Returns an error in Kafka's words if an option is on the wrong side of the command, because
+    /// Kafka's tools do not know the option there.
+    fn check_places(&self, options: &Options, command: &ToolCommand) -> Result<(), Usage> {
+        let leads = |option: &&&str| options.leading.iter().any(|leading| leading == **option);
+        let early = command.options.iter().find(leads);
+        let late = self.shared.iter().filter(|option| options.has(option)).find(|option| !leads(option));
+        match early.or(late).filter(|_| options.in_kafkas_words) {
+            Some(option) => Err(Usage(format!("unrecognized arguments: '--{option}'"))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Options {
+    /// Returns the number that an option of a command takes. `letter` is the option's short form
+    /// for the error message, as in `/-i`.
+    pub fn integer(&self, name: &str, letter: &str) -> Result<Option<i32>, Usage> {
+        let Some(text) = self.last(name) else { return Ok(None) };
+        text.parse().map(Some).map_err(|_| {
+            let kafkas = format!("argument --{name}{letter}: could not convert '{text}' to Integer (For input string: \"{text}\")");
+            self.mistake(kafkas, self.not_a_number(name, text).0)
+        })
+    }
+
+    /// Returns an error if the arguments name both brokers and controllers.
+    pub fn one_kind_of_server(&self) -> Result<(), Usage> {
+        if !(self.has("bootstrap-server") && self.has("bootstrap-controller")) {
+            return Ok(());
+        }
+        Err(self.mistake(
+            "argument --bootstrap-controller: not allowed with argument --bootstrap-server",
+            "--bootstrap-server and --bootstrap-controller cannot be used together",
+        ))
+    }
+}

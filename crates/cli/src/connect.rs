@@ -1,0 +1,247 @@
+//! Builds a client's configuration from flags, files and the environment.
+//!
+//! Precedence: flag, `--command-property`, `--command-config` file, `--profile`, environment,
+//! the profile in use, default (KIP-1147).
+
+mod waiting;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::args::{FORMER_COMMAND_CONFIG, Options};
+use super::client_properties::{BOOTSTRAP_PROPERTIES, read_file};
+use super::connect_error::has_no_address;
+use super::exit::{Exit, Failure, Usage, is_broken_pipe};
+use super::java_exception;
+use super::profile;
+use super::session::{Session, runtime};
+use crate::client::admin::Admin;
+use crate::client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ProfileChooser};
+use crate::protocol::error_code::ErrorCode;
+
+pub use super::client_properties::read_properties;
+pub use super::connect_error::{ConnectError, NO_ADMIN_CLIENT, advice, in_kafkas_words, is_unresolvable, unwrapped};
+pub use waiting::{Client, call_limit, reach, reach_or_begin, reach_within};
+
+/// Returns the bootstrap addresses as text for people.
+pub fn describe_servers(config: &ClientConfig) -> String {
+    config.bootstrap_servers().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Reads a properties file, and warns of lines that its author probably did not mean.
+pub fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
+    let file = read_file(path)?;
+    for warning in file.warnings {
+        session.warn(format_args!("{path}: {warning}"));
+    }
+    Ok(file.properties)
+}
+
+/// Returns the brokers' addresses from the environment.
+fn environment(session: &Session) -> Option<String> {
+    session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)
+}
+
+/// Returns the same addresses, or `None` in the compatible mode, because Kafka's tools do not read
+/// this variable.
+pub fn environment_unless_compat(session: &Session) -> Option<String> {
+    environment(session).filter(|_| !session.compat())
+}
+
+/// Returns what chooses the profile for a client. Every client's configuration starts with it,
+/// because a profile can forbid changes.
+pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
+    profile::active(session, session.asked_profile())
+}
+
+/// Returns a client's configuration from the environment, the files that the flags `files` name,
+/// and `--bootstrap-server`.
+pub fn client_builder(
+    session: &mut Session,
+    options: &Options,
+    kind: ClientKind,
+    files: impl IntoIterator<Item = &'static str>,
+) -> anyhow::Result<ClientConfigBuilder> {
+    let mut builder = ClientConfig::builder(kind).profile_from(profile(session)?).environment(environment_unless_compat(session));
+    for name in files {
+        if let Some(path) = options.value(name)? {
+            builder = builder.file(properties_file(session, path)?);
+        }
+    }
+    if let Some(servers) = options.value("bootstrap-server")? {
+        builder = builder.flag("bootstrap.servers", servers);
+    }
+    Ok(builder)
+}
+
+/// Returns whether the configuration says where to connect, even without `--bootstrap-server`.
+pub fn has_servers(session: &Session, options: &Options) -> bool {
+    if options.has("bootstrap-server") || options.value_if_defined("bootstrap-controller").is_ok_and(|value| value.is_some()) {
+        return true;
+    }
+    if session.compat() {
+        return false;
+    }
+    let says_where = |properties: &BTreeMap<String, String>| properties.keys().any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
+    environment(session).is_some()
+        // An error in the profile counts as an address here, because the tool reports that error
+        // later, when it uses the profile.
+        || profile::Choice::read(session, session.asked_profile()).map_or(true, |choice| choice.has_address())
+        || [options.value("command-config"), options.value_if_defined(FORMER_COMMAND_CONFIG)]
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|path| read_properties(path).is_ok_and(|properties| says_where(&properties)))
+}
+
+/// Returns an error if nothing says where to connect.
+pub fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
+    require_servers_or(session, options, "Missing required argument \"[bootstrap-server]\"")
+}
+
+/// Does the same as [`require_servers`] for a tool that has its own message in Kafka.
+pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) -> Result<(), Usage> {
+    if has_servers(session, options) {
+        return Ok(());
+    }
+    let ours = "--bootstrap-server must be specified (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)";
+    Err(options.mistake(kafkas, ours))
+}
+
+/// Returns the error of those Kafka tools that check the addresses first
+/// (`ToolsUtils.validateBootstrapServer`).
+pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Result<(), Usage> {
+    let servers = options.value(flag)?.unwrap_or_default();
+    match ClientConfig::with_servers(ClientKind::Admin, servers) {
+        _ if !session.compat() => Ok(()),
+        _ if servers.trim().is_empty() => Err(Usage::new("Error while validating the bootstrap address")),
+        Err(_) => Err(Usage::new("Please provide valid host:port like host1:9091,host2:9092")),
+        Ok(_) => Ok(()),
+    }
+}
+
+/// Returns an admin client's configuration from `--bootstrap-server` or `--bootstrap-controller`,
+/// `--command-config` and the environment, and prints its warnings. `timeout_ms` limits each call.
+pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option<u64>) -> anyhow::Result<ClientConfig> {
+    let properties = match command_config(session, options)? {
+        Some(path) => properties_file(session, path)?,
+        None => BTreeMap::new(),
+    };
+    let mut config = admin_builder(session, options, properties)?.build().map_err(ConnectError::from)?;
+    session.set_cluster(config.profile());
+    if let Some(timeout_ms) = timeout_ms {
+        config = config.with_call_timeout(Duration::from_millis(timeout_ms));
+    }
+    for warning in config.warnings() {
+        session.warn(warning);
+    }
+    Ok(config)
+}
+
+/// Returns the path that `--command-config` names, or that the tool's former flag for it names.
+fn command_config<'a>(session: &mut Session, options: &'a Options) -> anyhow::Result<Option<&'a str>> {
+    let current = options.value("command-config")?;
+    let Some(path) = options.value_if_defined(FORMER_COMMAND_CONFIG)? else { return Ok(current) };
+    let former = options.long_of(FORMER_COMMAND_CONFIG);
+    if current.is_some() {
+        return Err(Usage(format!("--{former} and --command-config cannot be specified together.")).into());
+    }
+    session.deprecated(&format!(
+        "Option --{former} has been deprecated and will be removed in a future version. Use --command-config instead."
+    ))?;
+    Ok(Some(path))
+}
+
+/// Returns an admin client's configuration from the `properties` of a file. The arguments and the
+/// environment say where to connect.
+pub fn admin_builder(
+    session: &Session,
+    options: &Options,
+    mut properties: BTreeMap<String, String>,
+) -> anyhow::Result<ClientConfigBuilder> {
+    let (servers, controllers) = (options.value("bootstrap-server")?, options.value_if_defined("bootstrap-controller")?);
+    // A flag replaces both properties, because a client can have only one of them.
+    if servers.is_some() || controllers.is_some() {
+        properties.retain(|key, _| !BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
+    }
+    let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile(session)?);
+    if controllers.is_none() && !properties.contains_key("bootstrap.controllers") {
+        builder = builder.environment(environment(session));
+    }
+    builder = builder.file(properties);
+    if let Some(servers) = servers {
+        builder = builder.flag("bootstrap.servers", servers);
+    }
+    if let Some(controllers) = controllers {
+        builder = builder.flag("bootstrap.controllers", controllers);
+    }
+    Ok(builder)
+}
+
+/// Connects an admin client as [`reach`] does. With `KAFKA_CLI_COMPAT` a cluster that cannot be
+/// reached is the timeout that Kafka's tool gets for `call`, its first call.
+pub async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
+    let connected = reach(session, config).await;
+    connected.map_err(|error| if session.compat() && is_unreached(&error) { no_node_assignment(call) } else { error })
+}
+
+/// Returns whether Kafka's client would have tried again until the time limit of its call was over.
+fn is_unreached(error: &ClientError) -> bool {
+    match error {
+        ClientError::Connect(failures) => failures.authentication().is_none() && !has_no_address(failures),
+        ClientError::TimedOut { call, .. } => *call == "connect",
+        _ => false,
+    }
+}
+
+/// Returns the error of Kafka's admin client for a call that has found no broker.
+fn no_node_assignment(call: &str) -> ClientError {
+    ApiError::new(ErrorCode::RequestTimedOut, Some(format!("Timed out waiting for a node assignment. Call: {call}"))).into()
+}
+
+/// Connects an admin client to the cluster that the arguments name, and runs `work` with it. With
+/// `KAFKA_CLI_COMPAT` an error has the words of the exception that Kafka's tool would have caught;
+/// `call` is the first call that Kafka's tool makes.
+pub fn with_admin(
+    session: &mut Session,
+    options: &Options,
+    call: &str,
+    work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
+) -> anyhow::Result<Exit> {
+    let result = admin_config(session, options, None).and_then(|config| with_client(session, &config, work));
+    result.map_err(|error| in_words_of_an_exception(session, error, call))
+}
+
+/// Does the same as [`with_admin`] with a complete configuration.
+pub fn with_client(
+    session: &mut Session,
+    config: &ClientConfig,
+    work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
+) -> anyhow::Result<Exit> {
+    let runtime = runtime()?;
+    let result = runtime.block_on(async {
+        let admin = reach::<Admin>(session, config).await?;
+        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        work(session, &admin).await
+    });
+    // This does not wait for names that are still being resolved.
+    runtime.shutdown_background();
+    result
+}
+
+const TIMEOUT_EXCEPTION: &str = "org.apache.kafka.common.errors.TimeoutException: ";
+
+/// Returns the message of an error of [`with_admin`] that is one of Java's timeouts.
+pub fn timeout_message(error: &anyhow::Error) -> Option<String> {
+    error.to_string().strip_prefix(TIMEOUT_EXCEPTION).map(str::to_owned)
+}
+
+/// In the compatible mode, returns the error in the words of the exception that Kafka's tool would
+/// have caught. `call` is the call that it was waiting for.
+pub fn in_words_of_an_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
+    match error.downcast_ref::<ClientError>() {
+        _ if !session.compat() || is_broken_pipe(&error) => error,
+        Some(cause) if is_unreached(cause) => Failure::new(java_exception::exception(&no_node_assignment(call))).into(),
+        _ => Failure::new(java_exception::message(&error)).into(),
+    }
+}

@@ -1,0 +1,73 @@
+//! The question that a profile asks before its cluster is changed. It is asked once for each call.
+
+use std::io::{self, BufRead, Write};
+use std::sync::{Mutex, PoisonError};
+
+use crate::common::inert;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    /// No profile needs an answer.
+    #[default]
+    Unasked,
+    Expected,
+    Given,
+    Refused,
+}
+
+/// Whether the user has agreed to changes.
+#[derive(Debug, Default)]
+pub(crate) struct Consent {
+    can_ask: bool,
+    state: Mutex<State>,
+}
+
+impl Consent {
+    /// `can_ask` says whether a user can see a question and answer it.
+    pub(crate) fn new(can_ask: bool) -> Consent {
+        Consent { can_ask, state: Mutex::default() }
+    }
+
+    /// Records that the user has agreed, either with `--yes` or by answering a question of the
+    /// tool.
+    pub(crate) fn give(&self) {
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = State::Given;
+    }
+
+    pub(crate) fn expect_question(&self) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if *state == State::Unasked {
+            *state = State::Expected;
+        }
+    }
+
+    /// Returns whether a question may still appear. A spinner would draw over it.
+    pub(crate) fn may_ask(&self) -> bool {
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) == State::Expected
+    }
+
+    /// Asks the user, unless there is an answer already. Returns an error if the request must not
+    /// be sent.
+    pub(crate) fn ask(&self, profile: &str) -> Result<(), String> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if matches!(*state, State::Unasked | State::Expected) {
+            if !self.can_ask {
+                return Err(format!("profile '{profile}' asks before changes; add --yes to go on without a question"));
+            }
+            *state = if answer(profile).unwrap_or(false) { State::Given } else { State::Refused };
+        }
+        if *state == State::Given { Ok(()) } else { Err("nothing was changed".to_owned()) }
+    }
+}
+
+fn answer(profile: &str) -> io::Result<bool> {
+    write!(io::stderr(), "This changes '{}'. Go on? [y/N] ", inert::line(profile))?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(is_yes(&answer))
+}
+
+/// Returns whether an answer means yes.
+pub(crate) fn is_yes(answer: &str) -> bool {
+    matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+}

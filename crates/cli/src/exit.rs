@@ -1,0 +1,110 @@
+//! The end of a tool: its exit code, and the two kinds of failure that have their own message.
+//!
+//! Invariant: only `src/bin` turns an [`Exit`] into the end of the process; nothing here or in a
+//! tool calls `process::exit`. Invariant: if the reader of a pipe closes it
+//! (`kafka-topics --list | head -1`), the tool ends with success and prints no message.
+
+use std::fmt;
+use std::io;
+use std::process::ExitCode;
+
+pub use crate::common::errors::one_line;
+
+/// A process's exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Exit(pub u8);
+
+impl Exit {
+    /// The tool has done everything.
+    pub const SUCCESS: Exit = Exit(0);
+    /// Something failed, even if it was only one item of many.
+    pub const FAILURE: Exit = Exit(1);
+    /// The user pressed Ctrl-C. The code is 128 plus the signal's number.
+    pub const INTERRUPTED: Exit = Exit(130);
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> ExitCode {
+        ExitCode::from(exit.0)
+    }
+}
+
+/// A mistake in the arguments. The text is Kafka's if Kafka has one. The hint about `--help` is
+/// added when the error is printed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Usage(pub String);
+
+impl Usage {
+    pub fn new(message: impl Into<String>) -> Usage {
+        Usage(message.into())
+    }
+}
+
+impl fmt::Display for Usage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Usage {}
+
+/// A failure of the tool's work: what happened, and advice if there is any.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub message: String,
+    /// What the user can do next, in one clause.
+    pub advice: Option<String>,
+}
+
+impl Failure {
+    pub fn new(message: impl Into<String>) -> Failure {
+        Failure { message: message.into(), advice: None }
+    }
+
+    pub fn advise(mut self, advice: impl Into<String>) -> Failure {
+        self.advice = Some(advice.into());
+        self
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.advice {
+            // Many of Kafka's messages end with a full stop, which must not stand before the
+            // semicolon.
+            Some(advice) => write!(f, "{}; {advice}", self.message.trim_end_matches('.')),
+            None => f.write_str(&self.message),
+        }
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// Returns the beginning of a text from the input, short enough to stand in an error.
+pub fn excerpt(text: impl AsRef<[u8]>) -> String {
+    const CHARACTERS: usize = 200;
+    let bytes = text.as_ref();
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(4 * (CHARACTERS + 1))]);
+    match text.char_indices().nth(CHARACTERS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.into_owned(),
+    }
+}
+
+/// Returns whether the error means that the reader of standard output is gone.
+pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use anyhow::Context;
+
+    #[test]
+    fn a_closed_pipe_is_found_below_its_context() {
+        let error = Err::<(), _>(io::Error::from(io::ErrorKind::BrokenPipe)).context("printing").unwrap_err();
+        assert!(is_broken_pipe(&error));
+        assert!(!is_broken_pipe(&anyhow::anyhow!("other")));
+    }
+}

@@ -1,0 +1,54 @@
+//! The result of a call that changes several items one after the other.
+
+use std::io::{self, Write};
+
+use serde_json::Value;
+
+use super::exit::Exit;
+use super::output::{Format, print_json};
+use super::session::Session;
+
+/// Collects the result for each item. If there is only one item, its error ends the call. If there
+/// are several, each error is reported with the item's name.
+pub struct Outcome {
+    several: bool,
+    exit: Exit,
+    /// The changes for `--output json`.
+    done: Vec<Value>,
+}
+
+impl Outcome {
+    /// Creates the result for a call with this number of items.
+    pub fn of(items: usize) -> Outcome {
+        Outcome { several: items > 1, exit: Exit::SUCCESS, done: Vec::new() }
+    }
+
+    /// Records a change. `text` describes it for people, if it should be printed, and `document`
+    /// describes it for programs.
+    pub fn done(&mut self, session: &mut Session, text: Option<&str>, document: Value) -> io::Result<()> {
+        if session.format() == Format::Json {
+            self.done.push(document);
+        } else if let Some(text) = text {
+            writeln!(session.out, "{text}")?;
+        }
+        Ok(())
+    }
+
+    pub fn failed(&mut self, session: &mut Session, name: &str, error: impl Into<anyhow::Error>) -> anyhow::Result<()> {
+        let error = error.into();
+        // Kafka's tool ends at the first error.
+        if !self.several || session.compat() {
+            return Err(error);
+        }
+        self.exit = session.report(&anyhow::anyhow!("{name}: {error}"));
+        Ok(())
+    }
+
+    /// Prints the collected documents, and returns the exit code of the whole call.
+    pub fn finish(self, session: &mut Session) -> anyhow::Result<Exit> {
+        if session.format() == Format::Json {
+            print_json(session, &self.done)?;
+        }
+        Ok(self.exit)
+    }
+}

@@ -1,0 +1,494 @@
+//! Prints a result as Kafka's plain text, as a table, or as JSON.
+//!
+//! Invariant: without a terminal and without `--output`, every byte is the same as in Kafka's tool,
+//! because scripts cut columns. Tables and colours are for people: they appear on a terminal or on
+//! request, and their form may change. The form of JSON does not change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+
+use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets};
+use serde::Serialize;
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+use super::session::Session;
+use super::terminal::own;
+use crate::common::inert;
+
+pub use super::format::Format;
+pub use super::terminal::printable;
+
+/// The importance of a cell, which decides its colour.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Tone {
+    #[default]
+    Normal,
+    Good,
+    Warning,
+    Bad,
+    /// For cells of little interest, such as a default or the label of a total.
+    Quiet,
+    /// For headings.
+    Strong,
+}
+
+/// Returns `text` with the terminal's codes for its tone. The codes select the normal colours of
+/// the terminal's palette, because the bright ones cannot be read on a white background.
+pub fn paint(text: &str, tone: Tone, color: bool) -> String {
+    let code = match tone {
+        _ if !color || text.is_empty() => return text.to_owned(),
+        Tone::Normal => return text.to_owned(),
+        Tone::Good => "32",
+        Tone::Warning => "33",
+        Tone::Bad => "31",
+        Tone::Quiet => "2",
+        Tone::Strong => "1",
+    };
+    own(&format!("\u{1b}[{code}m{}\u{1b}[0m", printable(text)))
+}
+
+/// Returns a cell in the same colour that [`paint`] uses for the tone.
+fn styled(cell: Cell, tone: Tone, color: bool) -> Cell {
+    match tone {
+        _ if !color => cell,
+        Tone::Normal => cell,
+        Tone::Good => cell.fg(Color::DarkGreen),
+        Tone::Warning => cell.fg(Color::DarkYellow),
+        Tone::Bad => cell.fg(Color::DarkRed),
+        Tone::Quiet => cell.add_attribute(Attribute::Dim),
+        Tone::Strong => cell.add_attribute(Attribute::Bold),
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableCell {
+    pub text: String,
+    pub tone: Tone,
+}
+
+impl<T: ToString> From<T> for TableCell {
+    fn from(text: T) -> TableCell {
+        TableCell { text: text.to_string(), tone: Tone::Normal }
+    }
+}
+
+impl TableCell {
+    pub fn toned(text: impl ToString, tone: Tone) -> TableCell {
+        TableCell { text: text.to_string(), tone }
+    }
+}
+
+/// Which part of a text is replaced by an ellipsis if the text is too long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cut {
+    End,
+    /// For names, because both their beginnings and their ends are needed to distinguish them. They
+    /// say what a row is about, so other columns shrink first.
+    Middle,
+    /// For generated ids, because those of a group's members begin alike and end with random
+    /// characters.
+    Front,
+}
+
+/// A column of a table, and how it shrinks on a narrow terminal.
+#[derive(Clone, Copy, Debug)]
+pub struct Column {
+    heading: &'static str,
+    short_heading: &'static str,
+    /// Numbers are aligned to the right and never cut.
+    numeric: bool,
+    cut: Cut,
+    optional: bool,
+    whole: bool,
+}
+
+/// Returns a column of text.
+pub const fn text(heading: &'static str) -> Column {
+    Column { heading, short_heading: heading, numeric: false, cut: Cut::End, optional: false, whole: false }
+}
+
+/// Returns a column of numbers.
+pub const fn number(heading: &'static str) -> Column {
+    Column { heading, short_heading: heading, numeric: true, cut: Cut::End, optional: false, whole: false }
+}
+
+impl Column {
+    /// Sets a shorter heading for narrow terminals.
+    pub const fn or(self, short_heading: &'static str) -> Column {
+        Column { short_heading, ..self }
+    }
+
+    pub const fn cut(self, cut: Cut) -> Column {
+        Column { cut, ..self }
+    }
+
+    /// Allows the table to leave out this column before it cuts anything important.
+    pub const fn optional(self) -> Column {
+        Column { optional: true, ..self }
+    }
+
+    /// Continues a text that is too long on further lines, instead of cutting it.
+    pub const fn whole(self) -> Column {
+        Column { whole: true, ..self }
+    }
+
+    pub fn heading(&self, short: bool) -> &'static str {
+        if short { self.short_heading } else { self.heading }
+    }
+}
+
+/// A table for people.
+#[derive(Clone, Debug)]
+pub struct Table {
+    columns: Vec<Column>,
+    rows: Vec<Vec<TableCell>>,
+    /// The texts below rows, by the row's index.
+    notes: BTreeMap<usize, String>,
+}
+
+/// The number of blanks between two columns.
+pub const GAP: usize = 2;
+/// A text of this width can usually still be distinguished from others. Optional columns are left
+/// out if other texts would be narrower.
+const READABLE: usize = 20;
+/// A text column does not become narrower than this while another one is wider.
+const NARROWEST: usize = 8;
+
+const NOTE_INDENT: &str = "    ";
+
+/// The columns to draw, their widths and their headings.
+struct Layout {
+    columns: Vec<(usize, usize)>,
+    short_headings: bool,
+}
+
+impl Table {
+    pub fn new(columns: impl Into<Vec<Column>>) -> Table {
+        Table { columns: columns.into(), rows: Vec::new(), notes: BTreeMap::new() }
+    }
+
+    pub fn row(&mut self, cells: impl Into<Vec<TableCell>>) {
+        self.push(cells.into());
+    }
+
+    /// This is apart from [`Table::row`], which is compiled for each number of columns.
+    fn push(&mut self, mut cells: Vec<TableCell>) {
+        debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
+        for cell in &mut cells {
+            if cell.text.contains(inert::is_obeyed) {
+                cell.text = printable(&cell.text);
+            }
+        }
+        self.rows.push(cells);
+    }
+
+    /// Adds a text below the last row.
+    pub fn note(&mut self, text: &str) {
+        self.notes.insert(self.rows.len().saturating_sub(1), text.to_owned());
+    }
+
+    /// Fits the table into `limit`. It first leaves out the optional columns, from the right, then
+    /// uses the short headings, and at last narrows the widest texts, the names last. Numbers are
+    /// never cut.
+    fn layout(&self, limit: Option<usize>) -> Layout {
+        let content: Vec<usize> =
+            (0..self.columns.len()).map(|at| self.rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0)).collect();
+        let natural = |at: usize, short: bool| content[at].max(self.columns[at].heading(short).width());
+        let readable = |at: usize, short: bool| {
+            let width = natural(at, short);
+            if self.columns[at].numeric || self.columns[at].cut == Cut::Middle { width } else { width.min(READABLE) }
+        };
+        let fits = |widths: &mut dyn Iterator<Item = usize>| {
+            limit.is_none_or(|limit| widths.map(|width| width + GAP).sum::<usize>() <= limit + GAP)
+        };
+        let mut shown: Vec<usize> = (0..self.columns.len()).collect();
+        let mut short = false;
+        while !fits(&mut shown.iter().map(|&at| readable(at, short))) {
+            if let Some(last) = shown.iter().rposition(|&at| self.columns[at].optional) {
+                shown.remove(last);
+            } else if !short {
+                short = true;
+            } else {
+                break;
+            }
+        }
+        let mut columns: Vec<(usize, usize)> = shown.into_iter().map(|at| (at, natural(at, short))).collect();
+        const ALL: &[Cut] = &[Cut::End, Cut::Middle, Cut::Front];
+        let steps: [(&[Cut], usize); 4] = [(&[Cut::End, Cut::Front], READABLE), (&[Cut::Front], NARROWEST), (ALL, NARROWEST), (ALL, 1)];
+        for (cuts, narrowest) in steps {
+            let may_shrink = |column: &Column| !column.numeric && cuts.contains(&column.cut);
+            while !fits(&mut columns.iter().map(|&(_, width)| width)) {
+                let texts = columns.iter_mut().filter(|(at, width)| may_shrink(&self.columns[*at]) && *width > narrowest);
+                match texts.max_by_key(|(_, width)| *width) {
+                    Some((_, width)) => *width -= 1,
+                    None => break,
+                }
+            }
+        }
+        Layout { columns, short_headings: short }
+    }
+
+    /// Returns whether a column continues its texts on further lines. It does so if two of them would
+    /// read the same when they are cut.
+    fn wraps(&self, at: usize, width: usize) -> bool {
+        let texts: BTreeSet<&str> = self.rows.iter().map(|row| row[at].text.as_str()).filter(|text| text.width() > width).collect();
+        self.columns[at].whole
+            || texts.iter().map(|text| cut(text, width, self.columns[at].cut)).collect::<BTreeSet<_>>().len() < texts.len()
+    }
+
+    /// Returns the table as text, with a line end after each line. Without `width` nothing is cut.
+    pub fn render(&self, width: Option<usize>, color: bool) -> String {
+        let layout = self.layout(width);
+        let mut drawing = Drawing::new();
+        drawing.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+        if color {
+            drawing.enforce_styling();
+        } else {
+            drawing.force_no_tty();
+        }
+        drawing.set_header(layout.columns.iter().map(|&(at, width)| {
+            let heading = cut(self.columns[at].heading(layout.short_headings), width, self.columns[at].cut);
+            styled(Cell::new(heading), Tone::Strong, color)
+        }));
+        let wraps: Vec<bool> = layout.columns.iter().map(|&(at, width)| self.wraps(at, width)).collect();
+        // The lines across all columns, by the number of the drawn line above them. The headings are
+        // line 0.
+        let (mut across, mut last_line) = (BTreeMap::<usize, Vec<String>>::new(), 0);
+        let limit = width.unwrap_or(usize::MAX);
+        for (index, row) in self.rows.iter().enumerate() {
+            let mut cells: Vec<(Vec<String>, Tone)> = Vec::new();
+            for (&(at, width), &wraps) in layout.columns.iter().zip(&wraps) {
+                let TableCell { text, tone } = &row[at];
+                let lines = if !wraps || text.width() <= width {
+                    vec![cut(text, width, self.columns[at].cut)]
+                } else if cells.is_empty() {
+                    // A long name in the first column reads better above the rest of its row.
+                    across.entry(last_line).or_default().extend(pieces(text, limit).iter().map(|piece| paint(piece, *tone, color)));
+                    Vec::new()
+                } else {
+                    pieces(text, width)
+                };
+                cells.push((lines, *tone));
+            }
+            for line in 0..cells.iter().map(|(lines, _)| lines.len()).max().unwrap_or(0) {
+                let cell =
+                    |(lines, tone): &(Vec<String>, Tone)| styled(Cell::new(lines.get(line).map_or("", String::as_str)), *tone, color);
+                drawing.add_row(cells.iter().map(cell));
+                last_line += 1;
+            }
+            let note = self.notes.get(&index).into_iter().flat_map(|note| wrapped(note, limit.saturating_sub(NOTE_INDENT.len())));
+            across.entry(last_line).or_default().extend(note.map(|line| [NOTE_INDENT, &paint(&line, Tone::Quiet, color)].concat()));
+        }
+        for (place, &(at, _)) in layout.columns.iter().enumerate() {
+            if let Some(drawn) = drawing.column_mut(place) {
+                drawn.set_padding((0, if place + 1 == layout.columns.len() { 0 } else { GAP as u16 }));
+                if self.columns[at].numeric {
+                    drawn.set_cell_alignment(CellAlignment::Right);
+                }
+            }
+        }
+        let mut text = String::new();
+        for (number, line) in drawing.lines().enumerate() {
+            // The cells are printable, so the only codes in the line are its colours.
+            text.push_str(&if color { own(line.trim_end()) } else { line.trim_end().to_owned() });
+            text.push('\n');
+            text.extend(across.get(&number).into_iter().flatten().flat_map(|line| [line.as_str(), "\n"]));
+        }
+        text
+    }
+
+    pub fn print(&self, session: &mut Session) -> io::Result<()> {
+        let text = self.render(session.width(), session.color());
+        session.out.write_all(text.as_bytes())
+    }
+}
+
+/// Wraps the text into lines of at most `width` columns; only a longer word exceeds it. Returns at
+/// least one line.
+pub fn wrapped(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut().filter(|line| line.width() + 1 + word.width() <= width) {
+            Some(line) => line.extend([" ", word]),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    if lines.is_empty() { vec![String::new()] } else { lines }
+}
+
+/// Splits `text` into pieces of at most `width` columns, without losing a character. Returns at
+/// least one piece.
+pub fn pieces(text: &str, width: usize) -> Vec<String> {
+    let (mut pieces, mut piece, mut used) = (Vec::new(), String::new(), 0);
+    for character in text.chars() {
+        let needed = character.width().unwrap_or(0);
+        if used > 0 && used + needed > width {
+            pieces.push(std::mem::take(&mut piece));
+            used = 0;
+        }
+        piece.push(character);
+        used += needed;
+    }
+    pieces.push(piece);
+    pieces
+}
+
+/// Returns `text` in at most `width` columns of the terminal, with an ellipsis in place of the part
+/// that was cut.
+pub fn cut(text: &str, width: usize, part: Cut) -> String {
+    if text.width() <= width {
+        return text.to_owned();
+    }
+    let room = width.saturating_sub(1);
+    let (front, back) = match part {
+        Cut::End => (room, 0),
+        Cut::Middle => (room.div_ceil(2), room / 2),
+        Cut::Front => (0, room),
+    };
+    let as_many_as_fit = |characters: &mut dyn Iterator<Item = char>, room: usize| -> Vec<char> {
+        let mut used = 0;
+        characters
+            .take_while(|character| {
+                used += character.width().unwrap_or(0);
+                used <= room
+            })
+            .collect()
+    };
+    let start = as_many_as_fit(&mut text.chars(), front);
+    let end = as_many_as_fit(&mut text.chars().rev(), back);
+    start.into_iter().chain(['…']).chain(end.into_iter().rev()).collect()
+}
+
+/// Prints a result as JSON, indented on a terminal and on one line in a pipe.
+pub fn print_json(session: &mut Session, value: &impl Serialize) -> anyhow::Result<()> {
+    if session.terminals.stdout {
+        serde_json::to_writer_pretty(&mut session.out, value).map_err(io::Error::from)?;
+    } else {
+        serde_json::to_writer(&mut session.out, value).map_err(io::Error::from)?;
+    }
+    writeln!(session.out)?;
+    Ok(())
+}
+
+/// Pads cells as Java's `%-Ns` does. Each cell except the last is filled up to its width and never
+/// cut, and one blank separates two cells.
+pub fn pad(cells: &[(&str, usize)]) -> String {
+    let padded: Vec<String> = cells.iter().map(|(text, width)| format!("{text:<width$}")).collect();
+    padded.join(" ")
+}
+
+/// Formats rows and headings as `ToolsUtils.prettyPrintTable` does. Each cell is filled up to the
+/// width of its column, and a tab ends it.
+pub fn tabbed(headings: &[&str], rows: &[Vec<String>]) -> String {
+    let length = |text: &str| text.encode_utf16().count();
+    let width = |at: usize| rows.iter().map(|row| length(&row[at])).chain([length(headings[at])]).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..headings.len()).map(width).collect();
+    let headings = headings.iter().map(ToString::to_string).collect();
+    let mut text = String::new();
+    for row in [&headings].into_iter().chain(rows) {
+        for (cell, width) in row.iter().zip(&widths) {
+            text.push_str(cell);
+            text.extend(std::iter::repeat_n(' ', width - length(cell)));
+            text.push('\t');
+        }
+        text.push('\n');
+    }
+    text
+}
+
+/// The text in a column without a value.
+pub const MISSING: &str = "-";
+
+/// Returns the value as text, or a dash if there is none.
+pub fn or_missing<T: ToString>(value: &Option<T>) -> String {
+    value.as_ref().map_or_else(|| MISSING.to_owned(), ToString::to_string)
+}
+
+/// Returns the width of the widest text, but at least `least`.
+pub fn widest<'a>(texts: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
+    texts.into_iter().map(|text| text.chars().count()).max().unwrap_or(0).max(least)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_aligns_numbers_right_and_cuts_the_widest_text_only() {
+        let mut table = Table::new([text("TOPIC"), number("LAG"), text("HOST")]);
+        table.row([TableCell::from("a-rather-long-topic-name"), 1234567.into(), "/10.0.0.1".into()]);
+        table.row([TableCell::from("b"), 5.into(), "-".into()]);
+        assert_eq!(
+            table.render(None, false),
+            "TOPIC                         LAG  HOST\n\
+             a-rather-long-topic-name  1234567  /10.0.0.1\n\
+             b                               5  -\n"
+        );
+        assert_eq!(
+            table.render(Some(36), false),
+            "TOPIC                 LAG  HOST\n\
+             a-rather-long-t…  1234567  /10.0.0.1\n\
+             b                       5  -\n"
+        );
+    }
+
+    #[test]
+    fn a_narrow_terminal_loses_optional_columns_then_long_headings_then_letters() {
+        let mut table = Table::new([
+            text("TOPIC").cut(Cut::Middle),
+            number("CURRENT-OFFSET").or("OFFSET"),
+            text("MEMBER").cut(Cut::Front),
+            text("HOST").optional(),
+            text("CLIENT").optional(),
+        ]);
+        table.row(["orders", "123456789", "console-consumer-9b86f69", "/127.0.0.1", "console-consumer"].map(TableCell::from));
+        assert_eq!(
+            table.render(Some(66), false),
+            "TOPIC   CURRENT-OFFSET  MEMBER                    HOST\n\
+             orders       123456789  console-consumer-9b86f69  /127.0.0.1\n"
+        );
+        assert_eq!(
+            table.render(Some(40), false),
+            "TOPIC      OFFSET  MEMBER\n\
+             orders  123456789  …ole-consumer-9b86f69\n"
+        );
+        for width in 15..100 {
+            for line in table.render(Some(width), false).lines() {
+                assert!(line.width() <= width, "{width}: {line}");
+            }
+        }
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns_and_control_characters_do_nothing() {
+        let mut table = Table::new([text("GROUP"), number("LAG")]);
+        table.row(["注文-読者", "1"].map(TableCell::from));
+        table.row(["a\u{1b}[2Jb", "2"].map(TableCell::from));
+        assert_eq!(table.render(None, false), "GROUP        LAG\n注文-読者      1\na\\u001b[2Jb    2\n");
+        assert_eq!(cut("注文-読者", 6, Cut::End), "注文-…");
+        assert_eq!(cut("注文-読者", 6, Cut::Front), "…-読者");
+        assert_eq!(cut("abcdefgh", 6, Cut::Middle), "abc…gh");
+    }
+
+    #[test]
+    fn colours_are_the_plain_ones() {
+        let mut table = Table::new([number("LAG"), text("STATE")]);
+        table.row([TableCell::toned(5, Tone::Warning), TableCell::toned("ok", Tone::Good)]);
+        assert_eq!(
+            table.render(None, true),
+            "\u{1b}[1mLAG  \u{1b}[0m\u{1b}[1mSTATE\u{1b}[0m\n\u{1b}[38;5;3m  5  \u{1b}[39m\u{1b}[38;5;2mok   \u{1b}[39m\n"
+        );
+    }
+
+    #[test]
+    fn padding_is_javas() {
+        assert_eq!(pad(&[("GROUP", 8), ("LAG", 5), ("x", 0)]), "GROUP    LAG   x");
+        assert_eq!(pad(&[("longer than that", 8), ("", 3)]), "longer than that    ");
+    }
+
+    #[test]
+    fn tabs_end_the_cells() {
+        assert_eq!(tabbed(&["Id", "State"], &[]), "Id\tState\t\n");
+        assert_eq!(tabbed(&["Id", "State"], &[vec!["long".into(), "ok".into()]]), "Id  \tState\t\nlong\tok   \t\n");
+    }
+}

@@ -1,0 +1,121 @@
+//! The file with the user's profiles.
+//!
+//! Invariant: only its owner may read it, because properties may be secrets. It is always replaced
+//! as a whole.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use serde::{Deserialize, Serialize};
+
+use crate::client_properties::read_properties;
+use crate::common::{suggest, text};
+use crate::exit::Failure;
+use crate::json_fields::refuse_repeated_fields;
+use crate::session::Session;
+
+/// One named cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Entry {
+    /// A properties file that is read at each call. `properties` take precedence over it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub properties: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ask_first: bool,
+}
+
+impl Entry {
+    /// Returns all client properties.
+    pub fn merged(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut merged = match &self.file {
+            Some(path) => read_properties(path)?,
+            None => BTreeMap::new(),
+        };
+        merged.extend(self.properties.clone());
+        Ok(merged)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Profiles {
+    /// The profile that is used if the user names no other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current: Option<String>,
+    #[serde(default)]
+    pub profiles: BTreeMap<String, Entry>,
+}
+
+/// Returns the path of the file: in `$KAFKA_CONFIG_DIR`, or in the directory `ottla` in the user's
+/// configuration directory.
+pub(super) fn path(session: &Session) -> Option<PathBuf> {
+    let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty());
+    let dir = match variable("KAFKA_CONFIG_DIR") {
+        Some(dir) => PathBuf::from(dir),
+        None => match variable("XDG_CONFIG_HOME").filter(|dir| dir.starts_with('/')) {
+            Some(dir) => Path::new(dir).join("ottla"),
+            None => Path::new(variable("HOME")?).join(".config/ottla"),
+        },
+    };
+    Some(dir.join("profiles.json"))
+}
+
+/// Replaces a file by the JSON of `content`.
+pub(super) fn replace(path: &Path, content: &impl Serialize) -> io::Result<()> {
+    let dir = path.parent().unwrap_or(Path::new("."));
+    fs::create_dir_all(dir)?;
+    // The temporary file is created with mode 0600.
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    serde_json::to_writer_pretty(&mut file, content)?;
+    writeln!(file)?;
+    file.persist(path)?;
+    Ok(())
+}
+
+impl Profiles {
+    /// Returns the user's profiles, or none if there is no file.
+    pub fn load(session: &Session) -> anyhow::Result<Profiles> {
+        let Some(path) = path(session) else { return Ok(Profiles::default()) };
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Profiles::default()),
+            Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
+        };
+        let text = text::decode(&bytes);
+        if text.trim().is_empty() {
+            return Ok(Profiles::default());
+        }
+        let context = || format!("{} is not a list of profiles", path.display());
+        let profiles = serde_json::from_str(&text).with_context(context)?;
+        refuse_repeated_fields(&text, false).with_context(context)?;
+        Ok(profiles)
+    }
+
+    pub fn save(&self, session: &Session) -> anyhow::Result<()> {
+        let Some(path) = path(session) else {
+            return Err(Failure::new("there is no folder for profiles").advise("set HOME or KAFKA_CONFIG_DIR").into());
+        };
+        // This follows a link instead of replacing it, because users may keep the file together
+        // with others elsewhere.
+        let path = fs::canonicalize(&path).unwrap_or(path);
+        replace(&path, self).with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    pub fn get(&self, name: &str) -> Result<&Entry, Failure> {
+        self.profiles.get(name).ok_or_else(|| {
+            let failure = Failure::new(format!("there is no profile '{name}'"));
+            match suggest::closest(name, self.profiles.keys().map(String::as_str)) {
+                Some(near) => failure.advise(format!("did you mean '{near}'?")),
+                None => failure.advise("'ottla profile create' makes one"),
+            }
+        })
+    }
+}

@@ -1,0 +1,94 @@
+//! Reads passwords from a file, or from the terminal without showing them.
+
+use std::io::{self, BufRead, Write};
+
+use anyhow::Context;
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+
+use super::connect_error::ConnectError;
+use super::exit::Failure;
+use super::session::Session;
+use crate::common::text;
+
+/// Returns the password in a file. The file must have a single line, and a line end after it is
+/// ignored.
+pub fn from_file(path: &str) -> anyhow::Result<String> {
+    let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
+    let content = text::decode(&bytes);
+    let mut lines = text::lines(&content).filter(|line| !line.is_empty());
+    match (lines.next(), lines.next()) {
+        (Some(password), None) => Ok(password.to_owned()),
+        (None, _) => Err(Failure::new(format!("{path} is empty")).into()),
+        (Some(_), Some(_)) => {
+            Err(Failure::new(format!("{path} has more than one line")).advise("a password file holds the password alone").into())
+        }
+    }
+}
+
+/// Asks twice for a new password on the terminal. Returns `None` if the user presses Ctrl-C.
+pub fn ask(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
+    if !(session.terminals.stdin && session.terminals.stderr) {
+        let failure = Failure::new("there is no password, and no terminal to ask for one");
+        return Err(failure.advise("give --password-file FILE, which may be /dev/stdin").into());
+    }
+    let Some(password) = read_unseen(session, &format!("{question}: "))? else { return Ok(None) };
+    let Some(repeated) = read_unseen(session, "The same again: ")? else { return Ok(None) };
+    if password == repeated { Ok(Some(password)) } else { Err(Failure::new("the two passwords differ; nothing was changed").into()) }
+}
+
+/// Restores the terminal's settings when it is dropped.
+struct Unseen(Termios);
+
+impl Drop for Unseen {
+    fn drop(&mut self) {
+        // If this fails, there is no terminal any more.
+        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
+    }
+}
+
+fn read_unseen(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
+    write!(session.err, "{question}").and_then(|()| session.err.flush()).context("cannot ask")?;
+    let before = tcgetattr(io::stdin()).context("cannot ask")?;
+    let mut by_key = before.clone();
+    // Ctrl-C must arrive as a key too, because after a signal the terminal would still hide what
+    // users type.
+    by_key.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
+    tcsetattr(io::stdin(), OptionalActions::Now, &by_key).context("cannot ask")?;
+    let restored = Unseen(before);
+    let typed = typed(io::stdin().lock());
+    drop(restored);
+    writeln!(session.err).context("cannot ask")?;
+    typed.context("cannot read the password")
+}
+
+/// Returns the line that these keys type, or `None` after Ctrl-C, or after Ctrl-D on an empty line.
+fn typed(keys: impl BufRead) -> io::Result<Option<String>> {
+    let mut line = Vec::new();
+    for key in keys.bytes() {
+        match key? {
+            b'\r' | b'\n' => break,
+            0x03 => return Ok(None),
+            0x04 if line.is_empty() => return Ok(None),
+            // Backspace removes a whole character, which may have several bytes.
+            0x08 | 0x7f => while line.pop().is_some_and(|byte| (0x80..0xc0).contains(&byte)) {},
+            // Ctrl-U clears the line.
+            0x15 => line.clear(),
+            byte => line.push(byte),
+        }
+    }
+    String::from_utf8(line).map(Some).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_that_edit_a_line_work_unseen_too() {
+        let typed = |keys: &str| typed(keys.as_bytes()).unwrap();
+        assert_eq!(typed("secret\rrest").as_deref(), Some("secret"));
+        assert_eq!(typed("aé\u{7f}b\n").as_deref(), Some("ab"));
+        assert_eq!(typed("wrong\u{15}right\r").as_deref(), Some("right"));
+        assert_eq!((typed("abc\u{3}"), typed("\u{4}")), (None, None));
+    }
+}

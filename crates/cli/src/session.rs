@@ -1,0 +1,377 @@
+//! The surroundings of a tool: its streams, its terminal, its environment, and the options that all
+//! tools have in common.
+//!
+//! Invariant: results go to [`Session::out`], and everything else (errors, warnings, questions,
+//! progress) goes to standard error. `KAFKA_CLI_COMPAT=4.3` replaces this by exactly the streams
+//! and exit codes of Apache Kafka. Invariant: a terminal obeys nothing that is written to these
+//! streams ([`super::terminal`]), and a warning, an error or a question is one line.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::io::{self, BufRead, BufWriter, IsTerminal, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+
+use super::args::Options;
+use super::connect_error::{self, ConnectError};
+use super::consent::{Consent, is_yes};
+use super::exit::{Exit, Failure, Usage, is_broken_pipe};
+use super::format::{Format, wants_color};
+use super::progress::{self, Accompanied, Boxed};
+use super::terminal::{Guarded, printable};
+use super::{denied, secret_text};
+use crate::common::{inert, loggers};
+
+/// The time after which the user gets a notice if a cluster does not answer, or a topic does not
+/// exist.
+pub const NOTICE_AFTER: Duration = Duration::from_secs(4);
+
+/// Which of the standard streams are terminals.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Terminals {
+    pub stdin: bool,
+    pub stdout: bool,
+    pub stderr: bool,
+}
+
+/// One call of one tool.
+pub struct Session {
+    /// It can be passed to a thread that writes.
+    pub out: Box<dyn Write + Send>,
+    pub err: Box<dyn Write>,
+    pub terminals: Terminals,
+    environment: BTreeMap<String, String>,
+    /// The name under which the user called the tool: `kafka-topics`, or `ottla topics`.
+    program: String,
+    /// The exit code for a mistake in the arguments. It is 1 for the `kafka-*` names, as in Kafka,
+    /// and 2 for `ottla <noun>`.
+    pub usage_exit: Exit,
+    compat: bool,
+    format: Format,
+    color: bool,
+    quiet: bool,
+    yes: bool,
+    /// The longest wait for the cluster, if `--timeout` sets it.
+    wait_limit: Option<Duration>,
+    asked_profile: Option<String>,
+    /// The user's name for the current cluster.
+    cluster: Option<String>,
+    consent: Arc<Consent>,
+    /// The parts of the command line that have the form `NAME=SECRET`, the longest first.
+    secrets: Vec<String>,
+    /// Whether the user was told what to do about a missing right.
+    has_advised: bool,
+}
+
+impl Session {
+    /// Creates a session with the streams and the environment of this process.
+    pub fn of_process(program: impl Into<String>, usage_exit: Exit) -> Session {
+        let terminals =
+            Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
+        let environment =
+            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect();
+        let out = BufWriter::new(io::stdout());
+        let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(Guarded::output(out)) } else { Box::new(out) };
+        let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program.into(), usage_exit);
+        // Standard error is for people even in a pipe, where it usually ends in a log.
+        if terminals.stderr || !session.compat {
+            session.err = Box::new(Guarded::errors(io::stderr()));
+        }
+        session
+    }
+
+    fn new(
+        out: Box<dyn Write + Send>,
+        err: Box<dyn Write>,
+        terminals: Terminals,
+        environment: BTreeMap<String, String>,
+        program: String,
+        usage_exit: Exit,
+    ) -> Session {
+        let compat = environment.get("KAFKA_CLI_COMPAT").is_some_and(|version| !version.is_empty());
+        let color = !compat && wants_color(None, terminals.stdout, &environment);
+        Session {
+            out,
+            err,
+            terminals,
+            environment,
+            program,
+            usage_exit,
+            compat,
+            format: Format::Plain,
+            color,
+            quiet: false,
+            yes: false,
+            wait_limit: None,
+            asked_profile: None,
+            cluster: None,
+            consent: Arc::new(Consent::new(terminals.stdin && terminals.stderr)),
+            secrets: Vec::new(),
+            has_advised: false,
+        }
+    }
+
+    /// Creates a session for tests of arguments. It has no terminal, and its output is discarded.
+    pub fn unheard(environment: BTreeMap<String, String>) -> Session {
+        Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
+    }
+
+    /// Applies the options that every tool has (`--output`, `--color`, `--quiet`, `--yes`,
+    /// `--profile`).
+    pub fn choose(&mut self, options: &Options) {
+        let asked = if self.compat && !options.has("output") { None } else { options.last("output") };
+        self.format = Format::choose(asked, self.terminals.stdout && !self.compat);
+        self.color = wants_color(options.last("color"), self.terminals.stdout && !self.compat, &self.environment);
+        self.quiet = options.has("quiet");
+        self.yes = options.has("yes");
+        if self.yes {
+            self.consent.give();
+        }
+        self.asked_profile = options.profile().map(str::to_owned);
+    }
+
+    /// Limits the wait for the first connection, and each call after it.
+    pub fn limit_waits(&mut self, limit: Option<Duration>) {
+        self.wait_limit = limit;
+    }
+
+    pub fn wait_limit(&self) -> Option<Duration> {
+        self.wait_limit
+    }
+
+    /// Returns the profile that the command line names.
+    pub(crate) fn asked_profile(&self) -> Option<&str> {
+        self.asked_profile.as_deref()
+    }
+
+    /// Sets the name of the cluster, which questions then contain.
+    pub fn set_cluster(&mut self, name: Option<&str>) {
+        self.cluster = name.map(str::to_owned);
+    }
+
+    /// Returns whether the user has agreed to changes, which some profiles require.
+    pub(crate) fn consent(&self) -> &Arc<Consent> {
+        &self.consent
+    }
+
+    /// Writes the client's log messages to standard error if `KAFKA_LOG` selects some, for example
+    /// with `debug`.
+    pub fn log_to_stderr(&mut self) {
+        let Some(filter) = self.variable("KAFKA_LOG").filter(|filter| !filter.is_empty()) else { return };
+        let parse =
+            |filter: String| tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(&filter)).map_err(|it| it.to_string());
+        let filter = match loggers::checked_filter(filter).and_then(parse) {
+            Ok(filter) => filter,
+            Err(problem) => return self.warn(format_args!("KAFKA_LOG has no effect: {problem}")),
+        };
+        let logging = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(self.terminals.stderr);
+        // A test process may call this twice. The second subscriber is refused, and the first
+        // continues. Errors while writing are ignored, because reporting them on standard error
+        // would panic.
+        let _ = logging.log_internal_errors(false).event_format(loggers::Line).try_init();
+    }
+
+    pub fn program(&self) -> &str {
+        &self.program
+    }
+
+    /// Returns whether standard output and exit codes must be exactly Apache Kafka's.
+    pub fn compat(&self) -> bool {
+        self.compat
+    }
+
+    pub fn format(&self) -> Format {
+        self.format
+    }
+
+    pub fn color(&self) -> bool {
+        self.color
+    }
+
+    pub fn quiet(&self) -> bool {
+        self.quiet
+    }
+
+    pub fn variables(&self) -> &BTreeMap<String, String> {
+        &self.environment
+    }
+
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.environment.get(name).map(String::as_str)
+    }
+
+    /// Returns the width of the terminal in columns, or `None` if standard output is not a
+    /// terminal.
+    pub fn width(&self) -> Option<usize> {
+        if !self.terminals.stdout {
+            return None;
+        }
+        rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|&columns| columns > 0)
+    }
+
+    /// Keeps the secrets in these arguments out of all warnings and errors.
+    pub fn hide_secrets_of(&mut self, words: &[String]) {
+        self.secrets = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}")).collect();
+        self.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    }
+
+    /// Warns once if the arguments contain secrets.
+    pub fn warn_of_secrets(&mut self, options: &Options) {
+        let warning = options.occurrences(&secret_text::FLAGS).into_iter().find_map(|(flag, value)| secret_text::warning(flag, value));
+        if let Some(warning) = warning.filter(|_| !self.compat && !self.quiet) {
+            self.warn(warning);
+        }
+    }
+
+    /// Returns a name for a line of Kafka's text. A terminal gets a line break in it as an escape,
+    /// so that the name cannot pose as several lines.
+    pub fn shown(&self, name: &str) -> String {
+        if self.terminals.stdout { printable(name) } else { name.to_owned() }
+    }
+
+    /// Prints on standard error what a question is about: a heading, and a line for each name.
+    pub fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
+        let names: Vec<String> = names.into_iter().map(|name| printable(name.as_ref())).collect();
+        writeln!(self.err, "{heading} ({}):", names.len())?;
+        names.iter().try_for_each(|name| writeln!(self.err, "  {name}"))
+    }
+
+    /// Returns a message on one line and without secrets. The first one about a missing right gets
+    /// advice.
+    fn for_user(&mut self, message: String) -> Failure {
+        let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, &secret_text::hide(secret)));
+        let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
+        self.has_advised |= advice.is_some();
+        Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice }
+    }
+
+    /// Prints a line on standard error that is not an error.
+    pub fn warn(&mut self, message: impl std::fmt::Display) {
+        let message = self.for_user(message.to_string());
+        // Standard error may be closed, which must not stop the work.
+        let _ = writeln!(self.err, "{}: {message}", self.program);
+    }
+
+    /// Prints an error on standard error as one line, and returns the exit code for it. After a
+    /// mistake in the arguments it also prints a hint about the help.
+    pub fn report(&mut self, error: &anyhow::Error) -> Exit {
+        let explained = error.downcast_ref::<ConnectError>().filter(|_| !self.compat).map(ConnectError::explained);
+        let kafkas = error.downcast_ref::<Failure>().filter(|_| self.compat).map(|failure| failure.message.clone());
+        let mut line = explained.map(|failure| failure.to_string()).or(kafkas).unwrap_or_else(|| super::exit::one_line(error));
+        if let Some(advice) = connect_error::advice(error).filter(|_| !self.compat) {
+            line = format!("{line}; {advice}");
+        }
+        let line = self.for_user(line);
+        let usage = error.downcast_ref::<Usage>().is_some();
+        // Kafka's tools print the message without a prefix, and programs that read their standard
+        // error may look for that.
+        let prefix = if self.compat { String::new() } else { format!("{}: ", self.program) };
+        let _ = writeln!(self.err, "{prefix}{line}");
+        if usage {
+            let _ = writeln!(self.err, "Try '{} --help' for the options.", self.program);
+        }
+        if usage { self.usage_exit } else { Exit::FAILURE }
+    }
+
+    /// Ends a call: flushes its output, prints its error as one line, and returns its exit code.
+    pub fn conclude(&mut self, result: anyhow::Result<Exit>) -> Exit {
+        // Text that was printed before an error must appear before it.
+        let flushed = self.out.flush();
+        match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
+            Ok(exit) => exit,
+            Err(error) if is_broken_pipe(&error) => Exit::SUCCESS,
+            Err(error) => self.report(&error),
+        }
+    }
+
+    /// Asks the user before something is destroyed. Without a terminal nobody can answer. In that
+    /// case the call fails without `--yes` if the question is `needed`; otherwise it continues, as
+    /// scripts for Kafka's tools expect.
+    pub fn confirm(&mut self, question: &str, needed: bool) -> anyhow::Result<bool> {
+        if self.yes || self.compat {
+            return Ok(true);
+        }
+        if !(self.terminals.stdin && self.terminals.stderr) {
+            if needed {
+                return Err(Failure::new("not done without a confirmation").advise("add --yes to go on without a question").into());
+            }
+            return Ok(true);
+        }
+        let cluster = self.cluster.as_ref().map(|name| format!("[{name}] ")).unwrap_or_default();
+        let question = printable(&format!("{cluster}{question}"));
+        write!(self.err, "{question} [y/N] ").and_then(|()| self.err.flush()).context("cannot ask")?;
+        let mut answer = String::new();
+        io::stdin().lock().read_line(&mut answer).context("cannot read the answer")?;
+        let yes = is_yes(&answer);
+        if yes {
+            self.consent.give();
+        } else {
+            writeln!(self.err, "Nothing was changed.")?;
+        }
+        Ok(yes)
+    }
+
+    /// Awaits `work`. Shows a spinner on a terminal, and after some seconds prints `notice` on
+    /// standard error.
+    pub fn patiently<'a, T>(&'a mut self, message: &str, notice: &'a str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
+        Accompanied::new(Box::pin(work), self.spinner_then_notice(message, notice))
+    }
+
+    fn spinner_then_notice<'a>(&'a mut self, message: &str, notice: &'a str) -> Boxed<'a, ()> {
+        let spinner = self.spinner(message);
+        Box::pin(async move {
+            // The spinner never ends by itself.
+            let _ = tokio::time::timeout(NOTICE_AFTER, spinner).await;
+            self.warn(notice);
+        })
+    }
+
+    /// Prints a notice about something deprecated. It goes to standard output only in the
+    /// compatible mode, as in Kafka's tools.
+    pub fn deprecated(&mut self, notice: &str) -> io::Result<()> {
+        if self.compat {
+            writeln!(self.out, "{notice}")?;
+        } else if !self.quiet {
+            self.warn(notice);
+        }
+        Ok(())
+    }
+
+    /// Awaits `work`. If it takes long, shows a spinner on standard error, provided that a user can
+    /// see it.
+    pub fn with_progress<'a, T>(&self, message: &str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
+        Accompanied::new(Box::pin(work), self.spinner(message))
+    }
+
+    fn spinner(&self, message: &str) -> Boxed<'static, ()> {
+        let is_hidden = self.quiet || self.compat || !self.terminals.stderr || self.consent.may_ask();
+        progress::spinner((!is_hidden).then(|| printable(message)))
+    }
+}
+
+/// Creates the asynchronous runtime of one call. A tool needs only one thread.
+pub fn runtime() -> anyhow::Result<Runtime> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    Ok(Runtime(runtime))
+}
+
+/// Tokio's runtime, wrapped so that the code that runs a future is compiled only once. With Tokio's
+/// own generic functions, the executable contained most of each tool's code three times.
+pub struct Runtime(tokio::runtime::Runtime);
+
+impl Runtime {
+    /// Runs a future until it ends.
+    pub fn block_on<F: Future>(&self, future: F) -> F::Output {
+        let mut output = None;
+        let work: Boxed<'_, ()> = Box::pin(async { output = Some(future.await) });
+        self.0.block_on(work);
+        output.expect("the future has ended")
+    }
+
+    /// Ends the runtime without waiting for blocking calls, such as a read of standard input.
+    pub fn shutdown_background(self) {
+        self.0.shutdown_background();
+    }
+}

@@ -1,0 +1,293 @@
+//! `ottla profile` stores clusters under names. Users need not type addresses and properties, and
+//! are less likely to mistake production for a test cluster.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::time::Duration;
+
+use clap::{Arg, Command};
+use ottla_cli::profile::{Entry, Profiles, active};
+use serde_json::json;
+
+use super::args::{self, Options, file, flag, value};
+use super::connect;
+use super::exit::{Exit, Failure, Usage};
+use super::output::{self, Format, Table, TableCell, Tone, text};
+use super::secret_text::{HIDDEN, is_secret};
+use super::session::{Session, runtime};
+use crate::client::{Admin, ClientConfig, ClientKind};
+
+/// How long `create` and `use` wait for the cluster of a profile with a guard.
+const MEET_WITHIN: Duration = Duration::from_secs(2);
+
+/// Connects to the cluster of a profile that has a guard, so that the guard learns the cluster's
+/// id.
+fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
+    if !(entry.read_only || entry.ask_first) {
+        return Ok(());
+    }
+    let config = active(session, Some(name)).ok().and_then(|it| ClientConfig::builder(ClientKind::Admin).profile_from(it).build().ok());
+    let runtime = runtime()?;
+    let met = config.is_some_and(|config| {
+        runtime.block_on(async { matches!(tokio::time::timeout(MEET_WITHIN, Admin::connect(&config)).await, Ok(Ok(_))) })
+    });
+    runtime.shutdown_background();
+    if !met && !session.quiet() {
+        session
+            .warn(format_args!("the cluster of '{name}' does not answer; until a tool reaches it, its guard may miss its other addresses"));
+    }
+    Ok(())
+}
+
+/// Warns if a variable keeps the tools from using the profile in use.
+fn warn_of_variables(session: &mut Session, profiles: &Profiles) {
+    let Some(current) = &profiles.current else { return };
+    let overriding = ["KAFKA_PROFILE", "KAFKA_BOOTSTRAP_SERVERS"].into_iter().find_map(|name| {
+        let value = session.variable(name).filter(|value| !value.trim().is_empty() && *value != current.as_str())?;
+        Some(format!("{name}={value} overrides profile '{current}'; unset it, or add --profile {current} to each call"))
+    });
+    if let Some(warning) = overriding {
+        session.warn(warning);
+    }
+}
+
+pub(super) fn command() -> Command {
+    let command = args::command("profile", "Keep clusters under names, and choose one")
+        .args([
+            Arg::new("action")
+                .value_name("ACTION")
+                .value_parser(["list", "create", "use", "show", "delete"])
+                .help("What to do [default: list]"),
+            Arg::new("name").value_name("NAME").help("The profile"),
+        ])
+        .next_help_heading("To create one")
+        .args([
+            value("bootstrap-server", "HOST:PORT,...", "The brokers to connect to first"),
+            file("command-config", "Properties file with client settings, read again at each call"),
+            value("command-property", "NAME=VALUE", "A client property, which overrides the file's; may be repeated"),
+            flag("read-only", "Refuse whatever would change the cluster"),
+            flag("ask-first", "Ask before anything is changed; scripts need --yes"),
+        ])
+        .next_help_heading("To use one")
+        .arg(flag("none", "Use no profile any more"))
+        .after_help(
+            "Examples:\n  \
+             ottla profile create prod --bootstrap-server kafka1:9092,kafka2:9092 --read-only\n  \
+             ottla profile use prod\n  \
+             kafka-topics --list --profile prod",
+        );
+    args::with_general_args(command)
+}
+
+pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
+    let words = args::utf8(words.iter().cloned())?;
+    session.hide_secrets_of(&words);
+    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
+    session.choose(&options);
+    if options.has("help") {
+        return super::help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return super::version(session);
+    }
+    let mut words = options.stray().iter().map(String::as_str);
+    let (action, name) = (words.next().unwrap_or("list"), words.next());
+    if let Some(extra) = words.next() {
+        return Err(Usage(format!("unexpected argument '{extra}'")).into());
+    }
+    let of_create = ["bootstrap-server", "command-config", "command-property", "read-only", "ask-first"];
+    if let Some(flag) = of_create.iter().find(|flag| action != "create" && options.has(flag)) {
+        return Err(Usage(format!("--{flag} works only with create; to change a profile, create it again")).into());
+    }
+    if options.has("none") && (action != "use" || name.is_some()) {
+        return Err(Usage::new("--none works only with use, and in place of a name").into());
+    }
+    let mut profiles = Profiles::load(session)?;
+    let named = || name.ok_or_else(|| Usage(format!("NAME is missing: ottla profile {action} NAME")));
+    match action {
+        "list" if name.is_none() => {
+            list(session, &profiles)?;
+            warn_of_variables(session, &profiles);
+        }
+        "list" => return Err(Usage(format!("list takes no name; did you mean 'ottla profile show {}'?", name.unwrap_or_default())).into()),
+        "show" => {
+            let current = profiles.current.clone();
+            let name = name.map(str::to_owned).or(current).ok_or_else(|| Usage::new("no profile is in use; name the one to show"))?;
+            show(session, &name, profiles.get(&name)?)?;
+        }
+        "create" => create(session, &options, profiles, named()?)?,
+        "use" => {
+            let name = if options.has("none") { None } else { Some(named()?) };
+            name.map(|name| profiles.get(name)).transpose()?;
+            profiles.current = name.map(str::to_owned);
+            profiles.save(session)?;
+            if !session.quiet() {
+                session.warn(name.map_or("no profile is in use now".to_owned(), |name| format!("the tools use profile '{name}' now")));
+            }
+            warn_of_variables(session, &profiles);
+            if let Some(name) = name {
+                meet(session, name, profiles.get(name)?)?;
+            }
+        }
+        "delete" => {
+            let name = named()?;
+            profiles.get(name)?;
+            if session.confirm(&format!("Delete profile '{name}'?"), false)? {
+                profiles.profiles.remove(name);
+                profiles.current.take_if(|current| current == name);
+                profiles.save(session)?;
+            }
+        }
+        other => return Err(Usage(format!("unknown action '{other}'; there are list, create, use, show and delete")).into()),
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name: &str) -> anyhow::Result<()> {
+    if name.is_empty() || !name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter)) {
+        return Err(Usage(format!("'{name}' cannot be a profile's name: use letters, digits, '-', '_' and '.'")).into());
+    }
+    session.warn_of_secrets(options);
+    let mut properties = BTreeMap::new();
+    for text in options.values("command-property") {
+        let Some((key, value)) = text.split_once('=') else {
+            return Err(Usage(format!("--command-property takes NAME=VALUE, not '{text}'")).into());
+        };
+        properties.insert(key.to_owned(), value.to_owned());
+    }
+    if let Some(servers) = options.value("bootstrap-server")? {
+        properties.insert("bootstrap.servers".to_owned(), servers.to_owned());
+    }
+    // The path must be absolute, because the tools will run in other directories.
+    let file = match options.value("command-config")? {
+        Some(path) => Some(std::path::absolute(path)?.to_string_lossy().into_owned()),
+        None => None,
+    };
+    let entry = Entry { file, properties, read_only: options.has("read-only"), ask_first: options.has("ask-first") };
+    // This reports mistakes now, and not only when the profile is first used.
+    let config = ClientConfig::builder(ClientKind::Admin).file(entry.merged()?).build().map_err(connect::ConnectError::from)?;
+    for warning in config.warnings() {
+        session.warn(warning);
+    }
+    if profiles.profiles.contains_key(name) && !session.confirm(&format!("Replace profile '{name}'?"), true)? {
+        return Ok(());
+    }
+    profiles.profiles.insert(name.to_owned(), entry);
+    let is_first = profiles.profiles.len() == 1 && profiles.current.is_none();
+    profiles.save(session)?;
+    if is_first && !session.quiet() {
+        session.warn(format_args!("created; 'ottla profile use {name}' makes it the one that all tools use"));
+    }
+    meet(session, name, profiles.get(name)?)
+}
+
+fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, &str> {
+    properties.iter().map(|(key, value)| (key.as_str(), if is_secret(key) { HIDDEN } else { value.as_str() })).collect()
+}
+
+/// Returns the word for what a profile allows, and its tone.
+fn changes(entry: &Entry) -> (&'static str, Tone) {
+    match (entry.read_only, entry.ask_first) {
+        (true, _) => ("read-only", Tone::Good),
+        (false, true) => ("ask-first", Tone::Warning),
+        (false, false) => ("allowed", Tone::Quiet),
+    }
+}
+
+fn servers(entry: &Entry) -> String {
+    match entry.merged() {
+        Ok(properties) => properties.get("bootstrap.servers").cloned().unwrap_or_else(|| "-".to_owned()),
+        Err(error) => crate::exit::one_line(&error),
+    }
+}
+
+fn list(session: &mut Session, profiles: &Profiles) -> anyhow::Result<()> {
+    let is_current = |name: &str| profiles.current.as_deref() == Some(name);
+    match session.format() {
+        Format::Json => {
+            let one = |(name, entry): (&String, &Entry)| as_json(name, entry, is_current(name));
+            output::print_json(session, &profiles.profiles.iter().map(one).collect::<Vec<_>>())
+        }
+        Format::Plain => {
+            for name in profiles.profiles.keys() {
+                writeln!(session.out, "{name}")?;
+            }
+            Ok(())
+        }
+        Format::Table => {
+            if profiles.profiles.is_empty() {
+                session.warn("there are no profiles; 'ottla profile create --help' shows how to make one");
+                return Ok(());
+            }
+            let mut table = Table::new([text(""), text("PROFILE"), text("CHANGES"), text("SERVERS")]);
+            for (name, entry) in &profiles.profiles {
+                let (changes, tone) = changes(entry);
+                let mark = if is_current(name) { "*" } else { "" };
+                table.row([mark.into(), name.into(), TableCell::toned(changes, tone), servers(entry).into()]);
+            }
+            Ok(table.print(session)?)
+        }
+    }
+}
+
+fn as_json(name: &str, entry: &Entry, is_current: bool) -> serde_json::Value {
+    json!({
+        "name": name,
+        "current": is_current,
+        "readOnly": entry.read_only,
+        "askFirst": entry.ask_first,
+        "file": entry.file,
+        "properties": shown(&entry.properties),
+    })
+}
+
+fn show(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        let is_current = Profiles::load(session)?.current.as_deref() == Some(name);
+        return output::print_json(session, &as_json(name, entry, is_current));
+    }
+    // Except for the first lines, users can save this as a properties file.
+    writeln!(session.out, "# profile: {name}\n# changes: {}", changes(entry).0)?;
+    if let Some(file) = &entry.file {
+        writeln!(session.out, "# file: {file}")?;
+    }
+    let properties = entry.merged().map_err(|error| Failure::new(crate::exit::one_line(&error)))?;
+    for (key, value) in shown(&properties) {
+        writeln!(session.out, "{key}={value}")?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    /// Finds source files that build a client's configuration without the profile, so that the
+    /// client could change a cluster that the profile protects.
+    fn without_profile(folder: &Path, found: &mut Vec<String>) {
+        for entry in std::fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                without_profile(&path, found);
+                continue;
+            }
+            let text = std::fs::read_to_string(&path).unwrap();
+            let text = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+            if text.contains("ClientConfig::builder(") && !text.contains(".profile_from(") {
+                found.push(path.display().to_string());
+            }
+        }
+    }
+
+    #[test]
+    fn every_client_of_a_tool_begins_with_the_profile() {
+        let mut found = Vec::new();
+        for folder in ["src", "../cli/src"] {
+            without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);
+        }
+        // This file builds a configuration only to check a new profile.
+        found.retain(|path| !path.ends_with("src/profile.rs"));
+        assert!(found.is_empty(), "use connect::client_builder, or add .profile_from(connect::profile(session)?): {found:?}");
+    }
+}
