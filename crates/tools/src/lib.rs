@@ -32,7 +32,6 @@ mod console_share_consumer;
 mod consumer_groups;
 mod consumer_perf_test;
 mod coordinator_records;
-mod date_format;
 mod delegation_tokens;
 mod delete_records;
 mod denied;
@@ -49,7 +48,6 @@ mod group_tools;
 mod groups;
 mod java_exception;
 mod java_json;
-mod java_number;
 mod json_file;
 mod latencies;
 mod leader_election;
@@ -104,6 +102,7 @@ use session::Session;
 
 use ottla_client as client;
 use ottla_log::{metadata, raft};
+use ottla_wire::internal::java::{date_format, number as java_number};
 use ottla_wire::{common, protocol};
 
 use crate::common::suggest;

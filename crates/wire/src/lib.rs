@@ -6,4 +6,6 @@
 //! `ottla::protocol`.
 
 pub mod common;
+#[doc(hidden)]
+pub mod internal;
 pub mod protocol;

@@ -1,16 +1,13 @@
 //! Java's hash of a string, with which Kafka assigns groups to partitions and breaks ties between
 //! assignors.
 
-/// Computes `String.hashCode`, over UTF-16 units in wrapping 32-bit arithmetic.
-pub fn hash_code(text: &str) -> i32 {
-    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
-}
+use ottla_wire::internal::java::hash;
+pub use ottla_wire::internal::java::hash::hash_code;
 
 /// Returns the key's bucket in a Java `HashMap` of the default size, which determines the order of
 /// iteration.
 pub fn bucket(text: &str) -> u32 {
-    let hash = hash_code(text) as u32;
-    (hash ^ (hash >> 16)) & 15
+    hash::bucket(text, hash::DEFAULT_CAPACITY) as u32
 }
 
 /// Returns the partition of `__consumer_offsets` (or of another coordinator's topic) that owns
@@ -32,11 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_are_javas() {
-        assert_eq!(hash_code(""), 0);
-        assert_eq!(hash_code("hello"), 99_162_322);
-        assert_eq!(hash_code("é😀"), "é😀".encode_utf16().fold(0i32, |h, u| h.wrapping_mul(31).wrapping_add(i32::from(u))));
-        // The text with the smallest possible hash.
+    fn the_smallest_hash_has_the_first_partition() {
         assert_eq!(hash_code("polygenelubricants"), i32::MIN);
         assert_eq!(partition_for("polygenelubricants", 50), 0);
     }

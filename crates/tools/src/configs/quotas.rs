@@ -316,7 +316,7 @@ async fn alter_quotas(
     }
     let mut ops = BTreeMap::new();
     for (name, value) in &changes.set {
-        let number = java_number::parse_double(value)
+        let number = java_number::parse_double(value.trim())
             .ok_or_else(|| Failure::new(format!("Cannot parse quota configuration value for {name}: {value}")))?;
         ops.insert(name.clone(), Some(number));
     }

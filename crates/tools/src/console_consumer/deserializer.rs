@@ -6,6 +6,7 @@
 use std::io::Write;
 
 use super::formatter::FormatError;
+use crate::java_number;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deserializer {
@@ -82,11 +83,11 @@ impl Deserializer {
             Deserializer::Long => append(out, format_args!("{}", i64::from_be_bytes(bytes.try_into().map_err(wrong_size)?))),
             Deserializer::Float => {
                 let number = f32::from_be_bytes(bytes.try_into().map_err(wrong_size)?);
-                out.extend_from_slice(java_float(&format!("{number:e}"), number.is_finite()).as_bytes());
+                out.extend_from_slice(java_number::float(number).as_bytes());
             }
             Deserializer::Double => {
                 let number = f64::from_be_bytes(bytes.try_into().map_err(wrong_size)?);
-                out.extend_from_slice(java_float(&format!("{number:e}"), number.is_finite()).as_bytes());
+                out.extend_from_slice(java_number::double(number).as_bytes());
             }
             Deserializer::Boolean => match bytes {
                 [0] => out.extend_from_slice(b"false"),
@@ -146,35 +147,6 @@ fn uuid(bytes: &[u8]) -> Option<String> {
         })
         .collect();
     Some(filled?.join("-"))
-}
-
-/// Formats a number as Java's `Double.toString` does, from Rust's shortest scientific form. Numbers
-/// between 10^-3 and 10^7 have no exponent, and there is at least one digit after the point.
-fn java_float(scientific: &str, finite: bool) -> String {
-    let (sign, rest) = match scientific.strip_prefix('-') {
-        Some(rest) => ("-", rest),
-        None => ("", scientific),
-    };
-    if !finite {
-        let name = if rest == "inf" { "Infinity" } else { "NaN" };
-        return format!("{}{name}", if name == "NaN" { "" } else { sign });
-    }
-    let (mantissa, exponent) = rest.split_once('e').unwrap_or((rest, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or_default();
-    let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
-    if digits.bytes().all(|digit| digit == b'0') {
-        return format!("{sign}0.0");
-    }
-    let behind = |digits: &str| if digits.is_empty() { "0".to_owned() } else { digits.to_owned() };
-    match exponent {
-        0..=6 => {
-            let whole = exponent as usize + 1;
-            let digits = format!("{digits:0<whole$}");
-            format!("{sign}{}.{}", &digits[..whole], behind(&digits[whole..]))
-        }
-        -3..=-1 => format!("{sign}0.{}{digits}", "0".repeat((-exponent - 1) as usize)),
-        _ => format!("{sign}{}.{}E{exponent}", &digits[..1], behind(&digits[1..])),
-    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 
+use ottla_wire::internal::java::hash::sort_as_map;
 use serde_json::json;
 
 use super::config::NodeConfig;
@@ -351,12 +352,7 @@ impl Directories {
 
 /// Returns sorted keys in the order in which Java's HashMap returns them.
 fn in_javas_order(mut directories: Vec<String>) -> Vec<String> {
-    let buckets = (directories.len() * 4 / 3 + 1).next_power_of_two().max(16);
-    let bucket = |directory: &String| {
-        let hash = directory.encode_utf16().fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)));
-        (hash ^ (hash >> 16)) as usize & (buckets - 1)
-    };
-    directories.sort_by_key(bucket);
+    sort_as_map(&mut directories, String::as_str);
     directories
 }
 

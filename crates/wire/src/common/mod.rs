@@ -17,6 +17,7 @@ pub mod histogram;
 pub mod histories;
 #[doc(hidden)]
 pub mod inert;
+pub(crate) mod java;
 pub mod java_hash;
 #[doc(hidden)]
 pub mod java_options;

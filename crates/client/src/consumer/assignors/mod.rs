@@ -4,7 +4,6 @@
 //! Source: `RangeAssignor`, `RoundRobinAssignor`, `StickyAssignor`, `CooperativeStickyAssignor`,
 //! KIP-54, KIP-429, KIP-881 (racks).
 
-mod hash_order;
 mod range;
 mod round_robin;
 mod sticky;
@@ -12,6 +11,7 @@ mod sticky;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ottla_wire::internal::java::hash::sort_as_map;
 
 use crate::common::topic_partition::TopicPartition;
 
@@ -92,7 +92,7 @@ impl Assignor {
         }
         // Kafka's leader keeps the members in a hash map, whose order decides if nothing else does.
         let mut members = members.to_vec();
-        hash_order::sort_as_map(&mut members, |member| member.id.as_str());
+        sort_as_map(&mut members, |member| member.id.as_str());
         match self {
             Assignor::Range => range::assign(&topics, &members),
             Assignor::RoundRobin => round_robin::assign(&topics, &members),

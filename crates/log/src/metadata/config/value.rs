@@ -3,6 +3,9 @@
 
 use std::fmt;
 
+pub use ottla_wire::internal::java::number::double as double_text;
+use ottla_wire::internal::java::number::parse_double;
+
 use super::{ConfigError, ConfigType};
 
 /// A parsed value.
@@ -150,46 +153,6 @@ fn parse_list(trimmed: &str) -> Vec<String> {
     trimmed.split(',').enumerate().map(element).collect()
 }
 
-/// Parses as `Double.parseDouble` does, except hexadecimal floats.
-fn parse_double(text: &str) -> Option<f64> {
-    let (sign, unsigned) = match text.strip_prefix(['+', '-']) {
-        Some(rest) => (if text.starts_with('-') { -1.0 } else { 1.0 }, rest),
-        None => (1.0, text),
-    };
-    match unsigned {
-        "NaN" => return Some(f64::NAN),
-        "Infinity" => return Some(sign * f64::INFINITY),
-        _ => {}
-    }
-    let digits = unsigned.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(unsigned);
-    // Rust would also accept "inf" and "nan" in any letter case.
-    if !digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
-        return None;
-    }
-    digits.parse::<f64>().ok().map(|value| sign * value)
-}
-
-/// Formats as `Double.toString` does: always with a fraction, and with an exponent below a
-/// thousandth and from ten million on.
-pub fn double_text(value: f64) -> String {
-    if value.is_nan() {
-        return "NaN".to_owned();
-    }
-    if value.is_infinite() {
-        return if value > 0.0 { "Infinity" } else { "-Infinity" }.to_owned();
-    }
-    let magnitude = value.abs();
-    if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
-        return format!("{value:?}");
-    }
-    let text = format!("{value:e}");
-    match text.split_once('e') {
-        Some((mantissa, exponent)) if mantissa.contains('.') => format!("{mantissa}E{exponent}"),
-        Some((mantissa, exponent)) => format!("{mantissa}.0E{exponent}"),
-        None => text,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -229,22 +192,5 @@ mod tests {
         assert_eq!(list("a,,b"), ["a", "", "b"]);
         assert_eq!(list("a,"), ["a", ""]);
         assert!(list("  ").is_empty());
-    }
-
-    #[test]
-    fn doubles_print_as_java_prints_them() {
-        for (value, text) in [
-            (0.5, "0.5"),
-            (0.8, "0.8"),
-            (1.0, "1.0"),
-            (0.0, "0.0"),
-            (f64::MAX, "1.7976931348623157E308"),
-            (1e7, "1.0E7"),
-            (1234567.5, "1234567.5"),
-            (0.0001, "1.0E-4"),
-            (f64::INFINITY, "Infinity"),
-        ] {
-            assert_eq!(double_text(value), text);
-        }
     }
 }

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use ottla_wire::internal::java::hash::{bucket, capacity};
+
 use super::{Claims, NO_GENERATION, Previous, Racks};
 use crate::common::topic_partition::TopicPartition;
-use crate::consumer::assignors::hash_order::{bucket, capacity};
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};
 
 struct Builder<'a> {

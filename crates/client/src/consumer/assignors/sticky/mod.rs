@@ -15,8 +15,8 @@ mod general;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_wire::internal::java::hash::sort_as_map;
 
-use super::hash_order::sort_as_map;
 use super::{Assignment, Member, TopicRacks, is_rack_aware};
 use crate::common::topic_partition::TopicPartition;
 use crate::protocol::codec::{DecodeError, Reader};

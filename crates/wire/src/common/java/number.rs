@@ -1,10 +1,12 @@
-//! Formats numbers as Java does, like `%.2f` of `java.util.Formatter` and `Double.toString`.
-//!
-//! Rust rounds the exact binary value. Java rounds the shortest decimal number that stands for it,
-//! and rounds a half up, so 0.125 becomes 0.13.
+//! Formats and parses numbers as Java does.
 
-/// Formats a number as `%.{places}f` does.
-pub(crate) fn fixed(value: f64, places: usize) -> String {
+use std::fmt::{Display, UpperExp};
+
+/// Formats a number as `%.{places}f` of `java.util.Formatter` does.
+///
+/// Rust rounds the exact binary value. Java rounds the shortest decimal number that stands for it,
+/// and rounds a half up, so 0.125 becomes 0.13.
+pub fn fixed(value: f64, places: usize) -> String {
     if let Some(name) = not_finite(value) {
         return name.to_owned();
     }
@@ -27,12 +29,26 @@ pub(crate) fn fixed(value: f64, places: usize) -> String {
     format!("{sign}{}{point}{}", String::from_utf8_lossy(whole), String::from_utf8_lossy(fraction))
 }
 
-/// Formats a number as `Double.toString` does.
-pub(crate) fn double(value: f64) -> String {
-    if let Some(name) = not_finite(value) {
+/// Formats a number as `Double.toString` does: always with a fraction, and with an exponent below a
+/// thousandth and from ten million on.
+///
+/// Differs: the digits are always the fewest that identify the number. Java 17 prints more for a
+/// few numbers, such as `1.9999999999999998E23` for 2e23 and `4.9E-324` for 5e-324.
+pub fn double(value: f64) -> String {
+    shortest(value)
+}
+
+/// Formats a number as `Float.toString` does, in the form of [`double`].
+pub fn float(value: f32) -> String {
+    shortest(value)
+}
+
+fn shortest(value: impl Into<f64> + Copy + Display + UpperExp) -> String {
+    let wide: f64 = value.into();
+    if let Some(name) = not_finite(wide) {
         return name.to_owned();
     }
-    let size = value.abs();
+    let size = wide.abs();
     let text = if size == 0.0 || (1e-3..1e7).contains(&size) { format!("{value}") } else { format!("{value:E}") };
     let (digits, exponent) = text.split_once('E').map_or((text.as_str(), None), |(digits, exponent)| (digits, Some(exponent)));
     let point = if digits.contains('.') { "" } else { ".0" };
@@ -43,8 +59,8 @@ pub(crate) fn double(value: f64) -> String {
 }
 
 /// Parses a number as `Double.parseDouble` does, except for hexadecimal numbers.
-pub(crate) fn parse_double(text: &str) -> Option<f64> {
-    let text = text.trim();
+pub fn parse_double(text: &str) -> Option<f64> {
+    let text = super::trim(text);
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     if matches!(unsigned, "NaN" | "Infinity") {
         return text.parse().ok();
@@ -74,7 +90,9 @@ mod tests {
             assert_eq!(parse_double(text), Some(number), "{text}");
         }
         assert_eq!(parse_double("-Infinity"), Some(f64::NEG_INFINITY));
-        for text in ["", "inf", "infinity", "nan", "ten", "1,5", "1m", "d"] {
+        assert_eq!(parse_double("\u{1}1e+2f\0"), Some(100.0));
+        assert!(parse_double("-NaN").is_some_and(f64::is_nan));
+        for text in ["", "inf", "infinity", "nan", "NaNd", "ten", "1,5", "1m", "d", "1.5dd", "1 d", "1e", ".", "+-1", "\u{a0}1.5"] {
             assert_eq!(parse_double(text), None, "{text}");
         }
     }
@@ -102,10 +120,29 @@ mod tests {
 
     #[test]
     fn doubles_have_a_fraction_and_an_exponent_where_java_has_one() {
-        let golden =
-            [(0.5, "0.5"), (12.0, "12.0"), (0.001, "0.001"), (0.00012, "1.2E-4"), (1e7, "1.0E7"), (1234567.25, "1234567.25"), (0.0, "0.0")];
+        let golden = [
+            (0.5, "0.5"),
+            (12.0, "12.0"),
+            (0.0, "0.0"),
+            (-0.0, "-0.0"),
+            (0.001, "0.001"),
+            (0.0001, "1.0E-4"),
+            (0.00012, "1.2E-4"),
+            (1234567.25, "1234567.25"),
+            (9_999_999.0, "9999999.0"),
+            (1e7, "1.0E7"),
+            (f64::MAX, "1.7976931348623157E308"),
+            (f64::INFINITY, "Infinity"),
+        ];
         for (value, text) in golden {
             assert_eq!(double(value), text);
+        }
+    }
+
+    #[test]
+    fn a_float_has_only_its_own_digits() {
+        for (value, text) in [(0.1, "0.1"), (0.001, "0.001"), (9.999999e-4, "9.999999E-4"), (1e7, "1.0E7"), (f32::MAX, "3.4028235E38")] {
+            assert_eq!(float(value), text);
         }
     }
 }

@@ -7,7 +7,7 @@ use jiff::Zoned;
 
 /// A valid pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DateFormat(Vec<Part>);
+pub struct DateFormat(Vec<Part>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
@@ -21,7 +21,7 @@ const LETTERS: &str = "GyuMLdDEaHkKhmsSzZX";
 impl DateFormat {
     /// Parses a pattern. The error is Java's message, or names the letter that is not supported
     /// here.
-    pub(crate) fn parse(pattern: &str) -> Result<DateFormat, String> {
+    pub fn parse(pattern: &str) -> Result<DateFormat, String> {
         let mut parts = Vec::new();
         let mut text = String::new();
         let mut letters = pattern.chars().peekable();
@@ -59,7 +59,7 @@ impl DateFormat {
         Ok(DateFormat(parts))
     }
 
-    pub(crate) fn format(&self, moment: &Zoned) -> String {
+    pub fn format(&self, moment: &Zoned) -> String {
         let mut out = String::new();
         for part in &self.0 {
             match part {

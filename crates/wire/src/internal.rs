@@ -1,0 +1,6 @@
+//! What the other crates of ottla need from this one. It is not an API: any release may change it.
+
+/// Numbers, times and hashes as Java has them.
+pub mod java {
+    pub use crate::common::java::*;
+}
