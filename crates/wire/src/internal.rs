@@ -1,5 +1,10 @@
 //! What the other crates of ottla need from this one. It is not an API: any release may change it.
 
+/// `HOST:PORT`.
+pub mod address {
+    pub use crate::common::address::*;
+}
+
 /// Numbers, times and hashes as Java has them.
 pub mod java {
     pub use crate::common::java::*;

@@ -5,6 +5,8 @@
 use std::fmt;
 use std::net::Ipv6Addr;
 
+use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
+
 use super::ConfigError;
 
 /// A port, and a host name, an IPv4 address or an IPv6 address without brackets.
@@ -23,20 +25,14 @@ impl BootstrapServer {
     pub(super) fn parse(key: &str, text: &str) -> Result<BootstrapServer, ConfigError> {
         let invalid = || ConfigError::Rule { key: key.to_owned(), message: format!("Invalid url in {key}: {text}") };
         let address = text.split_once("://").map_or(text, |(_, address)| address);
-        let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
-        let host = match (host.strip_prefix('['), host.strip_suffix(']')) {
-            (Some(_), Some(_)) => &host[1..host.len() - 1],
-            (None, None) => host,
-            _ => return Err(invalid()),
-        };
+        let (host, port) = split_host_port(address, Brackets::Paired).ok_or_else(invalid)?;
         // An IPv6 address without brackets was split before its last group, which would be the
         // port.
         if host.contains(':') && host.parse::<Ipv6Addr>().is_err() && text.parse::<Ipv6Addr>().is_ok() {
             let message = format!("Invalid url in {key}: {text} (an IPv6 address goes in brackets: [{text}]:9092)");
             return Err(ConfigError::Rule { key: key.to_owned(), message });
         }
-        let good_host = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '%' | '.' | '_' | ':');
-        if host.is_empty() || !host.chars().all(good_host) || port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
+        if host.is_empty() || !has_host_characters(host) || port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(invalid());
         }
         let port =

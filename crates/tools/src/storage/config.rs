@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context;
+use ottla_wire::internal::address::{Brackets, split_host_port};
 
 use crate::common::{config_providers, properties};
 use crate::exit::Failure;
@@ -93,8 +94,8 @@ impl NodeConfig {
 /// Parses `NAME://HOST:PORT` into name, host and port.
 pub(crate) fn listener(text: &str) -> Option<(&str, &str, &str)> {
     let (name, address) = text.split_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    Some((name, host.trim_start_matches('[').trim_end_matches(']'), port))
+    let (host, port) = split_host_port(address, Brackets::Any)?;
+    Some((name, host, port))
 }
 
 /// Returns the advertised address of the node's first controller listener.

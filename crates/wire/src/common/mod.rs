@@ -6,6 +6,7 @@
 //! Invariant: code that makes decisions or stores data gets the time and random numbers only from
 //! here, so that tests can control both ([`clock::ManualClock`], a seeded [`random::Random`]).
 
+pub(crate) mod address;
 pub mod clock;
 #[doc(hidden)]
 pub mod config_providers;

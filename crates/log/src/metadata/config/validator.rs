@@ -1,5 +1,7 @@
 //! The validators of config values, with the error texts of Kafka's validators.
 
+use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
+
 use super::{ConfigError, ConfigValue};
 
 /// The condition that a value must meet, besides its type.
@@ -193,13 +195,12 @@ fn bootstrap_server(name: &str, server: &str) -> Result<(), ConfigError> {
 
 /// Splits `host:port` or `[v6]:port`.
 fn host_and_port(address: &str) -> Option<(&str, &str)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let (host, port) = split_host_port(address, Brackets::Paired)?;
     (!port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())).then_some((host, port))
 }
 
 fn is_host(host: &str) -> bool {
-    !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:%".contains(&byte))
+    !host.is_empty() && has_host_characters(host)
 }
 
 fn share_offset_reset(name: &str, value: &ConfigValue) -> Result<(), ConfigError> {

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::address::{Brackets, split_host_port};
 use tracing::{info, warn};
 
 use super::{Authentication, Gate, advice};
@@ -119,7 +120,7 @@ fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
     let advertised = advertised.filter(|endpoint| endpoint.listener == listener).filter_map(|endpoint| endpoint.host.as_deref());
     let is_of_quorum = config.controller_listener_names.first().is_some_and(|first| first == listener);
     let as_voter = config.quorum_voters().filter(|(id, _)| is_of_quorum && *id == config.node_id);
-    let as_voter = as_voter.filter_map(|(_, address)| address.rsplit_once(':')).map(|(host, _)| host.trim_matches(['[', ']']));
+    let as_voter = as_voter.filter_map(|(_, address)| split_host_port(address, Brackets::Any)).map(|(host, _)| host);
     advertised.chain(as_voter).filter(|host| !host.is_empty() && !is_wildcard(host)).map(str::to_owned).collect()
 }
 

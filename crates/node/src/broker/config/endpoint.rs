@@ -2,6 +2,8 @@
 //!
 //! Sources: `SocketServerConfigs.listenerListToEndPoints`, `SecurityProtocol`.
 
+use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
+
 pub use crate::security::security_protocol::SecurityProtocol;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,13 +21,10 @@ pub struct Endpoint {
 /// address.
 pub(crate) fn split(text: &str) -> Option<(&str, &str, &str)> {
     let (name, address) = text.rsplit_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.strip_prefix('[').unwrap_or(host);
-    let host = host.strip_suffix(']').unwrap_or(host);
-    let is_host = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte));
+    let (host, port) = split_host_port(address, Brackets::Optional)?;
     let digits = port.strip_prefix('-').unwrap_or(port);
     let is_port = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    (is_host && is_port).then_some((name, host, port))
+    (has_host_characters(host) && is_port).then_some((name, host, port))
 }
 
 #[cfg(test)]

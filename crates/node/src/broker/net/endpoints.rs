@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ottla_wire::internal::address::{Brackets, split_host_port};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
@@ -111,9 +112,8 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
         return Ok(Vec::new());
     };
     let invalid = || StartError::Config(format!("{METRICS_LISTENER}={address}: expected HOST:PORT"));
-    let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
+    let (host, port) = split_host_port(address, Brackets::Any).ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
     // This port opens before the others, and must not take one of theirs.
     let address_of = |host: &str| host.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
     let is_apart = |other: &Endpoint| address_of(host).zip(other.host.as_deref().and_then(address_of)).is_some_and(|(a, b)| a != b);

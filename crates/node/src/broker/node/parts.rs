@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_wire::internal::address::{Brackets, split_host_port};
 use tokio::sync::watch;
 
 use crate::broker::access::AccessControl;
@@ -174,8 +175,8 @@ fn servers(config: &BrokerConfig, name: &str) -> Vec<(String, u16)> {
 
 /// Splits `host:port` or `[v6]:port`.
 pub(super) fn server_address(server: &str) -> Option<(String, u16)> {
-    let (host, port) = server.trim().rsplit_once(':')?;
-    Some((host.trim_start_matches('[').trim_end_matches(']').to_owned(), port.parse().ok()?))
+    let (host, port) = split_host_port(server.trim(), Brackets::Any)?;
+    Some((host.to_owned(), port.parse().ok()?))
 }
 
 fn quorum_timeouts(config: &BrokerConfig) -> QuorumTimeouts {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use ottla_wire::internal::address::{Brackets, split_host_port};
 
 use crate::broker::config::is_secret;
 use crate::broker::net::ports::is_wildcard;
@@ -313,10 +314,9 @@ fn listeners_with(properties: &BTreeMap<String, String>, default_name: &str, add
 /// Checks an address in the form `HOST:PORT`, `:PORT` or `[IPv6]:PORT`. If the host means all
 /// addresses, it is removed, because clients cannot connect to such a host.
 fn listen_address(text: &str) -> anyhow::Result<String> {
-    match text.rsplit_once(':') {
+    match split_host_port(text, Brackets::Any) {
         Some((host, port)) if port.parse::<u16>().is_ok() && !text.contains("://") => {
-            let bare = host.trim_start_matches('[').trim_end_matches(']');
-            Ok(if bare == "*" || is_wildcard(bare) { format!(":{port}") } else { text.to_owned() })
+            Ok(if host == "*" || is_wildcard(host) { format!(":{port}") } else { text.to_owned() })
         }
         _ => bail!("--listen {text}: expected HOST:PORT, such as localhost:9092"),
     }

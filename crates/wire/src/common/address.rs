@@ -1,0 +1,56 @@
+//! Splits `HOST:PORT`. Source: `Utils.getHost`, `Utils.getPort`.
+//!
+//! The caller checks the parts and words the error, because Kafka has another text for each config.
+
+/// Which brackets around a host, as in `[::1]:9092`, are removed. Configs differ in this, and each
+/// keeps accepting what it always has.
+#[derive(Clone, Copy, Debug)]
+pub enum Brackets {
+    /// One pair. A bracket without its partner makes the address invalid.
+    Paired,
+    /// One on each side, also without its partner.
+    Optional,
+    /// Any number on each side.
+    Any,
+}
+
+/// Splits an address at its last colon. Returns the host without its brackets, and the port. Either
+/// may be empty.
+pub fn split_host_port(address: &str, brackets: Brackets) -> Option<(&str, &str)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let opened = host.strip_prefix('[').unwrap_or(host);
+    let host = match brackets {
+        Brackets::Paired if host.starts_with('[') != host.ends_with(']') => return None,
+        Brackets::Paired | Brackets::Optional => opened.strip_suffix(']').unwrap_or(opened),
+        Brackets::Any => host.trim_start_matches('[').trim_end_matches(']'),
+    };
+    Some((host, port))
+}
+
+/// Returns whether a host has only the characters that Kafka allows in one. An empty host has.
+pub fn has_host_characters(host: &str) -> bool {
+    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rules_differ_only_for_odd_brackets() {
+        let hosts = [
+            ("h:1", [Some("h"); 3]),
+            (":1", [Some(""); 3]),
+            ("[::1]:1", [Some("::1"); 3]),
+            ("::1:1", [Some("::1"); 3]),
+            ("h", [None; 3]),
+            ("[::1:1", [None, Some("::1"), Some("::1")]),
+            ("::1]:1", [None, Some("::1"), Some("::1")]),
+            ("[[::1]]:1", [Some("[::1]"), Some("[::1]"), Some("::1")]),
+        ];
+        for (address, hosts) in hosts {
+            let found = [Brackets::Paired, Brackets::Optional, Brackets::Any].map(|brackets| split_host_port(address, brackets));
+            assert_eq!(found, hosts.map(|host| host.zip(Some("1"))), "{address}");
+        }
+    }
+}
