@@ -5,6 +5,11 @@ pub mod address {
     pub use crate::common::address::*;
 }
 
+/// The types and validators of configs.
+pub mod config_def {
+    pub use crate::protocol::config_def::*;
+}
+
 /// Numbers, times and hashes as Java has them.
 pub mod java {
     pub use crate::common::java::*;

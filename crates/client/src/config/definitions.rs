@@ -3,6 +3,8 @@
 //!
 //! Source: `AdminClientConfig`, `ConsumerConfig`, `ProducerConfig` of Kafka 4.3.
 
+use ottla_wire::internal::config_def::Validator;
+
 pub(super) use crate::protocol::config_type::ConfigType as Type;
 
 /// A set of client kinds, as bits.
@@ -11,20 +13,6 @@ pub(super) const ADMIN: Clients = 1;
 pub(super) const CONSUMER: Clients = 2;
 pub(super) const PRODUCER: Clients = 4;
 pub(super) const ALL: Clients = ADMIN | CONSUMER | PRODUCER;
-
-/// The condition that a value of the right type must satisfy.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Validator {
-    Any,
-    AtLeast(i64),
-    Between(i64, i64),
-    BetweenReal(f64, f64),
-    OneOf(&'static [&'static str]),
-    OneOfIgnoreCase(&'static [&'static str]),
-    NonEmpty,
-    GzipLevel,
-    OffsetReset,
-}
 
 /// What the client does with a value that a user sets. No value may be dropped silently, so each
 /// property has one of these.
@@ -76,13 +64,28 @@ pub(super) fn find(name: &str, client: Clients) -> Option<&'static Definition> {
     DEFINITIONS[start..].iter().take_while(|definition| definition.name == name).find(|definition| definition.clients & client != 0)
 }
 
+/// Checks a value of `auto.offset.reset`.
+fn offset_reset(text: &str) -> Result<(), String> {
+    // As Java's `Duration.parse`: from days to seconds, but no years or months, and not negative as
+    // a whole.
+    let is_duration =
+        |text: &str| text.parse::<jiff::Span>().is_ok_and(|span| span.get_years() == 0 && span.get_months() == 0 && !span.is_negative());
+    if matches!(text, "earliest" | "latest" | "none") || text.strip_prefix("by_duration:").is_some_and(is_duration) {
+        return Ok(());
+    }
+    Err(format!(
+        "Invalid value `{text}` for configuration auto.offset.reset. The value must be either 'earliest', 'latest', 'none' or of the \
+         format 'by_duration:<PnDTnHnMn.nS.>'."
+    ))
+}
+
 /// Sorted by name.
 #[rustfmt::skip]
 pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "acks", clients: PRODUCER, ty: Type::String, default: Some("all"), validator: Validator::OneOf(&["all", "-1", "0", "1"]), effect: Effect::Applied },
     Definition { name: "allow.auto.create.topics", clients: CONSUMER, ty: Type::Boolean, default: Some("true"), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "auto.commit.interval.ms", clients: CONSUMER, ty: Type::Int, default: Some("5000"), validator: Validator::AtLeast(0), effect: Effect::Applied },
-    Definition { name: "auto.offset.reset", clients: CONSUMER, ty: Type::String, default: Some("latest"), validator: Validator::OffsetReset, effect: Effect::Applied },
+    Definition { name: "auto.offset.reset", clients: CONSUMER, ty: Type::String, default: Some("latest"), validator: Validator::Custom(offset_reset), effect: Effect::Applied },
     Definition { name: "batch.size", clients: PRODUCER, ty: Type::Int, default: Some("16384"), validator: Validator::AtLeast(0), effect: Effect::Applied },
     Definition { name: "bootstrap.controllers", clients: ADMIN, ty: Type::List, default: Some(""), validator: Validator::Any, effect: Effect::Applied },
     Definition { name: "bootstrap.servers", clients: ADMIN, ty: Type::List, default: Some(""), validator: Validator::Any, effect: Effect::Applied },

@@ -3,10 +3,10 @@
 //! Source: `CommonClientConfigs`, `ProducerConfig`, `ConsumerConfig`, `KafkaAdminClient`,
 //! `AdminBootstrapAddresses`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::definitions::{self, Effect};
-use super::value::Value;
+use super::value::{Value, list_fault};
 use super::{BootstrapServer, ClientConfig, ClientKind, ConfigError, Source};
 use crate::credentials::Credentials;
 use crate::security::security_protocol::SecurityProtocol;
@@ -68,11 +68,8 @@ impl ClientConfig {
             if *source == Source::Default {
                 continue;
             }
-            if items.iter().collect::<BTreeSet<_>>().len() != items.len() {
-                return Err(ConfigError::rule(key, format!("Configuration '{key}' values must not be duplicated.")));
-            }
-            if items.iter().any(String::is_empty) {
-                return Err(ConfigError::rule(key, format!("Configuration '{key}' values must not be empty.")));
+            if let Some(fault) = list_fault(items) {
+                return Err(ConfigError::rule(key, format!("Configuration '{key}' values must not be {fault}.")));
             }
         }
         Ok(())

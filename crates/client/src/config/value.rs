@@ -1,103 +1,92 @@
-//! Parses a property's text as its definition requires.
+//! Parses a property's text as its definition requires, by the rules that nodes use too.
 //!
-//! Source: `ConfigDef`.
+//! Differs: the client accepts more than Kafka's `ConfigDef`. It also trims the spaces of Unicode,
+//! such as the no-break space of a text that was copied from a web page, and it reads `inf` and
+//! `nan` as numbers.
 
-use std::fmt;
+use std::collections::BTreeSet;
+
+use ottla_wire::internal::config_def::Validator;
+pub(super) use ottla_wire::internal::config_def::Value;
 
 use super::ConfigError;
-use super::definitions::{Definition, Type, Validator};
-
-/// A parsed value.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Value {
-    Null,
-    Boolean(bool),
-    Integer(i64),
-    Real(f64),
-    Text(String),
-    List(Vec<String>),
-}
-
-/// Writes the value as in a properties file.
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Value::Null => Ok(()),
-            Value::Boolean(value) => write!(f, "{value}"),
-            Value::Integer(value) => write!(f, "{value}"),
-            Value::Real(value) => write!(f, "{value}"),
-            Value::Text(value) => f.write_str(value),
-            Value::List(items) => f.write_str(&items.join(",")),
-        }
-    }
-}
+use super::definitions::{Definition, Type};
 
 pub(super) fn parse(definition: &Definition, text: &str) -> Result<Value, ConfigError> {
     let value = parse_type(definition.name, definition.ty, text)?;
-    validate(definition, &value)?;
-    Ok(value)
+    definition.validator.check(value.as_scalar()).map_err(|reason| ConfigError::invalid(definition.name, value.to_string(), reason))?;
+    Ok(match (definition.validator, value) {
+        // The validator accepts `ſsl` for `SSL`, as Kafka's does, but the code that reads the value
+        // ignores the case of ASCII letters only.
+        (Validator::OneOfIgnoreCase(_), Value::Text(text)) if !text.is_ascii() => Value::Text(text.to_uppercase()),
+        (_, value) => value,
+    })
 }
 
 pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, ConfigError> {
-    let trimmed = text.trim();
-    let integer = |ty: &str, min: i64, max: i64| {
-        // Java's parser also accepts a leading plus. It accepts digits of other scripts too, and
-        // Rust's does not.
-        match trimmed.parse::<i64>() {
-            Ok(number) if (min..=max).contains(&number) => Ok(Value::Integer(number)),
-            _ => Err(ConfigError::invalid(key, text, format!("Not a number of type {ty}"))),
-        }
+    let read = |trimmed: &str| match Value::parse(ty, trimmed) {
+        Ok(Value::List(items)) => Ok(Value::List(items.iter().map(|item| item.trim().to_owned()).collect())),
+        Err(reason) if ty == Type::Double => trimmed.parse().map(Value::Real).map_err(|_| reason),
+        other => other,
     };
-    match ty {
-        Type::Boolean if trimmed.eq_ignore_ascii_case("true") => Ok(Value::Boolean(true)),
-        Type::Boolean if trimmed.eq_ignore_ascii_case("false") => Ok(Value::Boolean(false)),
-        Type::Boolean => Err(ConfigError::invalid(key, text, "Expected value to be either true or false")),
-        Type::String | Type::Password | Type::Class => Ok(Value::Text(trimmed.to_owned())),
-        Type::Short => integer("SHORT", i16::MIN.into(), i16::MAX.into()),
-        Type::Int => integer("INT", i32::MIN.into(), i32::MAX.into()),
-        Type::Long => integer("LONG", i64::MIN, i64::MAX),
-        Type::Double => match trimmed.parse() {
-            Ok(number) => Ok(Value::Real(number)),
-            Err(_) => Err(ConfigError::invalid(key, text, "Not a number of type DOUBLE")),
-        },
-        Type::List if trimmed.is_empty() => Ok(Value::List(Vec::new())),
-        Type::List => Ok(Value::List(trimmed.split(',').map(|item| item.trim().to_owned()).collect())),
-    }
+    // Kafka trims control characters too. They stay if the value would be refused without them.
+    let value = match read(text.trim_matches(|c: char| c <= ' ' || c.is_whitespace())) {
+        Ok(Value::Text(rest)) if rest.is_empty() => read(text.trim()),
+        Ok(Value::List(items)) if list_fault(&items).is_some() => read(text.trim()),
+        other => other,
+    };
+    value.map_err(|reason| ConfigError::invalid(key, text, reason))
 }
 
-fn validate(definition: &Definition, value: &Value) -> Result<(), ConfigError> {
-    let fail = |reason: String| Err(ConfigError::invalid(definition.name, value.to_string(), reason));
-    match (definition.validator, value) {
-        (Validator::AtLeast(min) | Validator::Between(min, _), Value::Integer(number)) if *number < min => {
-            fail(format!("Value must be at least {min}"))
-        }
-        (Validator::Between(_, max), Value::Integer(number)) if *number > max => fail(format!("Value must be no more than {max}")),
-        (Validator::BetweenReal(min, _), Value::Real(number)) if *number < min => fail(format!("Value must be at least {min:?}")),
-        (Validator::BetweenReal(_, max), Value::Real(number)) if *number > max => fail(format!("Value must be no more than {max:?}")),
-        (Validator::OneOf(allowed), Value::Text(text)) if !allowed.contains(&text.as_str()) => {
-            fail(format!("String must be one of: {}", allowed.join(", ")))
-        }
-        (Validator::OneOfIgnoreCase(allowed), Value::Text(text)) if !allowed.iter().any(|one| one.eq_ignore_ascii_case(text)) => {
-            fail(format!("String must be one of (case insensitive): {}", allowed.join(", ")))
-        }
-        (Validator::NonEmpty, Value::Text(text)) if text.is_empty() => fail("String must be non-empty".to_owned()),
-        (Validator::GzipLevel, Value::Integer(level)) if *level != -1 && !(1..=9).contains(level) => {
-            fail("Value must be between 1 and 9 or equal to -1".to_owned())
-        }
-        (Validator::OffsetReset, Value::Text(text)) if !is_offset_reset(text) => fail(format!(
-            "Invalid value `{text}` for configuration {}. The value must be either 'earliest', 'latest', 'none' or of the format \
-             'by_duration:<PnDTnHnMn.nS.>'.",
-            definition.name
-        )),
-        _ => Ok(()),
+/// Returns what the items of a list must not be, if they are.
+pub(super) fn list_fault(items: &[String]) -> Option<&'static str> {
+    if items.iter().collect::<BTreeSet<_>>().len() != items.len() {
+        return Some("duplicated");
     }
+    items.iter().any(String::is_empty).then_some("empty")
 }
 
-fn is_offset_reset(text: &str) -> bool {
-    matches!(text, "earliest" | "latest" | "none")
-        || text.strip_prefix("by_duration:").is_some_and(|duration| {
-            // As Java's `Duration.parse`: from days to seconds, but no years or months, and not
-            // negative as a whole.
-            duration.parse::<jiff::Span>().is_ok_and(|span| span.get_years() == 0 && span.get_months() == 0 && !span.is_negative())
-        })
+#[cfg(test)]
+mod tests {
+    use super::super::definitions::{ALL, find};
+    use super::*;
+
+    fn parsed(key: &str, text: &str) -> Result<String, String> {
+        parse(find(key, ALL).expect("a property"), text).map(|value| value.to_string()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn what_kafka_accepts_is_accepted() {
+        for (key, text, value) in [
+            ("sasl.kerberos.ticket.renew.jitter", "1.5d", "1.5"),
+            ("linger.ms", "\u{1}5\0", "5"),
+            ("client.id", "a\u{1a}", "a"),
+            ("security.protocol", "ſsl", "SSL"),
+        ] {
+            assert_eq!(parsed(key, text).as_deref(), Ok(value), "{key}");
+        }
+    }
+
+    #[test]
+    fn some_texts_that_kafka_refuses_are_accepted_too() {
+        for (key, text, value) in [
+            ("sasl.kerberos.ticket.renew.jitter", "inf", "inf"),
+            ("linger.ms", "5\u{a0}", "5"),
+            ("bootstrap.servers", "a:1,\u{a0}b:1", "a:1,b:1"),
+            ("transactional.id", "\u{1}", "\u{1}"),
+            ("metric.reporters", "a,\u{1}", "a,\u{1}"),
+        ] {
+            assert_eq!(parsed(key, text).as_deref(), Ok(value), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_has_the_value_the_key_and_the_reason() {
+        let key = "sasl.login.refresh.window.factor";
+        assert_eq!(parsed(key, "1.5"), Err(format!("Invalid value 1.5 for configuration {key}: Value must be no more than 1.0")));
+        assert_eq!(parsed(key, "half"), Err(format!("Invalid value half for configuration {key}: Not a number of type DOUBLE")));
+        let reset = "Invalid value first for configuration auto.offset.reset: Invalid value `first` for configuration auto.offset.reset. \
+            The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.";
+        assert_eq!(parsed("auto.offset.reset", "first"), Err(reset.to_owned()));
+    }
 }

@@ -10,6 +10,7 @@ pub mod api_key;
 pub mod batch;
 pub mod codec;
 pub mod compression;
+pub(crate) mod config_def;
 pub mod config_type;
 pub mod error_code;
 pub mod frame;

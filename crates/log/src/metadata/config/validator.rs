@@ -1,6 +1,8 @@
-//! The validators of config values, with the error texts of Kafka's validators.
+//! The validators of config values, with the error texts of Kafka's validators. Those for numbers
+//! and strings are shared with the client; those for lists and addresses are here.
 
 use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
+use ottla_wire::internal::config_def::{Scalar, Validator as Shared};
 
 use super::{ConfigError, ConfigValue};
 
@@ -70,34 +72,16 @@ impl Validator {
     /// Returns an error if the value does not meet the condition.
     pub fn ensure_valid(self, name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
         let invalid = |reason: &str| Err(ConfigError::invalid_value(name, value, reason));
-        let text = value.as_str();
+        let shared = |validator: Shared| validator.check(value.as_scalar()).or_else(|reason| invalid(&reason));
         match self {
             Validator::Any => Ok(()),
-            Validator::AtLeast(_) | Validator::Between(..) | Validator::BetweenDoubles(..) | Validator::GzipLevel if value.is_null() => {
-                invalid("Value must be non-null")
-            }
-            Validator::AtLeast(min) if number(value) < min as f64 => invalid(&format!("Value must be at least {min}")),
-            Validator::AtLeast(_) => Ok(()),
-            Validator::Between(min, _) if number(value) < min as f64 => invalid(&format!("Value must be at least {min}")),
-            Validator::Between(_, max) if number(value) > max as f64 => invalid(&format!("Value must be no more than {max}")),
-            Validator::Between(..) => Ok(()),
-            Validator::BetweenDoubles(min, _) if number(value) < min => invalid(&format!("Value must be at least {}", short(min))),
-            Validator::BetweenDoubles(_, max) if number(value) > max => invalid(&format!("Value must be no more than {}", short(max))),
-            Validator::BetweenDoubles(..) => Ok(()),
-            Validator::GzipLevel => match value.as_i32() {
-                Some(-1 | 1..=9) => Ok(()),
-                _ => invalid("Value must be between 1 and 9 or equal to -1"),
-            },
-            Validator::OneOf(values) => match text {
-                Some(text) if values.contains(&text) => Ok(()),
-                _ => invalid(&format!("String must be one of: {}", values.join(", "))),
-            },
-            Validator::OneOfIgnoreCase(values) => match text {
-                Some(text) if values.contains(&text.to_uppercase().as_str()) => Ok(()),
-                _ => invalid(&format!("String must be one of (case insensitive): {}", values.join(", "))),
-            },
-            Validator::NonEmptyString if text == Some("") => invalid("String must be non-empty"),
-            Validator::NonEmptyString => Ok(()),
+            Validator::AtLeast(min) => shared(Shared::AtLeast(min)),
+            Validator::Between(min, max) => shared(Shared::Between(min, max)),
+            Validator::BetweenDoubles(min, max) => shared(Shared::Ratio(min, max)),
+            Validator::GzipLevel => shared(Shared::GzipLevel),
+            Validator::OneOf(values) => shared(Shared::OneOf(values)),
+            Validator::OneOfIgnoreCase(values) => shared(Shared::OneOfIgnoreCase(values)),
+            Validator::NonEmptyString => shared(Shared::NonEmpty),
             Validator::NonNull if value.is_null() => invalid("entry must be non null"),
             Validator::NonNull => Ok(()),
             Validator::ThrottledReplicas => throttled_replicas(name, value),
@@ -126,22 +110,12 @@ impl Validator {
             if value.is_empty() {
                 return Err(ConfigError::Config(format!("Configuration '{name}' values must not be empty.")));
             }
-            if !allowed.is_empty() && !allowed.contains(&value.as_str()) {
-                return Err(ConfigError::invalid_value(name, value, &format!("String must be one of: {}", allowed.join(", "))));
+            if !allowed.is_empty() {
+                Shared::OneOf(allowed).check(Scalar::Text(value)).map_err(|reason| ConfigError::invalid_value(name, value, &reason))?;
             }
         }
         Ok(())
     }
-}
-
-/// Returns the value as a double, because Kafka compares all numbers as doubles.
-fn number(value: &ConfigValue) -> f64 {
-    value.as_f64().or(value.as_i64().map(|value| value as f64)).unwrap_or(f64::NAN)
-}
-
-/// Formats a bound of a ratio. Kafka writes whole bounds without a fraction.
-fn short(bound: f64) -> String {
-    bound.to_string()
 }
 
 fn throttled_replicas(name: &str, value: &ConfigValue) -> Result<(), ConfigError> {

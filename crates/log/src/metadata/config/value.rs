@@ -3,8 +3,9 @@
 
 use std::fmt;
 
+use ottla_wire::internal::config_def::{Scalar, Value};
+use ottla_wire::internal::java;
 pub use ottla_wire::internal::java::number::double as double_text;
-use ottla_wire::internal::java::number::parse_double;
 
 use super::{ConfigError, ConfigType};
 
@@ -26,21 +27,19 @@ pub enum ConfigValue {
 impl ConfigValue {
     /// Parses `text` as a value of `config_type`. Errors have Kafka's text and name the config.
     pub fn parse(name: &str, config_type: ConfigType, text: &str) -> Result<ConfigValue, ConfigError> {
-        // Java's `trim` removes all control characters too.
-        let trimmed = text.trim_matches(|c| c <= ' ');
-        let not_a_number = || ConfigError::invalid_value(name, text, &format!("Not a number of type {}", config_type.name()));
-        Ok(match config_type {
-            ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => ConfigValue::Boolean(true),
-            ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => ConfigValue::Boolean(false),
-            ConfigType::Boolean => return Err(ConfigError::invalid_value(name, text, "Expected value to be either true or false")),
-            ConfigType::String => ConfigValue::String(trimmed.to_owned()),
-            ConfigType::Short => ConfigValue::Short(trimmed.parse().map_err(|_| not_a_number())?),
-            ConfigType::Int => ConfigValue::Int(trimmed.parse().map_err(|_| not_a_number())?),
-            ConfigType::Long => ConfigValue::Long(trimmed.parse().map_err(|_| not_a_number())?),
-            ConfigType::Double => ConfigValue::Double(parse_double(trimmed).ok_or_else(not_a_number)?),
-            ConfigType::List => ConfigValue::List(parse_list(trimmed)),
-            ConfigType::Class => ConfigValue::Class(trimmed.to_owned()),
-            ConfigType::Password => ConfigValue::Password(trimmed.to_owned()),
+        let value = Value::parse(config_type, java::trim(text)).map_err(|reason| ConfigError::invalid_value(name, text, &reason))?;
+        // The casts lose nothing, because the parser has checked the bounds of the type.
+        Ok(match (value, config_type) {
+            (Value::Null, _) => ConfigValue::Null,
+            (Value::Boolean(value), _) => ConfigValue::Boolean(value),
+            (Value::Integer(value), ConfigType::Short) => ConfigValue::Short(value as i16),
+            (Value::Integer(value), ConfigType::Int) => ConfigValue::Int(value as i32),
+            (Value::Integer(value), _) => ConfigValue::Long(value),
+            (Value::Real(value), _) => ConfigValue::Double(value),
+            (Value::Text(value), ConfigType::Class) => ConfigValue::Class(value),
+            (Value::Text(value), ConfigType::Password) => ConfigValue::Password(value),
+            (Value::Text(value), _) => ConfigValue::String(value),
+            (Value::List(values), _) => ConfigValue::List(values),
         })
     }
 
@@ -116,6 +115,19 @@ impl ConfigValue {
         }
     }
 
+    /// Returns what a validator of numbers or strings sees of this value.
+    pub(super) fn as_scalar(&self) -> Scalar<'_> {
+        match self {
+            ConfigValue::Null => Scalar::Null,
+            ConfigValue::Short(value) => Scalar::Number(f64::from(*value)),
+            ConfigValue::Int(value) => Scalar::Number(f64::from(*value)),
+            ConfigValue::Long(value) => Scalar::Number(*value as f64),
+            ConfigValue::Double(value) => Scalar::Number(*value),
+            ConfigValue::String(value) | ConfigValue::Class(value) | ConfigValue::Password(value) => Scalar::Text(value),
+            ConfigValue::Boolean(_) | ConfigValue::List(_) => Scalar::Other,
+        }
+    }
+
     /// Removes repeated values from a list and keeps the first of each.
     pub(super) fn remove_duplicates(&mut self) {
         if let ConfigValue::List(values) = self {
@@ -135,22 +147,6 @@ impl fmt::Display for ConfigValue {
             other => f.write_str(&other.to_text().unwrap_or_default()),
         }
     }
-}
-
-/// Splits a list at its commas and trims the elements. An empty text is an empty list, but an empty
-/// element between commas counts.
-fn parse_list(trimmed: &str) -> Vec<String> {
-    if trimmed.is_empty() {
-        return Vec::new();
-    }
-    let last = trimmed.split(',').count() - 1;
-    let blank = [' ', '\t', '\n', '\x0b', '\x0c', '\r'];
-    let element = |(index, element): (usize, &str)| {
-        let element = if index > 0 { element.trim_start_matches(blank) } else { element };
-        let element = if index < last { element.trim_end_matches(blank) } else { element };
-        element.to_owned()
-    };
-    trimmed.split(',').enumerate().map(element).collect()
 }
 
 #[cfg(test)]
