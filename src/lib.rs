@@ -41,6 +41,7 @@
 //! | which member of a share group gets a record | `broker/share/share_partition.rs`, then `coordinator/share/` |
 //! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/security` |
 //! | how a client is held to its quota | `broker/quota/`, then `broker/dispatch.rs` |
+//! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
 //! | what the bytes mean | `protocol/definitions/*.def`, from which the neighbouring `messages/` is generated |
 //!
@@ -53,6 +54,7 @@
 //! |---|---|
 //! | `crates/tools` | `tools` |
 //! | `crates/node` | `broker`, `coordinator`, `controller`, `replication` |
+//! | `crates/service` | not re-exported: the HTTP endpoint for metrics and health, the log, the signals that stop a server |
 //! | `crates/client` | `client` |
 //! | `crates/log` | `metadata`, `raft`, `storage` |
 //! | `crates/security` | `security` |

@@ -16,11 +16,12 @@ use tracing_subscriber::registry::LookupSpan;
 use super::inert;
 
 /// The crates of the workspace, and the names that programs use for them.
-const CRATES: [(&str, &str); 6] = [
+const CRATES: [(&str, &str); 7] = [
     ("ottla_client", "ottla::client"),
     ("ottla_log", "ottla"),
     ("ottla_node", "ottla"),
     ("ottla_security", "ottla::security"),
+    ("ottla_service", "ottla::service"),
     ("ottla_tools", "ottla::tools"),
     ("ottla_wire", "ottla"),
 ];
@@ -85,7 +86,7 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "tools" => format!("ottla_{module}{rest}").into(),
+        "client" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {
                 let place = MOVED.iter().find_map(|(name, place)| moved(path, name, place));

@@ -253,7 +253,7 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Ver
     }
     for change in &alteration.changes {
         let logger = change.name;
-        if matches!(change.operation, SET | DELETE) && !loggers::loggers().exists(logger) {
+        if matches!(change.operation, SET | DELETE) && !loggers::exists(logger) {
             return Err((ErrorCode::InvalidConfig, Some(format!("Logger {logger} does not exist!"))));
         }
         let level = change.value.unwrap_or_default();
@@ -283,7 +283,7 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Ver
 /// Changes the levels of loggers. The caller has checked the alteration.
 pub(crate) fn alter_loggers(alteration: &Alteration<'_>) {
     for change in &alteration.changes {
-        loggers::loggers().set_level(change.name, if change.operation == SET { change.value } else { None });
+        loggers::set_level(change.name, if change.operation == SET { change.value } else { None });
     }
 }
 

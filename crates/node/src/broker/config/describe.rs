@@ -105,7 +105,7 @@ impl Describer<'_> {
                     config_source: DYNAMIC_BROKER_LOGGER,
                     ..Default::default()
                 };
-                Ok(loggers::loggers().list().into_iter().map(entry).collect())
+                Ok(loggers::list().into_iter().map(entry).collect())
             }
             ConfigResourceType::ClientMetrics if name.is_empty() => {
                 invalid_request("Client metrics subscription name must not be empty".to_owned())

@@ -18,8 +18,8 @@
 //! - [`recent`] keeps the counters of earlier scrapes, to compute quantiles and rates of the last
 //!   minutes.
 //! - [`telemetry`] receives the metrics that clients push (KIP-714).
-//! - [`exposition`] writes the text formats.
-//! - [`endpoint`] serves `/metrics`, `/health` and `/ready` over HTTP if `metrics.listener` is set.
+//! - [`endpoint`] answers `/metrics`, `/health` and `/ready` if `metrics.listener` is set. The HTTP
+//!   server and the text formats are in [`ottla_service`].
 //!
 //! Invariant: nothing here takes a lock that a request holds while it waits. Sources:
 //! `RequestMetrics`, `BrokerTopicMetrics`, and the gauges of `ReplicaManager` and
@@ -27,7 +27,6 @@
 
 mod elections;
 pub(super) mod endpoint;
-mod exposition;
 mod recent;
 mod requests;
 mod scrape;

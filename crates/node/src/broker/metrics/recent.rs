@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::exposition::Distribution;
+use ottla_service::exposition::Distribution;
+
 use super::requests::ApiReading;
 use crate::common::histogram::Observations;
 

@@ -12,7 +12,8 @@ mod requests;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use super::exposition::{Exposition, Format};
+use ottla_service::exposition::{Exposition, Format};
+
 use super::recent::Readings;
 use crate::broker::context::Broker;
 

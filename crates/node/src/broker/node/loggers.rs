@@ -1,39 +1,13 @@
-//! The loggers of this process and their levels, which may change while it runs (KIP-412).
-//!
-//! A logger has the name of the module that writes to it, such as `ottla::storage::cleaner`. If it
-//! has no level of its own, it has the level of the nearest module that contains it, and finally
-//! that of `root`. `KAFKA_LOG` sets the first levels, for example `info` or
-//! `warn,ottla::broker=debug`. As in log4j, a logger exists when it has been used; those of the
-//! topmost modules always exist.
-//!
-//! Invariant: a process has one set of loggers, because it has one log. Sources: Kafka's
-//! `LoggingController`, `RuntimeLoggerManager`.
+//! The loggers of a node, as DescribeConfigs lists them and IncrementalAlterConfigs changes them
+//! (KIP-412). Those of the topmost modules always exist. [`ottla_service::loggers`] keeps the levels
+//! and writes the log.
 
-mod json;
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-
-use tracing::level_filters::LevelFilter;
-use tracing::subscriber::Interest;
-use tracing::{Metadata, Subscriber, warn};
-use tracing_subscriber::filter::Targets;
-use tracing_subscriber::layer::{Layer, SubscriberExt};
-use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{Registry, fmt, reload};
-
-use super::load_bar::LogLines;
-use crate::common::loggers::{Line, checked_filter, logger_name, module_path};
-
-/// The logger that contains all others.
-pub(crate) const ROOT: &str = "root";
+use ottla_service::loggers::loggers;
+pub(crate) use ottla_service::loggers::{LEVELS, ROOT};
+use tracing::warn;
 
 /// The audit log. It has Kafka's name, because programs that collect it look for that.
 pub(crate) const AUTHORIZER: &str = "kafka.authorizer.logger";
-
-/// The levels of Kafka's loggers, in the order in which its texts name them.
-pub(crate) const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
 /// The loggers that always exist.
 const TOP: [&str; 13] = [
@@ -52,219 +26,37 @@ const TOP: [&str; 13] = [
     "ottla::storage",
 ];
 
-/// The largest number of loggers that are remembered. There are as many as modules.
-const MAX_SEEN: usize = 4096;
-
-#[derive(Debug)]
-struct State {
-    root: String,
-    /// The loggers that have a level of their own.
-    levels: BTreeMap<String, String>,
-    /// The loggers that have been used.
-    seen: BTreeSet<String>,
+/// Returns whether a logger of this name exists, or one that it contains.
+pub(crate) fn exists(name: &str) -> bool {
+    TOP.contains(&name) || loggers().exists(name)
 }
 
-#[derive(Debug)]
-pub(crate) struct Loggers {
-    state: Mutex<State>,
-    filter: OnceLock<reload::Handle<Targets, Registry>>,
+/// Returns all loggers with their effective levels, sorted by name.
+pub(crate) fn list() -> Vec<(String, String)> {
+    loggers().list(&TOP)
 }
 
-static LOGGERS: OnceLock<Loggers> = OnceLock::new();
-
-/// Returns the loggers of this process.
-pub(crate) fn loggers() -> &'static Loggers {
-    LOGGERS.get_or_init(|| Loggers::new("INFO"))
-}
-
-/// Returns Kafka's name for a level.
-fn level_name(level: LevelFilter) -> &'static str {
-    match level.into_level() {
-        None => "OFF",
-        Some(tracing::Level::ERROR) => "ERROR",
-        Some(tracing::Level::WARN) => "WARN",
-        Some(tracing::Level::INFO) => "INFO",
-        Some(tracing::Level::DEBUG) => "DEBUG",
-        Some(tracing::Level::TRACE) => "TRACE",
+/// Sets or unsets the level of a logger, and says so in the log. The caller has checked that the
+/// logger and the level exist.
+pub(crate) fn set_level(name: &str, level: Option<&str>) {
+    if let Err(error) = loggers().set_level(name, level) {
+        warn!("the log levels could not be changed: {error}");
     }
-}
-
-/// Returns which events are written at a level. No event is more severe than an error here, so
-/// FATAL means the same as ERROR.
-fn level_filter(name: &str) -> LevelFilter {
-    match name {
-        "OFF" => LevelFilter::OFF,
-        "FATAL" | "ERROR" => LevelFilter::ERROR,
-        "WARN" => LevelFilter::WARN,
-        "DEBUG" => LevelFilter::DEBUG,
-        "TRACE" => LevelFilter::TRACE,
-        _ => LevelFilter::INFO,
+    match level {
+        Some(level) => warn!("updated the log level of {name} to {level}"),
+        None => warn!("unset the log level of {name}"),
     }
-}
-
-impl Loggers {
-    fn new(root: &str) -> Loggers {
-        let state = State { root: root.to_owned(), levels: BTreeMap::new(), seen: BTreeSet::new() };
-        Loggers { state: Mutex::new(state), filter: OnceLock::new() }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns whether a logger of this name exists, or one that it contains.
-    pub(crate) fn exists(&self, name: &str) -> bool {
-        let state = self.state();
-        let below = |seen: &String| seen.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
-        name == ROOT || TOP.contains(&name) || state.levels.contains_key(name) || state.seen.iter().any(below)
-    }
-
-    /// Returns all loggers with their effective levels, sorted by name.
-    pub(crate) fn list(&self) -> Vec<(String, String)> {
-        let state = self.state();
-        let mut names: BTreeSet<&str> = TOP.into_iter().chain(state.seen.iter().map(String::as_str)).collect();
-        names.extend(state.levels.keys().map(String::as_str));
-        let mut all: Vec<(String, String)> = names.into_iter().map(|name| (name.to_owned(), state.level(name).to_owned())).collect();
-        all.push((ROOT.to_owned(), state.root.clone()));
-        all.sort();
-        all
-    }
-
-    /// Sets the level of a logger. With `None`, the logger again has the level of the module that
-    /// contains it. The caller has checked that the logger and the level exist.
-    pub(crate) fn set_level(&self, name: &str, level: Option<&str>) {
-        let filter = {
-            let mut state = self.state();
-            match (name, level) {
-                (ROOT, Some(level)) => state.root = level.to_owned(),
-                (ROOT, None) => {}
-                (name, Some(level)) => drop(state.levels.insert(name.to_owned(), level.to_owned())),
-                (name, None) => drop(state.levels.remove(name)),
-            }
-            state.filter()
-        };
-        // The lock is released before this, because the reload may ask which loggers exist.
-        if let Some(handle) = self.filter.get()
-            && let Err(error) = handle.reload(filter)
-        {
-            warn!("the log levels could not be changed: {error}");
-        }
-        match level {
-            Some(level) => warn!("updated the log level of {name} to {level}"),
-            None => warn!("unset the log level of {name}"),
-        }
-    }
-
-    fn see(&self, target: &str) {
-        let mut state = self.state();
-        if state.seen.len() < MAX_SEEN && !state.seen.contains(target) {
-            state.seen.insert(target.to_owned());
-        }
-    }
-}
-
-impl State {
-    /// Returns the effective level of a logger.
-    fn level(&self, name: &str) -> &str {
-        let mut around = name;
-        loop {
-            if let Some(level) = self.levels.get(around) {
-                return level;
-            }
-            match around.rsplit_once("::") {
-                Some((outer, _)) => around = outer,
-                None => return &self.root,
-            }
-        }
-    }
-
-    fn filter(&self) -> Targets {
-        let levels = self.levels.iter().map(|(name, level)| (module_path(name).into_owned(), level_filter(level)));
-        Targets::new().with_default(level_filter(&self.root)).with_targets(levels)
-    }
-}
-
-/// The format of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogFormat {
-    /// One readable line for each event.
-    Text,
-    /// One JSON object in each line, for programs.
-    Json,
-}
-
-/// Notes each place in the code that writes to the log, once.
-struct Seeing;
-
-impl<S: Subscriber> Layer<S> for Seeing {
-    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        loggers().see(&logger_name(metadata.target()));
-        Interest::always()
-    }
-}
-
-/// Begins to write the log to standard error, with the levels of `KAFKA_LOG`. A second call in the
-/// same process, as in tests, has no effect. Returns what is wrong with the variable, if anything is.
-pub(crate) fn start(format: LogFormat) -> Result<(), String> {
-    let text = std::env::var("KAFKA_LOG").unwrap_or_default();
-    let targets = match checked_filter(&text).map_err(|problem| format!("KAFKA_LOG: {problem}"))?.as_str() {
-        "" => Targets::new().with_default(LevelFilter::INFO),
-        filter => filter.parse().map_err(|error| format!("KAFKA_LOG={text}: {error}; an example is warn,ottla::broker=debug"))?,
-    };
-    let root = targets.default_level().map_or("OFF", level_name);
-    {
-        let mut state = loggers().state();
-        state.root = root.to_owned();
-        state.levels = targets.iter().map(|(name, level)| (name.to_owned(), level_name(level).to_owned())).collect();
-    }
-    let paths = targets.iter().map(|(name, level)| (module_path(name).into_owned(), level));
-    let by_path = Targets::new().with_default(targets.default_level().unwrap_or(LevelFilter::OFF)).with_targets(paths);
-    let (filter, handle) = reload::Layer::new(by_path);
-    let _ = loggers().filter.set(handle);
-    let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    // If the log cannot be written, because a disk is full or nobody reads a pipe, its lines are
-    // lost. Reporting this would write to standard error too, and panic.
-    let lines = fmt::layer().event_format(Line).with_writer(|| LogLines).with_ansi(colour).log_internal_errors(false);
-    let (plain, objects) = match format {
-        LogFormat::Text => (Some(lines), None),
-        LogFormat::Json => (None, Some(json::Lines)),
-    };
-    let _ = tracing_subscriber::registry().with(filter).with(plain).with(objects).with(Seeing).try_init();
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn level(loggers: &Loggers, name: &str) -> String {
-        let all = loggers.list();
-        all.iter().find(|(listed, _)| listed == name).map(|(_, level)| level.clone()).unwrap_or_default()
-    }
-
     #[test]
-    fn a_logger_has_the_level_of_the_nearest_around_it() {
-        let loggers = Loggers::new("INFO");
-        loggers.see("ottla::broker::quota::rate");
-        loggers.set_level("ottla::broker", Some("DEBUG"));
-        assert_eq!(level(&loggers, "ottla::broker::quota::rate"), "DEBUG");
-        assert_eq!(level(&loggers, "ottla::storage"), "INFO");
-        loggers.set_level(ROOT, Some("FATAL"));
-        assert_eq!((level(&loggers, "ottla::storage"), level(&loggers, ROOT)), ("FATAL".to_owned(), "FATAL".to_owned()));
-        loggers.set_level("ottla::broker", None);
-        assert_eq!(level(&loggers, "ottla::broker::quota::rate"), "FATAL");
-        assert_eq!(loggers.state().filter().default_level(), Some(LevelFilter::ERROR));
-    }
-
-    #[test]
-    fn a_logger_that_nobody_uses_does_not_exist() {
-        let loggers = Loggers::new("INFO");
-        loggers.see("ottla::broker::quota::rate");
-        for name in ["root", "ottla", "ottla::raft", "ottla::broker::quota", "ottla::broker::quota::rate"] {
-            assert!(loggers.exists(name), "{name}");
+    fn the_topmost_loggers_exist_before_they_are_used() {
+        for name in ["ottla::raft", AUTHORIZER] {
+            assert!(exists(name) && list().iter().any(|(listed, _)| listed == name), "{name}");
         }
-        for name in ["", "kafka.server.KafkaApis", "ottla::broker::quo", "ottla::nothing"] {
-            assert!(!loggers.exists(name), "{name}");
-        }
+        assert!(!exists("ottla::nothing"));
     }
 }

@@ -17,15 +17,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::oneshot;
+use ottla_service::loggers::{self, LogFormat};
+use ottla_service::signals::StopSignals;
 use tracing::{info, warn};
 
 pub use self::command_line::command;
 use self::command_line::{Options, Stop};
 use self::secure::Secured;
-use super::load_bar::LoadBar;
-use super::loggers::{self, LogFormat};
+use super::load_bar::{LoadBar, LogLines};
 use super::server::Server;
 use crate::broker::config::BrokerConfig;
 use crate::common::clock::SystemClock;
@@ -46,7 +45,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text });
+    let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text }, || LogLines);
     match logging.map_err(anyhow::Error::msg).and_then(|()| run(options)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -90,60 +89,6 @@ fn raise_open_files_limit() {
     let limit = getrlimit(Resource::Nofile);
     // If this fails, the node continues with the old limit.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
-}
-
-/// Returns whether `nohup` started this process, which must then continue after the terminal is
-/// closed.
-fn hang_up_is_ignored() -> bool {
-    const HANG_UP_BIT: u64 = 1;
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask & HANG_UP_BIT != 0)
-}
-
-/// What ends the process.
-struct StopSignals {
-    terminate: Signal,
-    interrupt: Signal,
-    /// `None` if the process must continue after the terminal is closed.
-    hang_up: Option<Signal>,
-    /// `None` if the process continues without its standard input.
-    stdin_end: Option<oneshot::Receiver<()>>,
-}
-
-impl StopSignals {
-    fn new(until_stdin_ends: bool) -> std::io::Result<StopSignals> {
-        // This must be read first, because a process that listens for a signal no longer ignores it.
-        let hang_up_is_ignored = hang_up_is_ignored();
-        Ok(StopSignals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hang_up: if hang_up_is_ignored { None } else { Some(signal(SignalKind::hangup())?) },
-            stdin_end: until_stdin_ends.then(stdin_end),
-        })
-    }
-
-    async fn received(&mut self) {
-        let hang_up = async { self.hang_up.as_mut()?.recv().await };
-        let stdin_end = async { self.stdin_end.as_mut()?.await.err() };
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            Some(()) = hang_up => {}
-            Some(_) = stdin_end => {}
-        }
-    }
-}
-
-/// Returns what fails once standard input has ended. Its content is ignored.
-fn stdin_end() -> oneshot::Receiver<()> {
-    let (ended, end) = oneshot::channel();
-    // This is not a task, because a read that never returns would delay the end of the runtime.
-    std::thread::spawn(move || {
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        drop(ended);
-    });
-    end
 }
 
 /// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
@@ -191,7 +136,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
     info!("shutting down");
     tokio::select! {
         () = server.shutdown() => info!("shut down"),
-        _ = stop.interrupt.recv() => bail!("interrupted again: stopped without a clean shutdown"),
+        () = stop.interrupted() => bail!("interrupted again: stopped without a clean shutdown"),
     }
     match failure {
         Some(reason) => bail!(reason),

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_service::endpoint;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
@@ -24,7 +25,7 @@ use super::{directories, founding, full_disks};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::delegation_tokens;
-use crate::broker::metrics::endpoint::{self, Observed};
+use crate::broker::metrics::endpoint::Observed;
 use crate::broker::net::acceptors;
 use crate::broker::net::endpoints::{self, Advertised, Bound, Ports};
 use crate::broker::net::listener::{self, Admissions};
@@ -86,7 +87,7 @@ impl Server {
         // would have the node restarted.
         let (mut chores, observed) = (JoinSet::new(), Arc::new(Observed::default()));
         for listener in endpoints::open_metrics(&config).await? {
-            chores.spawn(endpoint::serve(Arc::clone(&observed), listener));
+            chores.spawn(endpoint::serve(Arc::<Observed>::clone(&observed), listener));
         }
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);

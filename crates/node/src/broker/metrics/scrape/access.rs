@@ -1,7 +1,8 @@
 //! Metrics of the authorizer, if the node has one. Source: `StandardAuthorizer`.
 
+use ottla_service::exposition::{Exposition, Labels};
+
 use crate::broker::context::Node;
-use crate::broker::metrics::exposition::{Exposition, Labels};
 use crate::metadata::image::MetadataImage;
 
 pub(super) fn authorizer(out: &mut Exposition, node: &Node, image: &MetadataImage) {

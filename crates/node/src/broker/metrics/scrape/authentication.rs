@@ -1,8 +1,9 @@
 //! Metrics about logins and certificates. Sources: `Selector.SelectorMetrics`, `SocketServer`.
 
+use ottla_service::exposition::{Exposition, Labels};
+
 use crate::broker::authentication::Outcome;
 use crate::broker::context::Broker;
-use crate::broker::metrics::exposition::{Exposition, Labels};
 
 const DAY_MS: f64 = 86_400_000.0;
 

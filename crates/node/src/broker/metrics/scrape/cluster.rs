@@ -2,9 +2,10 @@
 //! `ControllerMetadataMetrics`, `QuorumControllerMetrics`, `KafkaRaftMetrics`,
 //! `BrokerServerMetrics`.
 
+use ottla_service::exposition::{Exposition, Labels};
+
 use super::flag;
 use crate::broker::context::Broker;
-use crate::broker::metrics::exposition::{Exposition, Labels};
 use crate::broker::metrics::recent::Readings;
 use crate::broker::quorum::QuorumDescription;
 use crate::metadata::image::MetadataImage;

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_service::exposition::{Exposition, Labels};
+
 use super::ends;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::group::GroupSize;
-use crate::broker::metrics::exposition::{Exposition, Labels};
 use crate::common::topic_name;
 use crate::coordinator::group::GroupType;
 

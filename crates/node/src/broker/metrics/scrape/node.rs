@@ -4,8 +4,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ottla_service::exposition::{Exposition, Labels};
+
 use crate::broker::context::Broker;
-use crate::broker::metrics::exposition::{Exposition, Labels};
 use crate::broker::metrics::recent::Readings;
 use crate::broker::metrics::telemetry::TelemetryCounters;
 

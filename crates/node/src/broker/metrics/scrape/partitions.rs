@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use ottla_service::exposition::{Distribution, Exposition, Labels};
+
 use super::flag;
 use crate::broker::context::Broker;
-use crate::broker::metrics::exposition::{Distribution, Exposition, Labels};
 use crate::broker::metrics::recent::Readings;
 use crate::common::topic_partition::TopicPartition;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};

@@ -1,8 +1,9 @@
 //! Metrics about requests by API, and about the records that they transferred by topic. Sources:
 //! `RequestMetrics`, `BrokerTopicMetrics`.
 
+use ottla_service::exposition::{Distribution, Exposition, Labels};
+
 use crate::broker::context::Broker;
-use crate::broker::metrics::exposition::{Distribution, Exposition, Labels};
 use crate::broker::metrics::recent::Readings;
 use crate::broker::metrics::requests::ApiReading;
 use crate::broker::metrics::topics;

@@ -16,13 +16,13 @@ const QUANTILES: [(&str, f64); 6] = [("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.9
 
 /// The format of an [`Exposition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
+pub enum Format {
     Text,
     OpenMetrics,
 }
 
 impl Format {
-    pub(super) fn content_type(self) -> &'static str {
+    pub(crate) fn content_type(self) -> &'static str {
         match self {
             Format::Text => "text/plain; version=0.0.4; charset=utf-8",
             Format::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -33,10 +33,10 @@ impl Format {
 /// The names and values that distinguish the samples of one metric, in the form that both formats
 /// use. The metrics of a partition share one value, because there may be thousands of partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Labels(String);
+pub struct Labels(String);
 
 impl Labels {
-    pub(super) fn new<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Labels {
+    pub fn new<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Labels {
         let mut text = String::new();
         for (name, value) in labels {
             if !text.is_empty() {
@@ -57,11 +57,11 @@ impl Labels {
         Labels(text)
     }
 
-    pub(super) fn none() -> Labels {
+    pub fn none() -> Labels {
         Labels::default()
     }
 
-    pub(super) fn one(name: &str, value: &str) -> Labels {
+    pub fn one(name: &str, value: &str) -> Labels {
         Labels::new([(name, value)])
     }
 
@@ -74,46 +74,46 @@ impl Labels {
 
 /// The distribution of a duration, in the last minutes and since the start.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Distribution {
-    pub(super) recent: Observations,
-    pub(super) total: Observations,
+pub struct Distribution {
+    pub recent: Observations,
+    pub total: Observations,
 }
 
 /// The text of one scrape. The metrics are added one after the other.
 #[derive(Debug)]
-pub(super) struct Exposition {
+pub struct Exposition {
     format: Format,
     text: String,
 }
 
 impl Exposition {
-    pub(super) fn new(format: Format) -> Exposition {
+    pub fn new(format: Format) -> Exposition {
         Exposition { format, text: String::with_capacity(64 << 10) }
     }
 
     /// Adds a value that never decreases. `_total` is appended to its name.
-    pub(super) fn counter<L: Borrow<Labels>>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
+    pub fn counter<L: Borrow<Labels>>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
         let total = format!("{name}_total");
         let family = if self.format == Format::Text { &total } else { name };
         self.family(family, &total, "counter", help, samples);
     }
 
-    pub(super) fn gauge<L: Borrow<Labels>>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
+    pub fn gauge<L: Borrow<Labels>>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
         self.family(name, name, "gauge", help, samples);
     }
 
     /// Adds a counter without labels.
-    pub(super) fn count(&mut self, name: &str, help: &str, value: f64) {
+    pub fn count(&mut self, name: &str, help: &str, value: f64) {
         self.counter(name, help, [(Labels::none(), value)]);
     }
 
     /// Adds a gauge without labels.
-    pub(super) fn value(&mut self, name: &str, help: &str, value: f64) {
+    pub fn value(&mut self, name: &str, help: &str, value: f64) {
         self.gauge(name, help, [(Labels::none(), value)]);
     }
 
     /// Adds durations, with the quantiles of the last minutes.
-    pub(super) fn summary(&mut self, name: &str, help: &str, samples: &[(Labels, Distribution)]) {
+    pub fn summary(&mut self, name: &str, help: &str, samples: &[(Labels, Distribution)]) {
         self.head(name, "summary", help);
         for (labels, Distribution { recent, total }) in samples {
             for (text, quantile) in QUANTILES {
@@ -127,7 +127,7 @@ impl Exposition {
     /// Adds a summary, and also the buckets since the start, for queries over other periods and
     /// over several brokers. One family cannot have both, so the buckets are a family of their own,
     /// without a type.
-    pub(super) fn durations(&mut self, name: &str, help: &str, samples: &[(Labels, Distribution)]) {
+    pub fn durations(&mut self, name: &str, help: &str, samples: &[(Labels, Distribution)]) {
         self.summary(name, help, samples);
         let buckets = format!("{name}_bucket");
         let unknown = if self.format == Format::Text { "untyped" } else { "unknown" };
@@ -141,7 +141,7 @@ impl Exposition {
     }
 
     /// Returns the complete text.
-    pub(super) fn into_text(mut self) -> String {
+    pub fn into_text(mut self) -> String {
         if self.format == Format::OpenMetrics {
             self.text.push_str("# EOF\n");
         }

@@ -1,0 +1,66 @@
+//! Waits for the request to stop: SIGTERM, Ctrl-C, the end of the terminal, or the end of standard
+//! input.
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::oneshot;
+
+/// Returns whether `nohup` started this process, which must then continue after the terminal is
+/// closed.
+fn hang_up_is_ignored() -> bool {
+    const HANG_UP_BIT: u64 = 1;
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.is_some_and(|mask| mask & HANG_UP_BIT != 0)
+}
+
+/// What ends the process.
+pub struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+    /// `None` if the process must continue after the terminal is closed.
+    hang_up: Option<Signal>,
+    /// `None` if the process continues without its standard input.
+    stdin_end: Option<oneshot::Receiver<()>>,
+}
+
+impl StopSignals {
+    /// Begins to listen. Before this, the signals end the process at once.
+    pub fn new(until_stdin_ends: bool) -> std::io::Result<StopSignals> {
+        // This must be read first, because a process that listens for a signal no longer ignores it.
+        let hang_up_is_ignored = hang_up_is_ignored();
+        Ok(StopSignals {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hang_up: if hang_up_is_ignored { None } else { Some(signal(SignalKind::hangup())?) },
+            stdin_end: until_stdin_ends.then(stdin_end),
+        })
+    }
+
+    /// Waits for Ctrl-C only, with which a user ends a shutdown that takes too long.
+    pub async fn interrupted(&mut self) {
+        self.interrupt.recv().await;
+    }
+
+    /// Waits for any request to stop.
+    pub async fn received(&mut self) {
+        let hang_up = async { self.hang_up.as_mut()?.recv().await };
+        let stdin_end = async { self.stdin_end.as_mut()?.await.err() };
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+            Some(()) = hang_up => {}
+            Some(_) = stdin_end => {}
+        }
+    }
+}
+
+/// Returns what fails once standard input has ended. Its content is ignored.
+fn stdin_end() -> oneshot::Receiver<()> {
+    let (ended, end) = oneshot::channel();
+    // This is not a task, because a read that never returns would delay the end of the runtime.
+    std::thread::spawn(move || {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        drop(ended);
+    });
+    end
+}
