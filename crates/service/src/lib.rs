@@ -1,13 +1,13 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
 //! It holds what a process needs that runs until it is stopped. [`endpoint`] serves `/metrics`,
-//! `/health` and `/ready` over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the log,
-//! and [`signals`] waits for the request to stop.
+//! `/health` and `/ready` over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the
+//! log, and [`signals`] waits for the request to stop.
 //!
 //! Invariant: it knows nothing of brokers or their data, so it never uses `ottla-log` or
 //! `ottla-node`.
-//! Invariant: it writes no line to the log. It reports to its caller, so that each line has the name
-//! of the caller's logger and follows the level that a user has set for it.
+//! Invariant: it writes no line to the log. It reports to its caller, so that each line has the
+//! name of the caller's logger and follows the level that a user has set for it.
 
 pub mod endpoint;
 pub mod exposition;

@@ -2,8 +2,8 @@
 //!
 //! ApiVersions and the fuzz targets derive from [`SERVED`], and a test compares the table in
 //! `docs/compatibility.md` with it. For a client, an API that is not in the table does not exist.
-//! To serve another API, add one line, sorted by name, and a file in `handlers`. An API that brokers
-//! and controllers answer differently (Fetch) has two lines.
+//! To serve another API, add one line, sorted by name, and a file in `handlers`. An API that
+//! brokers and controllers answer differently (Fetch) has two lines.
 //!
 //! Requests that cannot be served are treated as in Kafka. An unsupported version of ApiVersions
 //! gets a response in version 0, with UNSUPPORTED_VERSION and the supported versions. Any other

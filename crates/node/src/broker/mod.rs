@@ -22,8 +22,8 @@
 //!
 //! Invariant: only [`node::server`] creates the parts of a node. Handlers receive them in the
 //! [`context`]. Invariant: no two files import each other, not even through other files
-//! (`tests/it/tidy.rs`). The exception is [`dispatch`] and `handlers::envelope`, because an Envelope
-//! carries a request of another API.
+//! (`tests/it/tidy.rs`). The exception is [`dispatch`] and `handlers::envelope`, because an
+//! Envelope carries a request of another API.
 //!
 //! # What a request costs
 //! A small produce request takes a read from the socket, a write to the file, a write to the

@@ -1,6 +1,6 @@
 //! The loggers of a node, as DescribeConfigs lists them and IncrementalAlterConfigs changes them
-//! (KIP-412). Those of the topmost modules always exist. [`ottla_service::loggers`] keeps the levels
-//! and writes the log.
+//! (KIP-412). Those of the topmost modules always exist. [`ottla_service::loggers`] keeps the
+//! levels and writes the log.
 
 use ottla_service::loggers::loggers;
 pub(crate) use ottla_service::loggers::{LEVELS, ROOT};
