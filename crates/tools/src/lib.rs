@@ -66,11 +66,9 @@ mod quickstart;
 // Code that several tools share.
 mod brokers;
 mod coordinator_records;
-mod date_format;
 mod feature_levels;
 mod group_tools;
 mod java_json;
-mod java_number;
 mod json_file;
 mod latencies;
 mod metrics;
@@ -97,6 +95,7 @@ use ottla_cli::{
 use ottla_client as client;
 use ottla_log::{metadata, raft};
 use ottla_wire::common::suggest;
+use ottla_wire::internal::java::{date_format, number as java_number};
 use ottla_wire::{common, protocol};
 
 use session::Session;

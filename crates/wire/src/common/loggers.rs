@@ -23,6 +23,7 @@ const CRATES: &[(&str, &str)] = &[
     ("ottla_log", "ottla"),
     ("ottla_node", "ottla"),
     ("ottla_security", "ottla::security"),
+    ("ottla_service", "ottla::service"),
     ("ottla_tools", "ottla::tools"),
     ("ottla_wire", "ottla"),
 ];
@@ -87,7 +88,7 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "security" | "tools" => format!("ottla_{module}{rest}").into(),
+        "client" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {
                 let place = MOVED.iter().find_map(|(name, place)| moved(path, name, place));

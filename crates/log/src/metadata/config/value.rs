@@ -3,6 +3,10 @@
 
 use std::fmt;
 
+use ottla_wire::internal::config_def::{Scalar, Value};
+use ottla_wire::internal::java;
+pub use ottla_wire::internal::java::number::double as double_text;
+
 use super::{ConfigError, ConfigType};
 
 /// A parsed value.
@@ -23,21 +27,19 @@ pub enum ConfigValue {
 impl ConfigValue {
     /// Parses `text` as a value of `config_type`. Errors have Kafka's text and name the config.
     pub fn parse(name: &str, config_type: ConfigType, text: &str) -> Result<ConfigValue, ConfigError> {
-        // Java's `trim` removes all control characters too.
-        let trimmed = text.trim_matches(|c| c <= ' ');
-        let not_a_number = || ConfigError::invalid_value(name, text, &format!("Not a number of type {}", config_type.name()));
-        Ok(match config_type {
-            ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => ConfigValue::Boolean(true),
-            ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => ConfigValue::Boolean(false),
-            ConfigType::Boolean => return Err(ConfigError::invalid_value(name, text, "Expected value to be either true or false")),
-            ConfigType::String => ConfigValue::String(trimmed.to_owned()),
-            ConfigType::Short => ConfigValue::Short(trimmed.parse().map_err(|_| not_a_number())?),
-            ConfigType::Int => ConfigValue::Int(trimmed.parse().map_err(|_| not_a_number())?),
-            ConfigType::Long => ConfigValue::Long(trimmed.parse().map_err(|_| not_a_number())?),
-            ConfigType::Double => ConfigValue::Double(parse_double(trimmed).ok_or_else(not_a_number)?),
-            ConfigType::List => ConfigValue::List(parse_list(trimmed)),
-            ConfigType::Class => ConfigValue::Class(trimmed.to_owned()),
-            ConfigType::Password => ConfigValue::Password(trimmed.to_owned()),
+        let value = Value::parse(config_type, java::trim(text)).map_err(|reason| ConfigError::invalid_value(name, text, &reason))?;
+        // The casts lose nothing, because the parser has checked the bounds of the type.
+        Ok(match (value, config_type) {
+            (Value::Null, _) => ConfigValue::Null,
+            (Value::Boolean(value), _) => ConfigValue::Boolean(value),
+            (Value::Integer(value), ConfigType::Short) => ConfigValue::Short(value as i16),
+            (Value::Integer(value), ConfigType::Int) => ConfigValue::Int(value as i32),
+            (Value::Integer(value), _) => ConfigValue::Long(value),
+            (Value::Real(value), _) => ConfigValue::Double(value),
+            (Value::Text(value), ConfigType::Class) => ConfigValue::Class(value),
+            (Value::Text(value), ConfigType::Password) => ConfigValue::Password(value),
+            (Value::Text(value), _) => ConfigValue::String(value),
+            (Value::List(values), _) => ConfigValue::List(values),
         })
     }
 
@@ -113,6 +115,19 @@ impl ConfigValue {
         }
     }
 
+    /// Returns what a validator of numbers or strings sees of this value.
+    pub(super) fn as_scalar(&self) -> Scalar<'_> {
+        match self {
+            ConfigValue::Null => Scalar::Null,
+            ConfigValue::Short(value) => Scalar::Number(f64::from(*value)),
+            ConfigValue::Int(value) => Scalar::Number(f64::from(*value)),
+            ConfigValue::Long(value) => Scalar::Number(*value as f64),
+            ConfigValue::Double(value) => Scalar::Number(*value),
+            ConfigValue::String(value) | ConfigValue::Class(value) | ConfigValue::Password(value) => Scalar::Text(value),
+            ConfigValue::Boolean(_) | ConfigValue::List(_) => Scalar::Other,
+        }
+    }
+
     /// Removes repeated values from a list and keeps the first of each.
     pub(super) fn remove_duplicates(&mut self) {
         if let ConfigValue::List(values) = self {
@@ -131,62 +146,6 @@ impl fmt::Display for ConfigValue {
             ConfigValue::Password(_) => f.write_str("[hidden]"),
             other => f.write_str(&other.to_text().unwrap_or_default()),
         }
-    }
-}
-
-/// Splits a list at its commas and trims the elements. An empty text is an empty list, but an empty
-/// element between commas counts.
-fn parse_list(trimmed: &str) -> Vec<String> {
-    if trimmed.is_empty() {
-        return Vec::new();
-    }
-    let last = trimmed.split(',').count() - 1;
-    let blank = [' ', '\t', '\n', '\x0b', '\x0c', '\r'];
-    let element = |(index, element): (usize, &str)| {
-        let element = if index > 0 { element.trim_start_matches(blank) } else { element };
-        let element = if index < last { element.trim_end_matches(blank) } else { element };
-        element.to_owned()
-    };
-    trimmed.split(',').enumerate().map(element).collect()
-}
-
-/// Parses as `Double.parseDouble` does, except hexadecimal floats.
-fn parse_double(text: &str) -> Option<f64> {
-    let (sign, unsigned) = match text.strip_prefix(['+', '-']) {
-        Some(rest) => (if text.starts_with('-') { -1.0 } else { 1.0 }, rest),
-        None => (1.0, text),
-    };
-    match unsigned {
-        "NaN" => return Some(f64::NAN),
-        "Infinity" => return Some(sign * f64::INFINITY),
-        _ => {}
-    }
-    let digits = unsigned.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(unsigned);
-    // Rust would also accept "inf" and "nan" in any letter case.
-    if !digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
-        return None;
-    }
-    digits.parse::<f64>().ok().map(|value| sign * value)
-}
-
-/// Formats as `Double.toString` does: always with a fraction, and with an exponent below a
-/// thousandth and from ten million on.
-pub fn double_text(value: f64) -> String {
-    if value.is_nan() {
-        return "NaN".to_owned();
-    }
-    if value.is_infinite() {
-        return if value > 0.0 { "Infinity" } else { "-Infinity" }.to_owned();
-    }
-    let magnitude = value.abs();
-    if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
-        return format!("{value:?}");
-    }
-    let text = format!("{value:e}");
-    match text.split_once('e') {
-        Some((mantissa, exponent)) if mantissa.contains('.') => format!("{mantissa}E{exponent}"),
-        Some((mantissa, exponent)) => format!("{mantissa}.0E{exponent}"),
-        None => text,
     }
 }
 
@@ -229,22 +188,5 @@ mod tests {
         assert_eq!(list("a,,b"), ["a", "", "b"]);
         assert_eq!(list("a,"), ["a", ""]);
         assert!(list("  ").is_empty());
-    }
-
-    #[test]
-    fn doubles_print_as_java_prints_them() {
-        for (value, text) in [
-            (0.5, "0.5"),
-            (0.8, "0.8"),
-            (1.0, "1.0"),
-            (0.0, "0.0"),
-            (f64::MAX, "1.7976931348623157E308"),
-            (1e7, "1.0E7"),
-            (1234567.5, "1234567.5"),
-            (0.0001, "1.0E-4"),
-            (f64::INFINITY, "Infinity"),
-        ] {
-            assert_eq!(double_text(value), text);
-        }
     }
 }
