@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets};
+use ottla_wire::internal::Collect;
 use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
@@ -231,9 +232,8 @@ impl Table {
     /// Returns whether a column continues its texts on further lines. It does so if two of them would
     /// read the same when they are cut.
     fn wraps(&self, at: usize, width: usize) -> bool {
-        let texts: BTreeSet<&str> = self.rows.iter().map(|row| row[at].text.as_str()).filter(|text| text.width() > width).collect();
-        self.columns[at].whole
-            || texts.iter().map(|text| cut(text, width, self.columns[at].cut)).collect::<BTreeSet<_>>().len() < texts.len()
+        let texts: BTreeSet<&str> = self.rows.iter().map(|row| row[at].text.as_str()).filter(|text| text.width() > width).collect_set();
+        self.columns[at].whole || texts.iter().map(|text| cut(text, width, self.columns[at].cut)).collect_set().len() < texts.len()
     }
 
     /// Returns the table as text, with a line end after each line. Without `width` nothing is cut.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use ottla_wire::internal::Collect;
 
 use super::args::Options;
 use super::connect_error::{self, ConnectError};
@@ -71,7 +72,7 @@ impl Session {
         let terminals =
             Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
         let environment =
-            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect();
+            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect_map();
         let out = BufWriter::new(io::stdout());
         let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(Guarded::output(out)) } else { Box::new(out) };
         let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program.into(), usage_exit);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Command;
+use ottla_wire::internal::Collect;
 use serde::Serialize;
 
 use super::args::{self, Options, connection_args};
@@ -105,7 +106,7 @@ impl std::fmt::Display for Api {
 /// ordered by key.
 fn apis(served: BTreeMap<i16, VersionRange>) -> Vec<Api> {
     let for_clients = ApiKey::all().filter(|key| key.on_broker_listener()).map(|key| (key.code(), None));
-    let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect();
+    let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect_map();
     all.extend(served.into_iter().map(|(key, versions)| (key, Some(versions))));
     all.into_iter().map(|(key, versions)| Api::new(key, versions)).collect()
 }

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use crate::client::ClientError;
 use crate::client::admin::{Admin, DescribedBroker};
 use crate::exit::Failure;
@@ -16,7 +18,7 @@ impl Registered {
     pub(crate) async fn of(admin: &Admin) -> Result<Registered, ClientError> {
         // Controllers describe each other, and none of them is ever fenced.
         let cluster = admin.describe_cluster(!admin.cluster().is_of_controllers()).await?;
-        Ok(Registered(cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect()))
+        Ok(Registered(cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect_map()))
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &DescribedBroker> {
@@ -24,11 +26,11 @@ impl Registered {
     }
 
     pub(crate) fn running(&self) -> BTreeSet<i32> {
-        self.all().filter(|broker| !broker.is_fenced).map(|broker| broker.id).collect()
+        self.all().filter(|broker| !broker.is_fenced).map(|broker| broker.id).collect_set()
     }
 
     pub(crate) fn down(&self) -> BTreeSet<i32> {
-        self.all().filter(|broker| broker.is_fenced).map(|broker| broker.id).collect()
+        self.all().filter(|broker| broker.is_fenced).map(|broker| broker.id).collect_set()
     }
 
     pub(crate) fn is_down(&self, id: i32) -> bool {

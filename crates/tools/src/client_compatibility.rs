@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Command;
+use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -222,7 +223,7 @@ impl Request {
         let topic = consumer.partitions_for(&self.topic).await.map_err(connect::unwrapped)?;
         let partitions: Vec<TopicPartition> =
             topic.partitions.iter().map(|partition| TopicPartition::new(self.topic.clone(), partition.partition)).collect();
-        let all = |place: OffsetSpec| partitions.iter().map(|partition| (partition.clone(), place)).collect();
+        let all = |place: OffsetSpec| partitions.iter().map(|partition| (partition.clone(), place)).collect_map();
         let offsets = consumer.available_offsets(&all(OffsetSpec::Timestamp(began_ms)), PATIENCE).await;
         compare("offsetsForTimes", self.offsets_for_times, offsets.into_values().collect::<Result<Vec<_>, _>>())?;
         for place in [OffsetSpec::Earliest, OffsetSpec::Latest] {

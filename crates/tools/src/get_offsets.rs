@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Command;
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::args::{self, Options, connection_args, flag, listed, value};
@@ -91,7 +92,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let admin = connect::admin(session, &config, "listTopics").await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         let (partitions, mut exit) = matching(session, options, &admin, &filters).await?;
-        let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition, spec)).collect();
+        let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition, spec)).collect_map();
         let results = session.with_progress("Reading offsets", admin.list_offsets(&specs, IsolationLevel::ReadUncommitted)).await;
         let mut offsets = Vec::new();
         for (partition, result) in results {

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use clap::Command;
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use super::args::{self, Options, connection_args, file, flag, former_command_config, value};
@@ -283,7 +284,7 @@ async fn elect(
 /// Returns those partitions whose first replica is on a broker that is down, each with that broker.
 async fn down_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPartition>) -> Vec<(TopicPartition, i32)> {
     let down = crate::brokers::Registered::of(admin).await.map(|registered| registered.down()).unwrap_or_default();
-    let topics: BTreeSet<String> = partitions.filter(|_| !down.is_empty()).map(|partition| partition.topic.clone()).collect();
+    let topics: BTreeSet<String> = partitions.filter(|_| !down.is_empty()).map(|partition| partition.topic.clone()).collect_set();
     let mut found = Vec::new();
     for (topic, described) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await {
         for info in described.map(|it| it.partitions).unwrap_or_default() {
@@ -343,7 +344,7 @@ async fn preview(
     };
     let mut exit = Exit::SUCCESS;
     let mut candidates = Vec::new();
-    let mut unknown: BTreeSet<TopicPartition> = partitions.iter().flatten().cloned().collect();
+    let mut unknown: BTreeSet<TopicPartition> = partitions.iter().flatten().cloned().collect_set();
     for (topic, described) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await {
         let Ok(described) = described else { continue };
         for info in described.partitions {

@@ -11,6 +11,7 @@ use std::io::Write;
 
 use clap::Command;
 use indicatif::HumanBytes;
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::args::{self, Options, connection_args, flag, value};
@@ -60,7 +61,7 @@ fn parts(list: Option<&str>) -> impl Iterator<Item = &str> {
 }
 
 fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let topics: BTreeSet<&str> = parts(options.value("topic-list")?).collect();
+    let topics: BTreeSet<&str> = parts(options.value("topic-list")?).collect_set();
     let id = |text: &str| {
         let kafkas = format!("For input string: \"{text}\"");
         text.parse::<i32>().map_err(|_| options.mistake(kafkas, format!("--broker-list takes the ids of brokers, not '{text}'")))
@@ -72,7 +73,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         let registered = Registered::of(&admin).await?;
         let running = registered.running();
-        let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect();
+        let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
         if !unknown.is_empty() && session.compat() {
             let (unknown, known) = (joined(&unknown), joined(&running));
             let text = format!("The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}");

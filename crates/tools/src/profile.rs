@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::{Arg, Command};
 use ottla_cli::profile::{Entry, Profiles, active};
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use super::args::{self, Options, file, flag, value};
@@ -183,7 +184,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
 }
 
 fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, &str> {
-    properties.iter().map(|(key, value)| (key.as_str(), if is_secret(key) { HIDDEN } else { value.as_str() })).collect()
+    properties.iter().map(|(key, value)| (key.as_str(), if is_secret(key) { HIDDEN } else { value.as_str() })).collect_map()
 }
 
 /// Returns the word for what a profile allows, and its tone.

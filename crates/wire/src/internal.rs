@@ -1,5 +1,7 @@
 //! What the other crates of ottla need from this one. It is not an API: any release may change it.
 
+pub use crate::common::collect::Collect;
+
 /// `HOST:PORT`.
 pub mod address {
     pub use crate::common::address::*;

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::client::admin::Admin;
@@ -168,7 +169,7 @@ fn may_pass(session: &Session, error: &ClientError) -> bool {
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {
             // A name can have several addresses. An answer at one of them counts for all.
-            let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_hopeless(&it.error)).map(|it| &*it.server).collect();
+            let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_hopeless(&it.error)).map(|it| &*it.server).collect_set();
             failures.failures.iter().any(|failure| !hopeless.contains(&*failure.server))
         }
         ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.is_broken_off(),

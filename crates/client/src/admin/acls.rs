@@ -1,5 +1,7 @@
 //! Access control lists. Source: `KafkaAdminClient.describeAcls`, `createAcls`, `deleteAcls`.
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, NOT_ANSWERED, Results};
 use crate::error::{ApiError, ClientError};
 use crate::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
@@ -172,5 +174,5 @@ fn first_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
 fn in_order<K: Ord + Clone, T>(items: &[K], results: Vec<Result<T, ClientError>>) -> Results<K, T> {
     let missing = || Err(ApiError::new(ErrorCode::UnknownServerError, Some(NOT_ANSWERED.to_owned())).into());
     let mut results = results.into_iter();
-    items.iter().map(|item| (item.clone(), results.next().unwrap_or_else(missing))).collect()
+    items.iter().map(|item| (item.clone(), results.next().unwrap_or_else(missing))).collect_map()
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results, Target, authorized_operations};
 use crate::cluster::{AutoCreate, Topics};
 use crate::common::topic_partition::{TopicPartition, by_topic};
@@ -136,14 +138,14 @@ impl Admin {
                     });
                     let description = LogDirDescription {
                         error,
-                        replicas: replicas.collect(),
+                        replicas: replicas.collect_map(),
                         total_bytes: (directory.total_bytes >= 0).then_some(directory.total_bytes),
                         usable_bytes: (directory.usable_bytes >= 0).then_some(directory.usable_bytes),
                         is_cordoned: directory.is_cordoned,
                     };
                     (directory.log_dir, description)
                 });
-                Ok(directories.collect())
+                Ok(directories.collect_map())
             });
             results.insert(broker, outcome);
         }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results, Target, spread};
 use crate::error::ApiError;
 use crate::protocol::error_code::ErrorCode;
@@ -261,7 +263,7 @@ impl Admin {
                     let entries = result.configs.into_iter().map(ConfigEntry::from).collect();
                     (resource, ApiError::check(result.error_code, result.error_message).map(|()| entries))
                 });
-                results.collect()
+                results.collect_map()
             });
             results.extend(spread(resources, outcome));
         }
@@ -305,7 +307,7 @@ impl Admin {
                     let resource = ConfigResource::new(ConfigResourceType::from_code(result.resource_type), result.resource_name);
                     (resource, ApiError::check(result.error_code, result.error_message))
                 });
-                results.collect()
+                results.collect_map()
             });
             results.extend(spread(resources, outcome));
         }

@@ -1,5 +1,7 @@
 //! Elections of leaders. Source: `KafkaAdminClient.electLeaders`; KIP-460.
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results};
 use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::{ApiError, ClientError};
@@ -42,6 +44,6 @@ impl Admin {
                 (TopicPartition::new(topic.topic.clone(), it.partition_id), ApiError::check(it.error_code, it.error_message))
             })
         });
-        Ok(results.collect())
+        Ok(results.collect_map())
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results, spread};
 use crate::conn::api_versions_request;
 use crate::error::{ApiError, ClientError};
@@ -67,9 +69,9 @@ impl Admin {
         let supported =
             response.supported_features.into_iter().map(|it| (it.name, FeatureVersions { min: it.min_version, max: it.max_version }));
         Ok(FeatureMetadata {
-            finalized: finalized.collect(),
+            finalized: finalized.collect_map(),
             finalized_epoch: (response.finalized_features_epoch >= 0).then_some(response.finalized_features_epoch),
-            supported: supported.collect(),
+            supported: supported.collect_map(),
         })
     }
 
@@ -94,7 +96,7 @@ impl Admin {
         let outcome = outcome.and_then(|response| {
             ApiError::check(response.error_code, response.error_message)?;
             // Since version 2 success has no results of its own.
-            let mut results: Results<String, ()> = updates.keys().map(|feature| (feature.clone(), Ok(()))).collect();
+            let mut results: Results<String, ()> = updates.keys().map(|feature| (feature.clone(), Ok(()))).collect_map();
             results.extend(response.results.into_iter().map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))));
             Ok(results)
         });

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 
 use super::{Admin, Results, all_failed, authorized_operations, spread};
@@ -465,7 +466,7 @@ impl Admin {
         let call = &self.call();
         let request = |groups: &[String]| DeleteGroupsRequest { groups_names: groups.to_vec(), ..Default::default() };
         let read = |_, response: DeleteGroupsResponse| {
-            response.results.into_iter().map(|it| (it.group_id, ApiError::check(it.error_code, None))).collect()
+            response.results.into_iter().map(|it| (it.group_id, ApiError::check(it.error_code, None))).collect_map()
         };
         call.ask_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
     }
@@ -565,7 +566,7 @@ impl Admin {
                     (TopicPartition::new(topic.name.clone(), partition.partition_index), ApiError::check(partition.error_code, None))
                 })
             });
-            results.collect()
+            results.collect_map()
         });
         spread(offsets.keys().cloned(), outcome)
     }
@@ -593,7 +594,7 @@ impl Admin {
                 (TopicPartition::new(topic.name.clone(), partition.partition_index), ApiError::check(partition.error_code, None))
             })
         });
-        Ok(spread(partitions.iter().cloned(), Ok(results.collect())))
+        Ok(spread(partitions.iter().cloned(), Ok(results.collect_map())))
     }
 
     /// Removes members from a group. One outcome for each, in their order.

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results, Target, spread};
 use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::{ApiError, ClientError};
@@ -59,7 +61,7 @@ impl Admin {
                         (TopicPartitionReplica { topic_partition, broker_id }, ApiError::check(it.error_code, None))
                     })
                 });
-                answered.collect()
+                answered.collect_map()
             });
             results.extend(spread(replicas, outcome));
         }
@@ -74,7 +76,7 @@ impl Admin {
             by_broker.entry(replica.broker_id).or_default().insert(replica.topic_partition.clone());
         }
         let brokers: Vec<i32> = by_broker.keys().copied().collect();
-        let all: BTreeSet<&TopicPartition> = replicas.iter().map(|replica| &replica.topic_partition).collect();
+        let all: BTreeSet<&TopicPartition> = replicas.iter().map(|replica| &replica.topic_partition).collect_set();
         let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
         let mut described = call.describe_log_dirs(&brokers, Some(&all)).await;
         let mut results = BTreeMap::new();

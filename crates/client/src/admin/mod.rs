@@ -61,6 +61,7 @@ pub use streams_groups::{
 pub use topics::{CreatedTopic, NewPartitions, NewTopic, TopicDescription, TopicListing, TopicPartitionInfo};
 pub use transactions::{AbortTransactionSpec, ListTransactionsFilter, TransactionDescription, TransactionListing, TransactionState};
 
+use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -391,7 +392,7 @@ fn retriable(error: ClientError) -> ClientError {
 
 /// The same failure for every item.
 fn all_failed<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientError) -> Results<K, T> {
-    items.into_iter().map(|item| (item, Err(error.clone()))).collect()
+    items.into_iter().map(|item| (item, Err(error.clone()))).collect_map()
 }
 
 /// Spreads the outcome of a whole call over its items: `Err` to each, or each item's own; an item without one was not answered.

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results, all_failed};
 use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::conn::Connection;
@@ -29,7 +31,7 @@ impl Admin {
         call.rounds("describeProducers", partitions.iter().cloned(), |pending: Vec<TopicPartition>| async move {
             let (leaders, mut results) = call.by_leader(&pending).await;
             let leaders = leaders.into_iter().map(|(leader, partitions)| (leader, partitions.into_iter().map(|(it, _)| it).collect()));
-            results.extend(call.producers_of(leaders.collect()).await);
+            results.extend(call.producers_of(leaders.collect_map()).await);
             results
         })
         .await

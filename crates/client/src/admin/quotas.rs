@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results, spread};
 use crate::error::{ApiError, ClientError};
 use crate::protocol::error_code::ErrorCode;
@@ -60,10 +62,10 @@ impl Admin {
             })
             .await?;
         let described = response.entries.unwrap_or_default().into_iter().map(|entry| {
-            let entity = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect();
-            (entity, entry.values.into_iter().map(|it| (it.key, it.value)).collect())
+            let entity = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect_map();
+            (entity, entry.values.into_iter().map(|it| (it.key, it.value)).collect_map())
         });
-        Ok(described.collect())
+        Ok(described.collect_map())
     }
 
     /// Changes quotas, or with `validate_only` says whether that would be possible.
@@ -91,10 +93,10 @@ impl Admin {
         };
         let outcome = call.on_controller("alterClientQuotas", build, code).await.map(|response| {
             let results = response.entries.into_iter().map(|entry| {
-                let entity: ClientQuotaEntity = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect();
+                let entity: ClientQuotaEntity = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect_map();
                 (entity, ApiError::check(entry.error_code, entry.error_message))
             });
-            results.collect()
+            results.collect_map()
         });
         spread(alterations.iter().map(|alteration| alteration.entity.clone()), outcome)
     }

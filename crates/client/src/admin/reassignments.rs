@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::{Admin, Results, spread};
 use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::{ApiError, ClientError};
@@ -52,7 +54,7 @@ impl Admin {
                 (TopicPartition::new(topic.name.clone(), partition.partition_index), reassignment)
             })
         });
-        Ok(reassignments.collect())
+        Ok(reassignments.collect_map())
     }
 
     /// Starts reassignments to the given brokers; `None` cancels the one under way.
@@ -87,7 +89,7 @@ impl Admin {
                     (TopicPartition::new(topic.name.clone(), partition.partition_index), outcome)
                 })
             });
-            Ok(results.collect())
+            Ok(results.collect_map())
         });
         spread(targets.keys().cloned(), outcome)
     }

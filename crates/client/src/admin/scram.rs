@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
 
 use super::{Admin, Results, spread};
 use crate::common::random::Random;
@@ -51,7 +52,7 @@ impl Admin {
                 .map(|info| ScramCredentialInfo { mechanism: Mechanism::from_code(info.mechanism), iterations: info.iterations });
             (result.user, ApiError::check(result.error_code, result.error_message).map(|()| infos.collect()))
         });
-        Ok(results.collect())
+        Ok(results.collect_map())
     }
 
     /// Sets and removes credentials. Passwords are salted and hashed here, so that none leaves this process.
@@ -87,10 +88,9 @@ impl Admin {
             let moved = response.results.iter().any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
             if moved { ErrorCode::NotController } else { ErrorCode::None }
         };
-        let outcome = call
-            .on_controller("alterUserScramCredentials", |_, _| Ok(request.clone()), code)
-            .await
-            .map(|response| response.results.into_iter().map(|it| (it.user, ApiError::check(it.error_code, it.error_message))).collect());
+        let outcome = call.on_controller("alterUserScramCredentials", |_, _| Ok(request.clone()), code).await.map(|response| {
+            response.results.into_iter().map(|it| (it.user, ApiError::check(it.error_code, it.error_message))).collect_map()
+        });
         spread(alterations.keys().cloned(), outcome)
     }
 }

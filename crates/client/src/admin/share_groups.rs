@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::groups::GroupState;
 use super::{Admin, Results, authorized_operations, spread};
 use crate::common::topic_partition::{TopicPartition, by_topic};
@@ -93,7 +95,7 @@ impl Admin {
                 };
                 (group.group_id, outcome.map(|()| description))
             });
-            described.collect()
+            described.collect_map()
         };
         call.ask_coordinators("describeShareGroups", groups.iter().cloned(), request, read).await
     }
@@ -134,10 +136,10 @@ impl Admin {
                         (partition, outcome.map(|()| (offset.start_offset >= 0).then_some(offset)))
                     })
                 });
-                let offsets = offsets.collect();
+                let offsets = offsets.collect_map();
                 (group.group_id, outcome.map(|()| offsets))
             });
-            described.collect()
+            described.collect_map()
         };
         call.ask_coordinators("listShareGroupOffsets", groups.keys().cloned(), request, read).await
     }
@@ -167,7 +169,7 @@ impl Admin {
                     (partition, ApiError::check(it.error_code, it.error_message))
                 })
             });
-            Ok(results.collect())
+            Ok(results.collect_map())
         });
         spread(offsets.keys().cloned(), outcome)
     }
@@ -184,7 +186,7 @@ impl Admin {
         let outcome = call.on_coordinator("deleteShareGroupOffsets", group, build, code).await.and_then(|(response, _)| {
             ApiError::check(response.error_code, response.error_message)?;
             let results = response.responses.into_iter().map(|it| (it.topic_name, ApiError::check(it.error_code, it.error_message)));
-            Ok(results.collect())
+            Ok(results.collect_map())
         });
         spread(topics.iter().cloned(), outcome)
     }

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::groups::GroupState;
 use super::{Admin, Results, authorized_operations};
 use crate::error::ApiError;
@@ -95,7 +97,7 @@ fn tasks(assignment: Assignment) -> StreamsTasks {
 }
 
 fn offsets(offsets: Vec<TaskOffset>) -> BTreeMap<(String, i32), i64> {
-    offsets.into_iter().map(|it| ((it.subtopology_id, it.partition), it.offset)).collect()
+    offsets.into_iter().map(|it| ((it.subtopology_id, it.partition), it.offset)).collect_map()
 }
 
 fn topics(topics: Vec<TopicInfo>) -> Vec<StreamsTopicInfo> {
@@ -164,7 +166,7 @@ impl Admin {
                 };
                 (group.group_id, outcome.map(|()| description))
             });
-            described.collect()
+            described.collect_map()
         };
         call.ask_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
     }

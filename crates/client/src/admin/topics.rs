@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::configs::ConfigEntry;
 use super::{Admin, Results, authorized_operations, spread};
 use crate::cluster::{AutoCreate, Topics};
@@ -115,7 +117,7 @@ impl Admin {
                 } else {
                     let topics = names.iter().map(|name| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() });
                     let found = call.describe_by_metadata(topics.collect()).await?;
-                    Ok(found.into_iter().map(|(name, _, outcome)| (name, outcome)).collect())
+                    Ok(found.into_iter().map(|(name, _, outcome)| (name, outcome)).collect_map())
                 }
             })
             .await;
@@ -129,7 +131,7 @@ impl Admin {
             .retried("describeTopics", || async {
                 let topics = ids.iter().map(|id| MetadataRequestTopic { topic_id: *id, name: None, ..Default::default() });
                 let found = call.describe_by_metadata(topics.collect()).await?;
-                Ok(found.into_iter().map(|(_, id, outcome)| (id, outcome)).collect())
+                Ok(found.into_iter().map(|(_, id, outcome)| (id, outcome)).collect_map())
             })
             .await;
         spread(ids.iter().copied(), outcome)
@@ -241,7 +243,7 @@ impl Admin {
                 };
                 (topic.name, ApiError::check(topic.error_code, topic.error_message).map(|()| created))
             });
-            results.collect()
+            results.collect_map()
         });
         spread(topics.iter().map(|topic| topic.name.clone()), results)
     }
@@ -264,7 +266,7 @@ impl Admin {
                 .responses
                 .into_iter()
                 .filter_map(|topic| Some((topic.name?, ApiError::check(topic.error_code, topic.error_message))));
-            results.collect()
+            results.collect_map()
         });
         spread(names.iter().cloned(), results)
     }
@@ -286,7 +288,7 @@ impl Admin {
         let outcome = call.on_controller("createPartitions", build, code).await;
         let results = outcome.map(|response| {
             let results = response.results.into_iter().map(|topic| (topic.name, ApiError::check(topic.error_code, topic.error_message)));
-            results.collect()
+            results.collect_map()
         });
         spread(topics.keys().cloned(), results)
     }

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::groups::named;
 use super::{Admin, Item, Results, Target, wire_millis};
 use crate::cluster::CoordinatorKind;
@@ -77,7 +79,7 @@ fn ids(ids: &[String]) -> impl Iterator<Item = TransactionalId> {
 }
 
 fn by_name<T>(results: Results<TransactionalId, T>) -> Results<String, T> {
-    results.into_iter().map(|(id, outcome)| (id.0, outcome)).collect()
+    results.into_iter().map(|(id, outcome)| (id.0, outcome)).collect_map()
 }
 
 impl Admin {
@@ -133,7 +135,7 @@ impl Admin {
                 };
                 (TransactionalId(it.transactional_id), outcome.map(|()| description))
             });
-            described.collect()
+            described.collect_map()
         };
         by_name(call.ask_coordinators("describeTransactions", ids(transactional_ids), request, read).await)
     }

@@ -4,8 +4,7 @@
 //! such as the no-break space of a text that was copied from a web page, and it reads `inf` and
 //! `nan` as numbers.
 
-use std::collections::BTreeSet;
-
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::config_def::Validator;
 pub(super) use ottla_wire::internal::config_def::Value;
 
@@ -40,7 +39,7 @@ pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, Confi
 
 /// Returns what the items of a list must not be, if they are.
 pub(super) fn list_fault(items: &[String]) -> Option<&'static str> {
-    if items.iter().collect::<BTreeSet<_>>().len() != items.len() {
+    if items.iter().collect_set().len() != items.len() {
         return Some("duplicated");
     }
     items.iter().any(String::is_empty).then_some("empty")

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::assignors::{Assignor, Member, TopicRacks};
@@ -451,7 +452,7 @@ impl Group {
             ClientError::Api(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(message)))
         })?;
         self.last_assigned = Some((partitions.clone(), generation));
-        let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect();
+        let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect_set();
         {
             let mut state = self.shared.state();
             state.last_member = state.member.clone();
@@ -460,8 +461,8 @@ impl Group {
                 return Ok(Some(Next::Join));
             }
         }
-        let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect();
-        let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect();
+        let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect_set();
+        let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
         if !taken.is_empty() {
             let mut positions = match self.permission(taken.clone()).await {
                 Ok(positions) => positions,

@@ -39,6 +39,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
@@ -289,7 +290,7 @@ impl Consumer {
     /// Reads topics as a member of the group. This replaces any earlier subscription or assignment.
     /// Without topics it is the same as [`Consumer::unsubscribe`].
     pub fn subscribe<S: Into<String>>(&self, topics: impl IntoIterator<Item = S>) -> Result<(), ConsumerError> {
-        let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect();
+        let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect_set();
         if topics.is_empty() {
             self.unsubscribe();
             return Ok(());

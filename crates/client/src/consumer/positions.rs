@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -135,7 +136,7 @@ impl Consumer {
     }
 
     async fn list_offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Results<TopicPartition, ListedOffset> {
-        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
         self.admin.list_offsets(&specs, self.shared.settings.reading.isolation_level).await
     }
     /// Returns the offsets that are available now. A partition without a leader gets that error at
@@ -150,7 +151,7 @@ impl Consumer {
         let timed_out = || ClientError::TimedOut { call: "listOffsets", timeout: limit, last: None };
         let partitions: Vec<TopicPartition> = specs.keys().cloned().collect();
         let Ok(leaders) = timeout_at(deadline, self.shared.cluster.leaders(&partitions)).await else {
-            return partitions.into_iter().map(|partition| (partition, Err(timed_out()))).collect();
+            return partitions.into_iter().map(|partition| (partition, Err(timed_out()))).collect_map();
         };
         let mut results = BTreeMap::new();
         let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();

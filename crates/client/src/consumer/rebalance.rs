@@ -12,6 +12,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
 use super::state::{Handover, Permission, State, Subscription};
@@ -109,7 +110,7 @@ impl State {
         }
         let (Permission::Requested(taken) | Permission::Announced(taken)) = &self.permission else { return None };
         // The list is empty if the caller has unsubscribed meanwhile.
-        let taken: BTreeSet<TopicPartition> = taken.iter().filter(|it| self.assigned().contains_key(it)).cloned().collect();
+        let taken: BTreeSet<TopicPartition> = taken.iter().filter(|it| self.assigned().contains_key(it)).cloned().collect_set();
         if taken.is_empty() || !self.is_subscribed() {
             return None;
         }

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
+
 use super::api_error::ApiError;
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
@@ -146,7 +148,7 @@ impl Controller {
     fn validate_features(&self, offered: &[broker_registration_request::Feature]) -> Result<(), ApiError> {
         let features = &self.image.features;
         let offered: BTreeMap<&str, (i16, i16)> =
-            offered.iter().map(|f| (f.name.as_str(), (f.min_supported_version, f.max_supported_version))).collect();
+            offered.iter().map(|f| (f.name.as_str(), (f.min_supported_version, f.max_supported_version))).collect_map();
         if !offered.contains_key(features::METADATA_VERSION) {
             let text = format!("Request features do not contain '{}'", features::METADATA_VERSION);
             return Err(ApiError::new(ErrorCode::InvalidRegistration, text));

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
@@ -61,7 +63,7 @@ impl Controller {
     pub fn alter_configs(&mut self, request: &AlterConfigsRequest) -> ControllerResult<AlterConfigsResponse> {
         let resources = request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.as_str(), resource));
         let (records, results) = self.alter(resources, |controller, resource, wanted| {
-            let configs = wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect();
+            let configs = wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect_map();
             controller.replace_configs(resource, &configs)
         });
         let responses = results.into_iter().map(|result| alter_configs_response::AlterConfigsResourceResponse {
@@ -212,7 +214,7 @@ impl Controller {
     fn validate_changes(&self, resource: &ConfigResource, records: &[VersionedRecord], is_new: bool) -> Result<(), ApiError> {
         let existing = self.configs_of(resource);
         let mut configs: BTreeMap<String, Option<String>> =
-            existing.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
+            existing.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect_map();
         for record in records {
             let MetadataRecord::Config(record) = &record.record else { continue };
             if record.name == MIN_ISR && resource.type_ == ConfigResourceType::Broker && self.elr_enabled() {

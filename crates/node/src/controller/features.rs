@@ -8,6 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::api_error::ApiError;
 use super::brokers::MIN_ISR;
 use super::{Controller, ControllerResult};
@@ -57,7 +59,7 @@ impl Controller {
             .feature_updates
             .iter()
             .map(|update| (update.feature.as_str(), (update.max_version_level, update.upgrade_type)))
-            .collect();
+            .collect_map();
         let proposed_metadata_version =
             updates.get(features::METADATA_VERSION).map_or(self.metadata_version(), |&(level, _)| MetadataVersion(level));
         let mut records = Vec::new();

@@ -35,6 +35,8 @@ pub mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
+
 use crate::common::random::Random;
 use crate::common::topic_name;
 use crate::metadata::delta::MetadataDelta;
@@ -158,7 +160,7 @@ impl Controller {
         }
         // The registrations are somewhere before the end of the snapshot, so a broker that has read
         // the snapshot has read them.
-        self.registration_offsets = image.cluster.brokers.keys().map(|&id| (id, next_offset - 1)).collect();
+        self.registration_offsets = image.cluster.brokers.keys().map(|&id| (id, next_offset - 1)).collect_map();
         self.sessions.clear();
         for broker in image.cluster.brokers.values() {
             self.sessions.register(broker.id, broker.fenced, broker.in_controlled_shutdown, self.now_ms);

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::api_error::ApiError;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::metadata::image::ClientQuotaEntity;
@@ -62,7 +64,8 @@ impl Controller {
         // entity twice, the later answer counts.
         let mut answers: Vec<(ClientQuotaEntity, ApiError)> = Vec::new();
         for entry in &request.entries {
-            let entity: ClientQuotaEntity = entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect();
+            let entity: ClientQuotaEntity =
+                entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect_map();
             let (mut changes, mut repeated) = (BTreeMap::new(), false);
             for op in &entry.ops {
                 match changes.contains_key(op.key.as_str()) {

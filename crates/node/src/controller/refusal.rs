@@ -3,6 +3,8 @@
 //!
 //! Source: the `getErrorResponse` methods of Kafka's request classes.
 
+use ottla_wire::internal::Collect;
+
 use super::acls;
 use super::api_error::ApiError;
 use crate::protocol::codec::Request;
@@ -107,7 +109,7 @@ impl Refuse for AlterClientQuotasRequest {
 impl Refuse for AlterUserScramCredentialsRequest {
     fn refuse(&self, code: ErrorCode) -> AlterUserScramCredentialsResponse {
         let users = self.deletions.iter().map(|it| &it.name).chain(self.upsertions.iter().map(|it| &it.name));
-        let users: std::collections::BTreeSet<&String> = users.collect();
+        let users: std::collections::BTreeSet<&String> = users.collect_set();
         let results = users.into_iter().map(|user| alter_user_scram_credentials_response::AlterUserScramCredentialsResult {
             user: user.clone(),
             error_code: code.code(),

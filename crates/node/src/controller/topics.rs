@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::api_error::{ApiError, error_of};
 use super::placement::{UsableBroker, place};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota};
@@ -506,5 +508,5 @@ fn without_repeated<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
 /// Returns the items that occur several times. The controller refuses such topics in any request.
 pub(crate) fn repeated<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
-    items.filter(|item| !seen.insert(item.clone())).collect()
+    items.filter(|item| !seen.insert(item.clone())).collect_set()
 }

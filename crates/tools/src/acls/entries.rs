@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_security::acl::Resource;
+use ottla_wire::internal::Collect;
 
 use super::options::{in_pascal_case, pattern_type};
 use crate::args::Options;
@@ -60,7 +61,7 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<Entries> {
     let (producer, consumer) = (options.has("producer"), options.has("consumer"));
     if !producer && !consumer {
         let of_each = with_operations(options, &operations(options)?)?;
-        let entries = named(options)?.into_iter().map(|resource| (resource, of_each.clone())).collect();
+        let entries = named(options)?.into_iter().map(|resource| (resource, of_each.clone())).collect_map();
         validate(options, &entries)?;
         return Ok(entries);
     }

@@ -13,6 +13,7 @@ use std::io::{self, Write};
 
 use entries::Entries;
 use options::Action;
+use ottla_wire::internal::Collect;
 use serde_json::Value;
 
 use super::args::Options;
@@ -102,7 +103,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
 
 /// Warns about principals such as `user:alice`, which brokers accept although they match no user.
 fn warn_of_types(session: &mut Session, entries: &Entries) {
-    let principals: BTreeSet<&str> = entries.values().flatten().map(|entry| entry.principal.as_str()).collect();
+    let principals: BTreeSet<&str> = entries.values().flatten().map(|entry| entry.principal.as_str()).collect_set();
     for principal in principals.into_iter().filter(|_| !session.compat()).collect::<Vec<_>>() {
         if let Some((kind, name)) = principal.split_once(':')
             && kind != "User"
@@ -283,7 +284,7 @@ fn filters(entries: &Entries) -> BTreeMap<&ResourcePattern, Vec<AclBindingFilter
         true => vec![entries::filter(resource, None)],
         false => entries.iter().map(|entry| entries::filter(resource, Some(entry))).collect(),
     };
-    entries.iter().map(|(resource, entries)| (resource, of(resource, entries))).collect()
+    entries.iter().map(|(resource, entries)| (resource, of(resource, entries))).collect_map()
 }
 
 async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: bool, dry_run: bool) -> anyhow::Result<Exit> {

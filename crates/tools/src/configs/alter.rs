@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
 use super::changes::Changes;
@@ -60,7 +61,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
         false => BTreeMap::new(),
     };
     let ops = ops(&changes);
-    let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect();
+    let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect_map();
     let mut results = session.with_progress("Changing configs", admin.incremental_alter_configs(&alterations, request.dry_run)).await;
     let mut outcome = Outcome::of(resources.len());
     for resource in &resources {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
 use super::entity::EntityType;
@@ -52,7 +53,7 @@ async fn names(admin: &Admin, type_: EntityType) -> Result<Option<BTreeSet<Strin
         }
         EntityType::Groups => {
             let listed = admin.list_groups(&ListGroupsFilter::default()).await?;
-            let mut names: BTreeSet<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
+            let mut names: BTreeSet<String> = listed.groups.into_iter().map(|group| group.group_id).collect_set();
             match admin.list_config_resources(ConfigResourceType::Group).await {
                 Ok(resources) => names.extend(resources.into_iter().map(|resource| resource.name)),
                 // Older brokers cannot list them, and not every user is allowed to.

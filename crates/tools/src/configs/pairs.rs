@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use crate::exit::Failure;
 use crate::secret_text::secrets;
 
@@ -23,7 +25,7 @@ pub(super) fn parse_as_kafka(text: &str) -> Result<BTreeMap<String, String>, Fai
              \"key=[val1,val2]\" to group values which contain commas.",
         )),
     };
-    configs.into_iter().map(pair).collect()
+    configs.into_iter().map(pair).try_collect_map()
 }
 
 /// Splits the text at each separator outside brackets. A separator is outside if the next bracket

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
 use super::alter::{can_be_updated, completed};
@@ -36,7 +37,7 @@ fn is_scram(name: &str) -> bool {
 
 /// Returns the entity that a target means, in the protocol's form.
 fn entity(types: &[EntityType], names: &[String]) -> ClientQuotaEntity {
-    types.iter().zip(names).map(|(type_, name)| (type_.key().to_owned(), Some(name.clone()).filter(|name| !name.is_empty()))).collect()
+    types.iter().zip(names).map(|(type_, name)| (type_.key().to_owned(), Some(name.clone()).filter(|name| !name.is_empty()))).collect_map()
 }
 
 /// Returns the quotas of a target. A type without a name means all entities of that type.

@@ -7,6 +7,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Command;
+use ottla_wire::internal::Collect;
 
 use super::filter::{self, Filter};
 use super::formatter::{self, Formatter};
@@ -160,7 +161,7 @@ pub(crate) fn either<'a>(session: &mut Session, options: &Options, old: &'a str,
 /// Parses `name=value` pairs. The last pair wins if a name is repeated, and a missing value is
 /// empty.
 pub(crate) fn pairs(texts: &[&str]) -> BTreeMap<String, String> {
-    texts.iter().map(|text| text.split_once('=').unwrap_or((text, ""))).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    texts.iter().map(|text| text.split_once('=').unwrap_or((text, ""))).map(|(key, value)| (key.to_owned(), value.to_owned())).collect_map()
 }
 
 impl Request {
@@ -273,7 +274,7 @@ pub(crate) fn named_group(
         [options.value("group")?, from_file.get("group.id").map(String::as_str), properties.get("group.id").map(String::as_str)]
             .into_iter()
             .flatten()
-            .collect();
+            .collect_set();
     if groups.len() > 1 {
         let found: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
         let found = found.join(", ");

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
+
 use super::options::Source;
 use crate::client::admin::OffsetSpec;
 use crate::client::cluster::{AutoCreate, Topics};
@@ -134,7 +136,7 @@ pub(super) async fn offsets<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     place: OffsetSpec,
 ) -> Result<Offsets, ClientError> {
-    let specs = partitions.into_iter().map(|partition| (partition.clone(), place)).collect();
+    let specs = partitions.into_iter().map(|partition| (partition.clone(), place)).collect_map();
     let mut offsets = Offsets::default();
     for (partition, listed) in consumer.available_offsets(&specs, PATIENCE).await {
         match listed {

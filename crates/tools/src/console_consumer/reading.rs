@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
 use super::formatter::{FormatError, ToPrint};
@@ -295,7 +296,7 @@ impl<'a> Reading<'a> {
             let end = ends.known.get(&partition).copied().unwrap_or(beginning);
             (partition, Extent { beginning, end })
         };
-        let extents = beginnings.known.into_iter().map(extent).collect();
+        let extents = beginnings.known.into_iter().map(extent).collect_map();
         let count = usize::try_from(count).unwrap_or_default();
         // If the filter cannot read a record, the record is kept here, and printing it reports the
         // error.
@@ -306,7 +307,7 @@ impl<'a> Reading<'a> {
             }
             self.print_one(session, &ToPrint::from(record))?;
         }
-        let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect();
+        let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
         if self.request.ends_now() {
             return Err(if missing.is_empty() { End::Done } else { End::Failed(not_read(&missing)) });
         }
@@ -372,7 +373,7 @@ impl<'a> Reading<'a> {
             return Ok(());
         }
         // In a group, other members read the other partitions.
-        let missing: BTreeSet<TopicPartition> = self.endless.iter().filter(|partition| assigned.contains(partition)).cloned().collect();
+        let missing: BTreeSet<TopicPartition> = self.endless.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
         if missing.is_empty() {
             Err(End::Done)
         } else if self.began.elapsed() >= ELECTION {

@@ -9,6 +9,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
+
 use crate::client::consumer::{Consumer, ConsumerError, ConsumerRecord};
 use crate::common::topic_partition::TopicPartition;
 
@@ -37,7 +39,7 @@ pub(super) async fn last_records(
         let stretches = partitions.iter().map(|(partition, Extent { beginning, end })| {
             (partition.clone(), Stretch::new(end.saturating_sub(window).max(*beginning), *end))
         });
-        let mut pass = Pass { stretches: stretches.collect(), newest: BinaryHeap::new(), count, is_wanted };
+        let mut pass = Pass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count, is_wanted };
         pass.read(consumer).await?;
         let may_have_more = |(partition, stretch): (&TopicPartition, &Stretch)| {
             stretch.records < count && stretch.start > partitions.get(partition).map_or(0, |extent| extent.beginning)

@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
+
 use super::rows::{self, GroupMembers, GroupOffsets, Member, PartitionOffsets};
 use crate::args::Options;
 use crate::client::admin::{Admin, ConsumerGroupDescription, GroupState, IsolationLevel, MemberDescription, OffsetAndMetadata, OffsetSpec};
@@ -93,7 +95,7 @@ pub(super) async fn end_offsets(
     partitions: &BTreeSet<TopicPartition>,
     strict: bool,
 ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
-    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
+    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
     let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
     let mut specs = BTreeMap::new();
     for (topic, description) in admin.describe_topics(&topics).await {
@@ -166,7 +168,7 @@ fn group_offsets(
     members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
     let mut partitions: Vec<PartitionOffsets> =
         members.iter().flat_map(|member| member.assignment.iter().map(|partition| row(partition, Some(member)))).collect();
-    let assigned: BTreeSet<&TopicPartition> = members.iter().flat_map(|member| &member.assignment).collect();
+    let assigned: BTreeSet<&TopicPartition> = members.iter().flat_map(|member| &member.assignment).collect_set();
     partitions.extend(committed.keys().filter(|partition| !assigned.contains(partition)).map(|partition| row(partition, None)));
     if !kafkas_order {
         partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));

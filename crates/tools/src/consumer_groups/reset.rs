@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
+
 use crate::args::Options;
 use crate::client::admin::{Admin, GroupState, OffsetAndMetadata};
 use crate::common::topic_partition::TopicPartition;
@@ -79,7 +81,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
 
 async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
     let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
-        offsets.iter().map(|(partition, &offset)| (partition.clone(), OffsetAndMetadata { offset, ..Default::default() })).collect();
+        offsets.iter().map(|(partition, &offset)| (partition.clone(), OffsetAndMetadata { offset, ..Default::default() })).collect_map();
     java_exception::check_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Command;
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::args::{self, Options, connection_args, file, flag, value};
@@ -81,7 +82,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             // Kafka's tool reports the timeout for each partition, and succeeds.
             Err(error) if session.compat() && error.is(ErrorCode::RequestTimedOut) => {
                 writeln!(session.out, "Executing records delete operation")?;
-                print_lines(session, &request.offsets().into_keys().map(|partition| (partition, Err(error.clone()))).collect())?;
+                print_lines(session, &request.offsets().into_keys().map(|partition| (partition, Err(error.clone()))).collect_map())?;
                 return Ok(Exit::SUCCESS);
             }
             connected => connected?,
@@ -133,7 +134,7 @@ fn print_lines(session: &mut Session, results: &Results<TopicPartition, i64>) ->
 }
 
 async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::Result<Exit> {
-    let offsets: BTreeMap<TopicPartition, i64> = rows.iter().map(|row| (row.partition.clone(), row.before)).collect();
+    let offsets: BTreeMap<TopicPartition, i64> = rows.iter().map(|row| (row.partition.clone(), row.before)).collect_map();
     if session.format() == Format::Plain {
         writeln!(session.out, "Executing records delete operation")?;
     }

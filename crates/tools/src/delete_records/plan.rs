@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::request::{Before, END, Request};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
@@ -34,7 +36,7 @@ impl Row {
 pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Result<Vec<Row>, Exit>> {
     let (wanted, mut failures) = partitions(session, admin, request).await?;
     let ask = |spec: OffsetSpec| {
-        let specs = wanted.keys().map(|partition| (partition.clone(), spec)).collect();
+        let specs = wanted.keys().map(|partition| (partition.clone(), spec)).collect_map();
         async move { admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await }
     };
     let mut starts = session.with_progress("Reading offsets", ask(OffsetSpec::Earliest)).await;
@@ -134,7 +136,7 @@ async fn partitions(
 /// records. Topics whose configs cannot be read are skipped here, because the broker will refuse
 /// the deletion.
 async fn compacted(admin: &Admin, rows: &[Row]) -> Vec<Failure> {
-    let topics: BTreeSet<&String> = rows.iter().map(|row| &row.partition.topic).collect();
+    let topics: BTreeSet<&String> = rows.iter().map(|row| &row.partition.topic).collect_set();
     let resources: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     if resources.is_empty() {
         return Vec::new();

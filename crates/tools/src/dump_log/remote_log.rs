@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
 
 use crate::common::uuid::Uuid;
 use crate::protocol::codec::{DecodeError, Message, Reader};
@@ -114,7 +115,7 @@ fn segment_state(number: i8) -> Result<&'static str, String> {
 
 /// Formats the leader epochs with their offsets as Java prints a map.
 fn epochs(entries: impl Iterator<Item = (i32, i64)>) -> String {
-    let sorted: BTreeMap<i32, i64> = entries.collect();
+    let sorted: BTreeMap<i32, i64> = entries.collect_map();
     let entries: Vec<String> = sorted.iter().map(|(epoch, offset)| format!("{epoch}={offset}")).collect();
     format!("{{{}}}", entries.join(", "))
 }

@@ -20,6 +20,7 @@ use std::path::Path;
 
 use anyhow::{Context, Error, bail};
 use clap::{Arg, Command, ValueHint};
+use ottla_wire::internal::Collect;
 
 use super::connect;
 use super::exit::Exit;
@@ -102,7 +103,11 @@ fn property_variables(environment: &Properties, mounted: &Properties) -> Propert
         variables::property(variable).is_some_and(|name| variables::is_known(&name) || !is_referred_to(variable))
             && !bitnami::reads(variable)
     };
-    environment.iter().filter(|(variable, _)| is_property(variable)).map(|(variable, value)| (variable.clone(), value.clone())).collect()
+    environment
+        .iter()
+        .filter(|(variable, _)| is_property(variable))
+        .map(|(variable, value)| (variable.clone(), value.clone()))
+        .collect_map()
 }
 
 /// Returns the properties that these variables set. `read` returns the contents of a file that a

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use super::{Kind, explain, stop_members};
@@ -93,7 +94,7 @@ async fn refusals(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<B
     if let Some((_, error)) = listed.errors.into_iter().next() {
         return Err(thrown(error));
     }
-    let states: BTreeMap<String, Option<GroupState>> = listed.groups.into_iter().map(|group| (group.group_id, group.state)).collect();
+    let states: BTreeMap<String, Option<GroupState>> = listed.groups.into_iter().map(|group| (group.group_id, group.state)).collect_map();
     let (noun, title) = (kind.noun(), if kind == Kind::Share { "Share" } else { "Streams" });
     let refusal = |id: &String| {
         let (code, kafka) = match states.get(id) {
@@ -115,7 +116,7 @@ async fn refusals(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<B
         };
         Some((id.clone(), Refusal { error: code.into(), kafka }))
     };
-    Ok(ids.iter().filter_map(refusal).collect())
+    Ok(ids.iter().filter_map(refusal).collect_map())
 }
 
 /// Prints the result of a deletion and returns the exit code.

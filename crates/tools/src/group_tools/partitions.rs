@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use crate::args::Options;
 use crate::client::admin::Admin;
 use crate::client::{ApiError, ClientError};
@@ -81,7 +83,7 @@ fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Strin
 /// Returns an error if one of the partitions does not exist. Topics that cannot be described pass,
 /// because a user may have the right to change a topic without the right to see it.
 pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
-    let topics: BTreeSet<String> = partitions.iter().map(|partition| partition.topic.clone()).collect();
+    let topics: BTreeSet<String> = partitions.iter().map(|partition| partition.topic.clone()).collect_set();
     let described = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await;
     for partition in partitions {
         match described.get(&partition.topic) {
@@ -104,7 +106,7 @@ fn no_such_partition(partition: &TopicPartition, count: usize) -> Failure {
 
 /// Returns an error unless every partition exists and has a leader.
 pub(crate) async fn check_partitions(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
-    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
+    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
     let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
     let mut existing = BTreeSet::new();
     let mut leaderless = BTreeSet::new();

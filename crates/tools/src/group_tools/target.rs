@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
+
 use super::partitions::check_partitions;
 use super::plan_file::{self, Plan};
 use super::resets::NewOffsets;
@@ -24,7 +26,7 @@ pub(crate) type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 /// Returns a group's committed offsets. Partitions whose offset cannot be read are left out.
 pub(crate) async fn committed(admin: &Admin, group: &str) -> anyhow::Result<Committed> {
     let results = admin.list_group_offsets(group, None, false).await.map_err(java_exception::thrown)?;
-    Ok(results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect())
+    Ok(results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect_map())
 }
 
 /// The place to which offsets are reset.
@@ -185,7 +187,7 @@ pub(crate) async fn new_offsets(
         Target::Latest => return listed(admin, partitions, OffsetSpec::Latest).await,
         Target::Since(moment) => return since(session, admin, partitions, *moment).await,
         Target::Current => return current(admin, committed, partitions).await,
-        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect(),
+        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
         Target::ShiftBy(by) => {
             let mut shifted = NewOffsets::new();
             for partition in partitions {
@@ -230,7 +232,7 @@ async fn list_offsets(
     partitions: impl IntoIterator<Item = &TopicPartition>,
     spec: OffsetSpec,
 ) -> anyhow::Result<BTreeMap<TopicPartition, ListedOffset>> {
-    let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition.clone(), spec)).collect();
+    let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition.clone(), spec)).collect_map();
     let mut offsets = BTreeMap::new();
     for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
         match listed {
@@ -250,7 +252,7 @@ async fn list_offsets(
 
 async fn listed(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
     let offsets = list_offsets(admin, partitions, spec).await?;
-    Ok(offsets.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect())
+    Ok(offsets.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map())
 }
 
 /// Returns the offset of the first record at or after a time, or the end of the partition if there
@@ -267,7 +269,7 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
             session.warn(format_args!("{partition} has no record since then; resetting it to its end"));
         }
     }
-    let mut offsets: NewOffsets = found.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect();
+    let mut offsets: NewOffsets = found.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map();
     if !empty.is_empty() {
         offsets.extend(listed(admin, &empty.into_keys().collect(), OffsetSpec::Latest).await?);
     }

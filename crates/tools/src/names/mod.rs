@@ -10,7 +10,6 @@
 mod line;
 mod properties;
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::io::Write;
@@ -20,6 +19,7 @@ use std::time::Duration;
 use line::Line;
 
 use ottla_cli::profile;
+use ottla_wire::internal::Collect;
 
 use super::exit::Exit;
 use super::group_tools::Kind;
@@ -152,7 +152,7 @@ fn ask(kind: &str, config: &ClientConfig) -> Option<Vec<String>> {
                 let quotas = admin.describe_client_quotas(&ClientQuotaFilter { components, strict: false }).await.ok()?;
                 let with_quotas = quotas.into_keys().filter_map(|mut entity| entity.remove("user").flatten());
                 let with_credentials = admin.describe_user_scram_credentials(&[]).await.ok()?.into_keys();
-                Some(with_quotas.chain(with_credentials).collect::<BTreeSet<String>>().into_iter().collect())
+                Some(with_quotas.chain(with_credentials).collect_set().into_iter().collect())
             }
             _ => None,
         }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -48,7 +49,7 @@ pub(super) struct Execution {
 
 /// Returns the current replicas of partitions, or an error if a topic or partition does not exist.
 pub(super) async fn current(session: &Session, admin: &Admin, partitions: BTreeSet<&TopicPartition>) -> anyhow::Result<Assignment> {
-    let topics: BTreeSet<&String> = partitions.iter().map(|partition| &partition.topic).collect();
+    let topics: BTreeSet<&String> = partitions.iter().map(|partition| &partition.topic).collect_set();
     let topics: Vec<String> = topics.into_iter().cloned().collect();
     let described = described(session, admin, &topics).await?;
     let missing: Vec<String> =
@@ -57,7 +58,7 @@ pub(super) async fn current(session: &Session, admin: &Admin, partitions: BTreeS
         let text = format!("Unable to find partition: {}", missing.join(", "));
         return Err(java_exception::awaited(ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(text)).into()));
     }
-    Ok(described.into_iter().filter(|(partition, _)| partitions.contains(partition)).collect())
+    Ok(described.into_iter().filter(|(partition, _)| partitions.contains(partition)).collect_map())
 }
 
 /// Returns the current replicas of all partitions of these topics.
@@ -143,7 +144,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, execu
             throttles::set_between_log_dirs(session, admin, &brokers, execution.log_dirs_throttle).await?;
         }
     }
-    let targets = proposed.iter().map(|(partition, replicas)| (partition.clone(), Some(replicas.clone()))).collect();
+    let targets = proposed.iter().map(|(partition, replicas)| (partition.clone(), Some(replicas.clone()))).collect_map();
     let results = admin.alter_partition_reassignments_with(&targets, execution.allows_factor_change).await;
     let started: Vec<String> = results.iter().filter(|(_, result)| result.is_ok()).map(|(partition, _)| partition.to_string()).collect();
     let failed: Vec<(&TopicPartition, &ClientError)> =
@@ -210,7 +211,7 @@ async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assi
             return Err(failure.advise("leave out --disallow-replication-factor-change if it should").into());
         }
     }
-    let brokers: BTreeSet<i32> = plan.log_dirs.keys().map(|replica| replica.broker_id).collect();
+    let brokers: BTreeSet<i32> = plan.log_dirs.keys().map(|replica| replica.broker_id).collect_set();
     if brokers.is_empty() {
         return Ok(());
     }

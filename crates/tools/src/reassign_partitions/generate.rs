@@ -3,9 +3,9 @@
 //! Source: `ReassignPartitionsCommand.generateAssignment`, `calculateAssignment`,
 //! `getBrokerMetadata`.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use super::execute::{described, log_dirs};
@@ -76,9 +76,9 @@ impl Request {
         let metadata = admin.cluster().metadata();
         let of_topic = |name: &str| {
             let partitions = metadata.topic(name).map(|topic| topic.partitions.clone()).unwrap_or_default();
-            partitions.into_iter().map(|it| (TopicPartition::new(name, it.partition), it.replicas)).collect::<Assignment>()
+            partitions.into_iter().map(|it| (TopicPartition::new(name, it.partition), it.replicas)).collect_map()
         };
-        let everything: Assignment = all.iter().flat_map(|topic| of_topic(&topic.name)).collect();
+        let everything: Assignment = all.iter().flat_map(|topic| of_topic(&topic.name)).collect_map();
         let mut chosen = Assignment::new();
         for (topic, partitions) in &self.topics {
             let exact = [Candidate { name: topic.clone(), internal: false }];
@@ -117,7 +117,7 @@ impl Request {
         }
         let is_chosen = |id: i32| (self.to.is_empty() || self.to.contains(&id)) && !self.removed.contains(&id);
         let chosen = registered.all().filter(|broker| is_chosen(broker.id));
-        let brokers: Brokers = chosen.map(|broker| (broker.id, broker.rack.clone().filter(|_| !self.ignores_racks))).collect();
+        let brokers: Brokers = chosen.map(|broker| (broker.id, broker.rack.clone().filter(|_| !self.ignores_racks))).collect_map();
         // A broker without a rack may stand in any rack, so no plan could promise a spread.
         let without_rack = brokers.iter().find(|(id, rack)| rack.is_none() && !registered.is_down(**id));
         if let (Some((id, _)), true) = (without_rack, brokers.values().any(Option::is_some)) {
@@ -189,7 +189,7 @@ impl Request {
 fn warn_of_lost_racks(session: &mut Session, registered: &Registered, current: &Assignment, proposed: &Assignment) {
     let racks = |replicas: &[i32]| {
         let holders = registered.all().filter(|broker| replicas.contains(&broker.id));
-        holders.filter_map(|broker| broker.rack.as_deref()).collect::<BTreeSet<_>>().len()
+        holders.filter_map(|broker| broker.rack.as_deref()).collect_set().len()
     };
     let mut gathered =
         proposed.iter().filter(|(partition, new)| current.get(*partition).is_some_and(|old| racks(new) < racks(old).min(new.len())));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::client::admin::TopicPartitionReplica;
@@ -33,7 +34,7 @@ pub(super) fn replica(partition: &TopicPartition, broker_id: i32) -> TopicPartit
 /// Returns the items that occur more than once.
 fn duplicates<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
-    let twice: BTreeSet<T> = items.into_iter().filter(|item| !seen.insert(item.clone())).collect();
+    let twice: BTreeSet<T> = items.into_iter().filter(|item| !seen.insert(item.clone())).collect_set();
     twice.into_iter().collect()
 }
 

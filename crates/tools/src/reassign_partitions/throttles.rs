@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::plan::Assignment;
 use super::say;
 use crate::brokers::{Registered, down};
@@ -36,7 +38,7 @@ type Moves = BTreeMap<String, BTreeMap<i32, Move>>;
 fn moves(under_way: &BTreeMap<TopicPartition, PartitionReassignment>, proposed: &Assignment, current: &Assignment) -> Moves {
     let mut moves = Moves::new();
     for (partition, reassignment) in under_way {
-        let destinations: BTreeSet<i32> = reassignment.adding_replicas.iter().copied().collect();
+        let destinations: BTreeSet<i32> = reassignment.adding_replicas.iter().copied().collect_set();
         let sources = reassignment.replicas.iter().copied().filter(|broker| !destinations.contains(broker)).collect();
         moves.entry(partition.topic.clone()).or_default().insert(partition.partition, Move { sources, destinations });
     }
@@ -55,7 +57,7 @@ fn moves(under_way: &BTreeMap<TopicPartition, PartitionReassignment>, proposed: 
 /// Returns `PARTITION:BROKER` for each replica to throttle, sorted as text.
 fn replicas(moves: &BTreeMap<i32, Move>, brokers: impl Fn(&Move) -> &BTreeSet<i32>) -> String {
     let texts: BTreeSet<String> =
-        moves.iter().flat_map(|(partition, it)| brokers(it).iter().map(move |broker| format!("{partition}:{broker}"))).collect();
+        moves.iter().flat_map(|(partition, it)| brokers(it).iter().map(move |broker| format!("{partition}:{broker}"))).collect_set();
     texts.into_iter().collect::<Vec<_>>().join(",")
 }
 
@@ -93,7 +95,7 @@ pub(super) async fn set_between_brokers(
         (ConfigResource::topic(topic), vec![leaders, followers])
     };
     let mut brokers: BTreeSet<i32> =
-        moves.values().flat_map(BTreeMap::values).flat_map(|it| it.sources.union(&it.destinations)).copied().collect();
+        moves.values().flat_map(BTreeMap::values).flat_map(|it| it.sources.union(&it.destinations)).copied().collect_set();
     if !session.compat() {
         // A broker takes its configs only while it runs. The move away from a dead one must go on.
         let running = Registered::of(admin).await?.running();
@@ -102,15 +104,15 @@ pub(super) async fn set_between_brokers(
         }
         brokers.retain(|id| running.contains(id));
     }
-    alter(admin, moves.iter().map(topic).collect()).await?;
+    alter(admin, moves.iter().map(topic).collect_map()).await?;
     let rates = |id: &i32| (broker(id), vec![set(LEADER_RATE, rate), set(FOLLOWER_RATE, rate)]);
-    alter(admin, brokers.iter().map(rates).collect()).await?;
+    alter(admin, brokers.iter().map(rates).collect_map()).await?;
     say(session, &format!("The inter-broker throttle limit was set to {rate} B/s"))
 }
 
 /// Limits the traffic between the directories of these brokers.
 pub(super) async fn set_between_log_dirs(session: &mut Session, admin: &Admin, brokers: &BTreeSet<i32>, rate: i64) -> anyhow::Result<()> {
-    alter(admin, brokers.iter().map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)])).collect()).await?;
+    alter(admin, brokers.iter().map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)])).collect_map()).await?;
     say(session, &format!("The replica-alter-dir throttle limit was set to {rate} B/s"))
 }
 
@@ -129,13 +131,16 @@ pub(super) async fn clear(session: &mut Session, admin: &Admin, targets: &[(Topi
     let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
     say(session, &format!("Clearing broker-level throttles on broker{} {}", plural(ids.len()), ids.join(",")))?;
     let rates = [LEADER_RATE, FOLLOWER_RATE, LOG_DIRS_RATE];
-    alter(admin, brokers.iter().map(|id| (broker(id), rates.map(delete).into())).collect()).await?;
-    let topics: BTreeSet<&str> = targets.iter().map(|(partition, _)| partition.topic.as_str()).collect();
+    alter(admin, brokers.iter().map(|id| (broker(id), rates.map(delete).into())).collect_map()).await?;
+    let topics: BTreeSet<&str> = targets.iter().map(|(partition, _)| partition.topic.as_str()).collect_set();
     let names: Vec<&str> = topics.iter().copied().collect();
     say(session, &format!("Clearing topic-level throttles on topic{} {}", plural(names.len()), names.join(",")))?;
     alter(
         admin,
-        topics.into_iter().map(|topic| (ConfigResource::topic(topic), [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(delete).into())).collect(),
+        topics
+            .into_iter()
+            .map(|topic| (ConfigResource::topic(topic), [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(delete).into()))
+            .collect_map(),
     )
     .await
 }

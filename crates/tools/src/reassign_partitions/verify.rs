@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::plan::{LogDirs, Plan};
@@ -106,8 +107,11 @@ async fn states(
     is_compat: bool,
 ) -> anyhow::Result<(BTreeMap<TopicPartition, State>, bool)> {
     let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
-    let topics: BTreeSet<String> =
-        targets.iter().filter(|(partition, _)| !under_way.contains_key(partition)).map(|(partition, _)| partition.topic.clone()).collect();
+    let topics: BTreeSet<String> = targets
+        .iter()
+        .filter(|(partition, _)| !under_way.contains_key(partition))
+        .map(|(partition, _)| partition.topic.clone())
+        .collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
     let mut described = BTreeMap::new();
     for (topic, description) in admin.describe_topics(&topics).await {
@@ -265,7 +269,7 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
     if moving.is_empty() {
         say(session, "None of the specified partition reassignments are active.")?;
     } else {
-        let results = admin.alter_partition_reassignments(&moving.iter().map(|partition| (partition.clone(), None)).collect()).await;
+        let results = admin.alter_partition_reassignments(&moving.iter().map(|partition| (partition.clone(), None)).collect_map()).await;
         let plural = |count: usize| if count == 1 { "" } else { "s" };
         let failed: Vec<String> = results
             .iter()
@@ -282,7 +286,7 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
         _ => None,
     };
     let (targets, exit) = on_running_brokers(session, admin, plan).await?;
-    let moving: LogDirs = log_dir_states(admin, &targets).await?.into_iter().filter_map(active).collect();
+    let moving: LogDirs = log_dir_states(admin, &targets).await?.into_iter().filter_map(active).collect_map();
     if !moving.is_empty() {
         super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;
     } else if session.format() == Format::Plain {

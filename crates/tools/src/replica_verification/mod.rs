@@ -15,6 +15,7 @@ use std::time::Duration;
 use clap::Command;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -173,7 +174,7 @@ async fn replicas(session: &mut Session, admin: &Admin, request: &Request) -> an
     let topics = selection.names.iter().filter_map(|name| metadata.topic(name));
     let partitions = topics
         .flat_map(|topic| topic.partitions.iter().map(|it| (TopicPartition::new(topic.name.clone(), it.partition), it.replicas.clone())));
-    Ok(partitions.collect())
+    Ok(partitions.collect_map())
 }
 
 /// Returns the offsets of all partitions. If there is no record after a time, the offset is the end
@@ -184,7 +185,7 @@ async fn offsets(
     spec: OffsetSpec,
 ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
     let ask = |spec| {
-        let specs = replicas.keys().map(|partition| (partition.clone(), spec)).collect();
+        let specs = replicas.keys().map(|partition| (partition.clone(), spec)).collect_map();
         async move { admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await }
     };
     let mut offsets = BTreeMap::new();
@@ -234,7 +235,7 @@ impl Absent {
             return;
         }
         let Ok(registered) = Registered::of(admin).await else { return };
-        let down: BTreeSet<i32> = replicas.values().flatten().copied().filter(|id| registered.is_down(*id)).collect();
+        let down: BTreeSet<i32> = replicas.values().flatten().copied().filter(|id| registered.is_down(*id)).collect_set();
         for id in down.difference(&self.brokers) {
             session.report(&brokers::down(*id).advise("its replicas are not compared").into());
         }
@@ -362,5 +363,5 @@ async fn fetch(
         let fetch = ReplicaFetch { offsets, max_partition_bytes: request.fetch_size, max_wait };
         fetching.spawn(async move { (broker, admin.fetch_replicas(broker, &fetch).await) });
     }
-    fetching.join_all().await.into_iter().collect()
+    fetching.join_all().await.into_iter().collect_map()
 }

@@ -4,6 +4,8 @@
 
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
+
 use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
 use crate::args::Options;
 use crate::client::admin::{Admin, GroupState, ShareGroupDescription};
@@ -49,7 +51,7 @@ fn group(group: ShareGroupDescription) -> Group {
 }
 
 async fn offsets(admin: &Admin, groups: &[ShareGroupDescription]) -> anyhow::Result<Vec<GroupOffsets>> {
-    let wanted = groups.iter().map(|group| (group.group_id.clone(), None)).collect();
+    let wanted = groups.iter().map(|group| (group.group_id.clone(), None)).collect_map();
     let mut listed = admin.list_share_group_offsets(&wanted).await;
     let mut all = Vec::new();
     for group in groups {

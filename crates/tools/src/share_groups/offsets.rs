@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use crate::args::Options;
@@ -76,7 +77,7 @@ async fn partitions(session: &Session, options: &Options, admin: &Admin, group: 
 
 pub(super) async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let group = group(options)?;
-    let topics: BTreeSet<String> = options.values("topic").into_iter().map(str::to_owned).collect();
+    let topics: BTreeSet<String> = options.values("topic").into_iter().map(str::to_owned).collect_set();
     if options.has("dry-run") {
         return preview(session, admin, &group, &topics).await;
     }
@@ -142,7 +143,7 @@ async fn preview(session: &mut Session, admin: &Admin, group: &str, topics: &BTr
         Some(Ok(offsets)) => offsets,
         None => Results::new(),
     };
-    let known: BTreeSet<String> = offsets.into_keys().map(|partition| partition.topic).collect();
+    let known: BTreeSet<String> = offsets.into_keys().map(|partition| partition.topic).collect_set();
     let mut exit = Exit::SUCCESS;
     for topic in topics.difference(&known) {
         exit = session.report(&anyhow::anyhow!("group '{group}' does not read topic '{topic}'"));

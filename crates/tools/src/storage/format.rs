@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 use serde_json::json;
 
@@ -113,7 +114,7 @@ fn levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Failure> {
             Err(_) => fail(format!("Can't parse feature=level string {argument}: unable to parse {level} as a short.")),
         }
     };
-    arguments.iter().map(parse).collect()
+    arguments.iter().map(parse).try_collect_map()
 }
 
 /// Returns the voters with which the metadata log starts, from the flags.

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use options::Request;
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use super::args::Options;
@@ -118,7 +119,7 @@ async fn reset(
 ) -> anyhow::Result<Exit> {
     stop_if_active(session, admin, request).await?;
     let listed = admin.list_topics().await?;
-    let topics: BTreeSet<String> = listed.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect();
+    let topics: BTreeSet<String> = listed.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect_set();
     if request.dry_run && is_plain(session) {
         writeln!(session.out, "----Dry run displays the actions which will be performed when running Streams Reset Tool----")?;
     }
@@ -369,13 +370,13 @@ fn confirm(session: &mut Session, request: &Request, topics: &[String], servers:
 
 async fn commit(admin: &Admin, request: &Request, plan: &Plan) -> anyhow::Result<()> {
     let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
-        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), (*offset).into())).collect();
+        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), (*offset).into())).collect_map();
     java_exception::check_altered(admin.alter_group_offsets(&request.application, &offsets).await)
 }
 
 fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow::Result<()> {
     let offsets: NewOffsets =
-        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), *offset)).collect();
+        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), *offset)).collect_map();
     if !offsets.is_empty() {
         resets::reset_table(&[(request.application.clone(), offsets)].into()).print(session)?;
     }

@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
+
 use crate::client::admin::{Admin, IsolationLevel, OffsetSpec};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
@@ -13,9 +15,9 @@ use crate::group_tools::target::{Target, committed};
 use crate::session::Session;
 
 async fn list(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
     let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
-    listed.into_iter().map(|(partition, listed)| Ok((partition, listed?.offset))).collect()
+    listed.into_iter().map(|(partition, listed)| Ok((partition, listed?.offset))).try_collect_map()
 }
 
 /// Returns the end offsets of partitions.
@@ -35,7 +37,7 @@ pub(super) async fn new_offsets(
         Target::Earliest => return list(admin, partitions, OffsetSpec::Earliest).await,
         Target::Latest => return ends(admin, partitions).await,
         Target::Since(moment) => return since(session, admin, partitions, *moment).await,
-        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect(),
+        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
         Target::Current | Target::ShiftBy(_) => {
             let by = if let Target::ShiftBy(by) = target { *by } else { 0 };
             let committed = committed(admin, application).await?;
@@ -45,7 +47,7 @@ pub(super) async fn new_offsets(
                 let offset = committed.get(&partition).and_then(Option::as_ref).map_or(end, |offset| offset.offset);
                 (partition, offset.saturating_add(by))
             };
-            ends.into_iter().map(position).collect()
+            ends.into_iter().map(position).collect_map()
         }
         Target::Plan(plan) => {
             let plan = plan.get(application).cloned().unwrap_or_default();
@@ -68,7 +70,7 @@ pub(super) async fn new_offsets(
 async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
     let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
     let without: BTreeSet<TopicPartition> =
-        offsets.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect();
+        offsets.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect_set();
     for TopicPartition { topic, partition } in &without {
         let text =
             format!("Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.");

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::rows::PartitionOffset;
 use crate::client::admin::{Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsSubtopology};
 use crate::common::topic_partition::TopicPartition;
@@ -17,7 +19,7 @@ pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopo
 
 /// Returns the topics that a group reads but has not created itself.
 pub(super) fn input_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
-    subtopologies(group).iter().flat_map(|part| &part.source_topics).map(String::as_str).collect()
+    subtopologies(group).iter().flat_map(|part| &part.source_topics).map(String::as_str).collect_set()
 }
 
 fn source_topics(part: &StreamsSubtopology) -> impl Iterator<Item = &str> {
@@ -26,7 +28,7 @@ fn source_topics(part: &StreamsSubtopology) -> impl Iterator<Item = &str> {
 
 /// Returns the offsets that a group has committed for the topics that it reads.
 pub(super) async fn committed_in_sources(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<Committed> {
-    let sources: BTreeSet<&str> = subtopologies(group).iter().flat_map(source_topics).collect();
+    let sources: BTreeSet<&str> = subtopologies(group).iter().flat_map(source_topics).collect_set();
     let mut committed = committed(admin, &group.group_id).await?;
     committed.retain(|partition, _| sources.contains(partition.topic.as_str()));
     Ok(committed)
@@ -80,7 +82,7 @@ pub(super) async fn offsets(admin: &Admin, group: &StreamsGroupDescription, and_
 }
 
 async fn ends(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
     let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
-    listed.into_iter().map(|(partition, listed)| Ok((partition, listed.map_err(java_exception::awaited)?.offset))).collect()
+    listed.into_iter().map(|(partition, listed)| Ok((partition, listed.map_err(java_exception::awaited)?.offset))).try_collect_map()
 }

@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
+
 use super::delete::{InternalTopics, delete_topics};
 use super::offsets::{committed_in_inputs, committed_in_sources};
 use crate::args::Options;
@@ -106,7 +108,7 @@ fn confirm(
 
 async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
     let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
-        offsets.iter().map(|(partition, &offset)| (partition.clone(), offset.into())).collect();
+        offsets.iter().map(|(partition, &offset)| (partition.clone(), offset.into())).collect_map();
     java_exception::check_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 

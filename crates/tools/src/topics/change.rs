@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::options::Request;
@@ -49,7 +50,7 @@ pub(super) async fn create(session: &mut Session, request: &Request, admin: &Adm
                 .cloned()
                 .enumerate()
                 .map(|(at, it)| (at as i32, it))
-                .collect(),
+                .collect_map(),
             configs: request.configs.clone(),
         })
         .collect();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::change::changed;
@@ -27,7 +28,7 @@ pub(super) async fn alter(
     let changes: Vec<AlterConfigOp> =
         set.chain(delete).map(|(name, type_, value)| AlterConfigOp { name: name.clone(), type_, value }).collect();
     let by_topic: BTreeMap<ConfigResource, Vec<AlterConfigOp>> =
-        names.iter().map(|name| (ConfigResource::topic(name), changes.clone())).collect();
+        names.iter().map(|name| (ConfigResource::topic(name), changes.clone())).collect_map();
     let altering = admin.incremental_alter_configs(&by_topic, request.dry_run);
     let results = session.with_progress("Changing configs", altering).await;
     let verb = if request.dry_run { "can be" } else { "is now" };

@@ -3,9 +3,10 @@
 //!
 //! Source: `TopicCommand.TopicDescription`, `TopicCommand.PartitionDescription`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
+use ottla_wire::internal::Collect;
 use serde::Serialize;
 
 use super::options::Filters;
@@ -64,7 +65,7 @@ pub(super) struct Reassignment {
 }
 
 fn as_map<S: serde::Serializer>(pairs: &[(String, String)], serializer: S) -> Result<S::Ok, S::Error> {
-    pairs.iter().map(|(key, value)| (key, value)).collect::<BTreeMap<_, _>>().serialize(serializer)
+    pairs.iter().map(|(key, value)| (key, value)).collect_map().serialize(serializer)
 }
 
 impl PartitionDescription {

@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
+
 use describe::{PartitionDescription, Reassignment, TopicDescription, TopicListing};
 use options::{Action, Request};
 
@@ -96,7 +98,7 @@ fn first_error<K, T>(results: Results<K, T>) -> Result<BTreeMap<K, T>, ClientErr
 where
     K: Ord,
 {
-    results.into_iter().map(|(key, result)| result.map(|value| (key, value))).collect()
+    results.into_iter().map(|(key, result)| result.map(|value| (key, value))).try_collect_map()
 }
 
 async fn list(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
@@ -210,7 +212,7 @@ async fn reassignments(
                     Reassignment { replicas: it.replicas, adding_replicas: it.adding_replicas, removing_replicas: it.removing_replicas };
                 (partition, moving)
             })
-            .collect()),
+            .collect_map()),
         Err(error) if error.is_unsupported_version() || error.is(ErrorCode::ClusterAuthorizationFailed) => Ok(BTreeMap::new()),
         Err(error) => Err(error),
     }

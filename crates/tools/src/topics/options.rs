@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::Command;
+use ottla_wire::internal::Collect;
 
 use crate::args::{self, Options, connection_args, flag, value};
 use crate::common::uuid::Uuid;
@@ -323,7 +324,7 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
             })
             .collect::<Result<_, _>>()?;
         let mut seen = BTreeSet::new();
-        let duplicates: BTreeSet<i32> = brokers.iter().copied().filter(|&id| !seen.insert(id)).collect();
+        let duplicates: BTreeSet<i32> = brokers.iter().copied().filter(|&id| !seen.insert(id)).collect_set();
         if !duplicates.is_empty() {
             let duplicates: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
             return Err(Failure::new(format!("Partition replica lists may not contain duplicate entries: {}", duplicates.join(","))));
@@ -376,7 +377,7 @@ fn parse_pairs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, St
                 }
             }
         })
-        .collect()
+        .try_collect_map()
 }
 
 #[cfg(test)]

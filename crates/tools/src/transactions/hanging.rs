@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use super::report::{self, Column, number, text, time};
@@ -119,7 +120,7 @@ async fn candidates(session: &Session, admin: &Admin, search: &Search, partition
 
 /// Removes the transactions that a coordinator still knows, because it will end them.
 async fn without_live(session: &Session, admin: &Admin, candidates: Vec<Open>) -> anyhow::Result<Vec<Open>> {
-    let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect();
+    let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect_set();
     let filter = ListTransactionsFilter { producer_ids: producer_ids.iter().copied().collect(), ..Default::default() };
     let what = format!("Failed to list transactions for {} producers", producer_ids.len());
     let listed = admin.list_transactions(&filter).await;

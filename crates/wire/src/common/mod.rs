@@ -8,6 +8,7 @@
 
 pub(crate) mod address;
 pub mod clock;
+pub(crate) mod collect;
 #[doc(hidden)]
 pub mod config_providers;
 #[doc(hidden)]

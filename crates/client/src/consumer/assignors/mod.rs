@@ -11,6 +11,7 @@ mod sticky;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use crate::common::topic_partition::TopicPartition;
@@ -86,7 +87,7 @@ impl Assignor {
     /// coordinator's list. A subscribed topic that is not in `topics` does not exist yet.
     pub fn assign(self, topics: &TopicRacks, members: &[Member]) -> Assignment {
         let wanted = |topic: &str| members.iter().any(|member| member.topics.iter().any(|it| it == topic));
-        let topics: TopicRacks = topics.iter().filter(|(topic, racks)| !racks.is_empty() && wanted(topic)).map(own).collect();
+        let topics: TopicRacks = topics.iter().filter(|(topic, racks)| !racks.is_empty() && wanted(topic)).map(own).collect_map();
         if members.is_empty() {
             return Assignment::new();
         }
@@ -123,7 +124,7 @@ fn no_partitions(members: &[Member]) -> Assignment {
 /// Returns whether racks matter: members and replicas have to share some, and not every partition
 /// may have a replica in every rack.
 fn is_rack_aware<'a>(member_racks: &BTreeSet<&str>, partition_racks: impl Iterator<Item = &'a BTreeSet<String>> + Clone) -> bool {
-    let all: BTreeSet<&str> = partition_racks.clone().flatten().map(String::as_str).collect();
+    let all: BTreeSet<&str> = partition_racks.clone().flatten().map(String::as_str).collect_set();
     if member_racks.is_disjoint(&all) {
         return false;
     }

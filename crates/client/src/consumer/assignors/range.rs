@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::{Assignment, Member, TopicRacks, is_rack_aware, no_partitions};
 use crate::common::topic_partition::TopicPartition;
 
@@ -27,7 +29,7 @@ impl<'a> Topic<'a> {
     fn new(name: &'a str, racks: &'a [BTreeSet<String>], members: &'a [Member]) -> Topic<'a> {
         let mut members: Vec<&Member> = members.iter().filter(|member| member.topics.iter().any(|topic| topic == name)).collect();
         members.sort_by_key(|member| member.order());
-        let member_racks: BTreeSet<&str> = members.iter().filter_map(|member| member.rack.as_deref()).collect();
+        let member_racks: BTreeSet<&str> = members.iter().filter_map(|member| member.rack.as_deref()).collect_set();
         Topic {
             name,
             racks,

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -332,8 +333,8 @@ impl Membership {
                 }
                 return;
             }
-            let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect();
-            let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect();
+            let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect_set();
+            let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
             let stage = if taken.is_empty() && self.shared.settings.auto_commit_interval.is_none() {
                 Stage::Done
             } else {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ottla_wire::internal::Collect;
+
 use super::gate::Gate;
 use crate::broker::config::{BrokerConfig, Endpoint};
 use crate::common::scram::Mechanism;
@@ -44,7 +46,7 @@ pub(super) fn no_users(gate: &Gate, users: &ScramImage) -> Option<String> {
 /// Returns a warning for each changed setting that the open listeners do not follow.
 pub(super) fn postponed(old: &BrokerConfig, new: &BrokerConfig) -> BTreeSet<String> {
     let changed = new.differences(old).filter(|name| name.starts_with("ssl.") || name.starts_with("sasl."));
-    changed.map(|name| format!("the listeners that are open keep their old {name} until the next start")).collect()
+    changed.map(|name| format!("the listeners that are open keep their old {name} until the next start")).collect_set()
 }
 
 /// Returns a warning for each certificate that ends soon. Its text changes once a day.

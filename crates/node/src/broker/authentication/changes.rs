@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tracing::{info, warn};
 
@@ -76,7 +77,7 @@ impl Authentication {
     fn for_each_link(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
         let (gates, outgoing, settings) = (self.gates(), self.outgoing.with_tls(), config.settings());
         let open = gates.iter().filter(|gate| gate.tls.is_some()).map(|gate| &gate.listener);
-        for listener in open.chain(outgoing.keys()).collect::<BTreeSet<_>>() {
+        for listener in open.chain(outgoing.keys()).collect_set() {
             let link = Link {
                 settings: settings.of_listener(listener),
                 protocol: config.security_protocol(listener),

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 
 use crate::broker::config::BrokerConfig;
@@ -48,7 +49,7 @@ impl Outgoing {
         let config = Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner));
         let all = targets(&config).into_iter().zip([&self.brokers, &self.controllers]);
         let loaded = all.filter_map(|((listener, _), loaded)| Some((listener?.clone(), loaded.borrow().clone().ok()?)));
-        loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect()
+        loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect_map()
     }
 
     /// Takes the configs with which the node starts, and the certificates that they name.

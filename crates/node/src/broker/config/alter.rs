@@ -9,6 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::{DynamicConfig, references};
 use crate::broker::access::{Access, Resource};
 use crate::broker::node::loggers;
@@ -92,7 +94,7 @@ pub(crate) fn preprocess(
         .iter()
         .map(|alteration| (alteration.resource_type, alteration.resource_name))
         .filter(|resource| !seen.insert(*resource))
-        .collect();
+        .collect_set();
     let verdict = |alteration: &Alteration<'_>| {
         if repeated.contains(&(alteration.resource_type, alteration.resource_name)) {
             return Some((ErrorCode::InvalidRequest, Some("Each resource must appear at most once.".to_owned())));

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 
 use super::references::{self, resolved};
@@ -137,7 +138,7 @@ impl DynamicConfig {
             let names: Vec<_> = names.into_iter().collect();
             Err(ConfigError::Config(format!("{text}: [{}]", names.join(", "))))
         };
-        let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect::<BTreeSet<_>>();
+        let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect_set();
         none(named(is_static), "Cannot update these configs dynamically")?;
         none(named(is_security), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
         let snapshot = self.snapshot();

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
+
 use super::endpoint::split;
 use super::{BrokerConfig, Endpoint, SecurityProtocol};
 use crate::metadata::config::{ConfigError, ConfigValue, ConfigValues};
@@ -58,7 +60,7 @@ pub(super) fn endpoints(texts: &[String], protocols: &Protocols, distinct_ports:
         Ok(Endpoint { listener, security_protocol, host: (!host.is_empty()).then(|| host.to_owned()), port })
     };
     let endpoints: Vec<Endpoint> = texts.iter().map(endpoint).collect::<Result<_, ConfigError>>()?;
-    let names: BTreeSet<_> = endpoints.iter().map(|endpoint| &endpoint.listener).collect();
+    let names: BTreeSet<_> = endpoints.iter().map(|endpoint| &endpoint.listener).collect_set();
     let all = texts.join(", ");
     if names.len() != endpoints.len() {
         return Err(error(format!("Each listener must have a different name, listeners: [{all}]")));
@@ -139,7 +141,7 @@ pub(crate) fn connections_max_idle(config: &BrokerConfig) -> Duration {
 pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
     let require = |holds: bool, text: &str| if holds { Ok(()) } else { Err(ConfigError::Requirement(text.to_owned())) };
     let bootstrap = config.value("controller.quorum.bootstrap.servers").as_list().unwrap_or_default();
-    let voter_ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect();
+    let voter_ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
     let voter_set = || format!("Set({})", voter_ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", "));
     let node_id = config.node_id;
     if config.roles_are_given {

@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
+
 pub use describe::describe;
 pub use dynamic::DynamicConfig;
 pub(crate) use dynamic::{Reconfigurable, is_reconfigurable};
@@ -478,7 +480,7 @@ impl BrokerConfig {
         config::topic()
             .iter()
             .filter_map(|definition| Some((definition.name.to_owned(), text(definition.name, definition.synonym?)?)))
-            .collect()
+            .collect_map()
     }
 
     fn hours_as_ms(&self, ms: &str, hours: &str) -> i64 {

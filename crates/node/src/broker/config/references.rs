@@ -9,6 +9,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_wire::internal::Collect;
+
 use super::{BrokerConfig, definition, is_secret};
 use crate::common::config_providers;
 use crate::metadata::config::{ConfigError, ConfigType};
@@ -24,7 +26,7 @@ const ALLOWED_PATHS: &str = "param.allowed.paths";
 /// Returns the configs with their references resolved, and without those that name providers.
 pub(super) fn resolved(configs: &Properties, node: &BrokerConfig) -> Result<Properties, ConfigError> {
     let values = configs.iter().filter(|(name, _)| !name.starts_with(PROVIDERS));
-    values.map(|(name, text)| Ok((name.clone(), resolve(name, text, configs, node)?))).collect()
+    values.map(|(name, text)| Ok((name.clone(), resolve(name, text, configs, node)?))).try_collect_map()
 }
 
 /// Returns the value of one of `configs`.
@@ -133,10 +135,10 @@ fn may_be_shown(name: &str, value: &str) -> bool {
 fn providers_of(configs: &Properties) -> Providers {
     let settings = |name: &str| -> Properties {
         let prefix = format!("{PROVIDERS}.{name}.");
-        configs.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix.as_str())?.to_owned(), value.clone()))).collect()
+        configs.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix.as_str())?.to_owned(), value.clone()))).collect_map()
     };
     let names = configs.get(PROVIDERS).into_iter().flat_map(|names| names.split(',')).map(str::trim);
-    names.map(|name| (name.to_owned(), settings(name))).filter(|(_, provider)| provider.contains_key("class")).collect()
+    names.map(|name| (name.to_owned(), settings(name))).filter(|(_, provider)| provider.contains_key("class")).collect_map()
 }
 
 fn as_properties(providers: &Providers) -> Properties {

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
+
 use super::DynamicConfig;
 use crate::common::topic_name;
 use crate::metadata::config::{self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms};
@@ -104,7 +106,7 @@ impl ConfigSchema for NodeConfigSchema {
         let set = || {
             let nulls: Vec<&str> = configs.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.as_str()).collect();
             if nulls.is_empty() {
-                return Ok(configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect::<Properties>());
+                return Ok(configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect_map());
             }
             let kind = match resource.type_ {
                 ConfigResourceType::Topic => "topic",

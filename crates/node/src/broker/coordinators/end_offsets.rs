@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 
 use crate::broker::inter_broker::{InterBroker, Leader};
@@ -63,7 +64,7 @@ fn request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
 
 fn ends_of(partitions: Vec<TopicPartition>, response: Result<ListOffsetsResponse, ErrorCode>) -> EndOffsets {
     let missing = response.as_ref().err().copied().unwrap_or(ErrorCode::UnknownTopicOrPartition);
-    let mut ends: EndOffsets = partitions.into_iter().map(|it| (it, Err(missing))).collect();
+    let mut ends: EndOffsets = partitions.into_iter().map(|it| (it, Err(missing))).collect_map();
     for topic in response.into_iter().flat_map(|response| response.topics) {
         for it in topic.partitions {
             if let Some(end) = ends.get_mut(&TopicPartition::new(topic.name.clone(), it.partition_index)) {

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
+
 use super::group::GroupCoordinator;
 use super::log::marker_batch;
 use crate::broker::inter_broker::InterBroker;
@@ -166,7 +168,7 @@ impl BatchedCall for SentMarker {
                 };
                 topic.partitions.iter().map(result).collect::<Vec<_>>()
             });
-            partitions.collect::<BTreeMap<_, _>>()
+            partitions.collect_map()
         };
         match response.map(of_producer) {
             Ok(errors) => {

@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ottla_wire::internal::Collect;
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::controller::quotas::IP;
@@ -16,7 +18,7 @@ const MAX_LOOKUPS: usize = 64;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let addresses = request.entries.iter().flat_map(|entry| &entry.entity).filter(|part| part.entity_type == IP);
-    let names: BTreeSet<&String> = addresses.filter_map(|part| part.entity_name.as_ref()).filter(|name| !name.is_empty()).collect();
+    let names: BTreeSet<&String> = addresses.filter_map(|part| part.entity_name.as_ref()).filter(|name| !name.is_empty()).collect_set();
     let mut unresolvable = BTreeSet::new();
     let mut lookups = 0;
     for name in names {

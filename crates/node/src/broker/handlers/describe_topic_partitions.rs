@@ -8,6 +8,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
@@ -43,7 +45,7 @@ fn describe(
     let cursor = request.cursor.as_ref();
     let first_topic = cursor.map_or("", |cursor| cursor.topic_name.as_str());
     let all = request.topics.is_empty();
-    let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= first_topic).collect();
+    let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= first_topic).collect_set();
     let cursor_is_wrong = cursor.is_some_and(|cursor| cursor.partition_index < 0 || !all && !named.contains(first_topic));
     if cursor_is_wrong {
         let topics = request.topics.iter().map(|topic| refusal(&topic.name, ErrorCode::InvalidRequest));

@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
+use ottla_wire::internal::Collect;
+
 use super::parts::server_address;
 use crate::broker::config::{BrokerConfig, Endpoint};
 use crate::broker::net::host_name;
@@ -64,7 +66,7 @@ pub(super) fn other_controllers(config: &BrokerConfig) -> Option<String> {
 }
 
 fn other_voters(config: &BrokerConfig) -> Option<String> {
-    let ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect();
+    let ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
     let names: Vec<String> = ids.iter().map(i32::to_string).collect();
     let nodes = if ids.len() == 1 { "node" } else { "nodes" };
     ids.iter().any(|&id| id != config.node_id).then(|| format!("controller.quorum.voters names {nodes} {}", names.join(", ")))

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
@@ -44,7 +45,7 @@ impl FullDirectories {
         // The others are asked first. Space that is freed on all nodes meanwhile then shows here too.
         let others = Others::ask(broker.node_id(), &broker.image(), &broker.inter_broker).await;
         let is_short = |path: &PathBuf| fs::space(path).is_ok_and(|(_, free)| free < LEAST_FREE_BYTES);
-        let short = spawn_blocking(move || online.into_iter().filter(is_short).collect::<BTreeSet<_>>());
+        let short = spawn_blocking(move || online.into_iter().filter(is_short).collect_set());
         if let Ok(Ok(short)) = timeout(PATIENCE, short).await {
             // Without producers no append shows that there is space again.
             self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.has_space());

@@ -8,6 +8,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use ottla_wire::internal::Collect;
+
 use super::metadata_log::METADATA_DIR;
 use crate::metadata::image::MetadataImage;
 use crate::protocol::messages::LeaderChangeMessage;
@@ -79,7 +81,7 @@ pub(super) fn check_quorum_state(path: &Path, state: &QuorumState, voters: &[i32
 /// Checks that this node was the only voter when the last leader was elected. With kraft.version 0
 /// the log does not contain the voters themselves, but the record of the election names them.
 pub(super) fn check_last_election(dir: &Path, election: &LeaderChangeMessage, node_id: i32) -> Result<(), OtherNodes> {
-    let voters: BTreeSet<i32> = election.voters.iter().map(|voter| voter.voter_id).chain([election.leader_id]).collect();
+    let voters: BTreeSet<i32> = election.voters.iter().map(|voter| voter.voter_id).chain([election.leader_id]).collect_set();
     check_voters(dir, &voters, node_id)
 }
 
@@ -121,14 +123,14 @@ pub(super) fn check_no_partitions(dir: &Path, log_dirs: &[PathBuf]) -> Result<()
 /// Checks that the cluster has no other brokers. A broker that is fenced and has no replicas does
 /// not count, because it has very probably been removed for good.
 pub(super) fn check_brokers(dir: &Path, image: &MetadataImage, node_id: i32) -> Result<(), OtherNodes> {
-    let registered: BTreeSet<i32> = image.cluster.brokers.keys().copied().filter(|&id| id != node_id).collect();
+    let registered: BTreeSet<i32> = image.cluster.brokers.keys().copied().filter(|&id| id != node_id).collect_set();
     if registered.is_empty() {
         return Ok(());
     }
     let has_replicas =
         |id: i32| image.topics.iter().any(|topic| topic.partitions.values().any(|partition| partition.replicas.contains(&id)));
     let is_there = |&id: &i32| image.cluster.broker(id).is_some_and(|broker| !broker.fenced) || has_replicas(id);
-    let others: BTreeSet<i32> = registered.into_iter().filter(is_there).collect();
+    let others: BTreeSet<i32> = registered.into_iter().filter(is_there).collect_set();
     if others.is_empty() {
         return Ok(());
     }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use ottla_wire::internal::Collect;
+
 use super::committed_offset::{COMMITTED_OFFSET, CommittedOffset};
 use super::metadata_log::METADATA_DIR;
 use super::recovery::RecoveredMetadata;
@@ -170,7 +172,7 @@ fn configured_voters(options: &QuorumOptions, metadata: &RecoveredMetadata, was_
 
 /// Checks that this node can be a part of the quorum that the log describes.
 fn check_voters(options: &QuorumOptions, local: ReplicaKey, metadata: &RecoveredMetadata) -> Result<(), QuorumError> {
-    let ids: BTreeSet<i32> = metadata.voters.latest().into_iter().flat_map(VoterSet::iter).map(|voter| voter.key.id).collect();
+    let ids: BTreeSet<i32> = metadata.voters.latest().into_iter().flat_map(VoterSet::iter).map(|voter| voter.key.id).collect_set();
     if !options.joins_others {
         sole_node::check_voters(&options.metadata_log_dir, &ids, local.id)?;
     }

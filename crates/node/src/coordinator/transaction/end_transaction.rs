@@ -16,6 +16,8 @@
 //! Differs: an epoch one below the current one counts as a repetition only if the current one came
 //! from the end of a transaction with epoch bump. In Kafka a zombie of the newer protocol can get
 //! the identity of a successor that uses the classic one.
+use ottla_wire::internal::Collect;
+
 use super::metadata::{EPOCH_BUMP_VERSION, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionMetadata, TransactionState};
 use super::{AfterCommit, Effects, IDS_PER_SWEEP, TimerKey, TransactionShard};
 use crate::coordinator::timers::Now;
@@ -113,7 +115,7 @@ impl TransactionShard {
             let known = self.open.get(id).filter(|(known_ms, _)| *known_ms == start_ms).copied();
             (id.clone(), known.unwrap_or((start_ms, now_ms.saturating_sub(age_ms))))
         });
-        self.open = open.collect();
+        self.open = open.collect_map();
         self.looked_at_ms = Some(now_ms);
     }
 

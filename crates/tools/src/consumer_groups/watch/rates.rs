@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_wire::internal::Collect;
 use serde::Serialize;
 
 use crate::common::topic_partition::TopicPartition;
@@ -19,7 +20,7 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 /// Returns one kind of offset for each partition of a group.
 pub(super) fn offsets(group: &GroupOffsets, kind: fn(&PartitionOffsets) -> Option<i64>) -> Offsets {
     let partition = |row: &PartitionOffsets| Some(TopicPartition::new(row.topic.clone()?, row.partition?));
-    group.partitions.iter().filter_map(|row| Some((partition(row)?, kind(row)?))).collect()
+    group.partitions.iter().filter_map(|row| Some((partition(row)?, kind(row)?))).collect_map()
 }
 
 /// Measures how fast offsets advance.

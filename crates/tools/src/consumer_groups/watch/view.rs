@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use serde::Serialize;
 
 use super::rates::{History, Meter, Rates, offsets};
@@ -44,7 +45,7 @@ impl View {
         for group in &groups {
             self.histories.entry(group.group.clone()).or_default().add(at_ms, group);
         }
-        self.produced.add(at_ms, groups.iter().flat_map(|group| offsets(group, |row| row.log_end_offset)).collect());
+        self.produced.add(at_ms, groups.iter().flat_map(|group| offsets(group, |row| row.log_end_offset)).collect_map());
         self.time = time;
         self.groups = groups;
         self.problem = None;

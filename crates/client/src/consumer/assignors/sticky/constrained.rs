@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use ottla_wire::internal::Collect;
+
 use super::{Claims, Racks};
 use crate::common::topic_partition::TopicPartition;
 use crate::consumer::assignors::{Assignment, TopicRacks};
@@ -39,7 +41,7 @@ pub(super) fn assign(topics: &TopicRacks, racks: &Racks<'_>, claims: Claims<'_>)
         max: total.div_ceil(count),
         expected_over: total % count,
         over: 0,
-        assignment: claims.owned.iter().map(|(member, _)| ((*member).to_owned(), Vec::new())).collect(),
+        assignment: claims.owned.iter().map(|(member, _)| ((*member).to_owned(), Vec::new())).collect_map(),
         moving: BTreeMap::new(),
     };
     let mut assigned = BTreeSet::new();

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::{bucket, capacity};
 
 use super::{Claims, NO_GENERATION, Previous, Racks};
@@ -103,7 +104,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[Previo
             }
         }
     }
-    let mut members_of: BTreeMap<&str, Vec<&str>> = topics.keys().map(|topic| (topic.as_str(), Vec::new())).collect();
+    let mut members_of: BTreeMap<&str, Vec<&str>> = topics.keys().map(|topic| (topic.as_str(), Vec::new())).collect_map();
     let mut topics_of: HashMap<&str, Vec<&str>> = HashMap::new();
     for member in members {
         let list = topics_of.entry(&member.id).or_default();
@@ -121,7 +122,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[Previo
         members_of,
         topics_of,
         total: topics.values().map(Vec::len).sum(),
-        current: claims.owned.into_iter().collect(),
+        current: claims.owned.into_iter().collect_map(),
         owner,
         order: BTreeSet::new(),
         movements: Movements::default(),
@@ -143,7 +144,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[Previo
     let unassigned: Vec<TopicPartition> = all.iter().filter(|partition| !kept.contains(partition)).cloned().collect();
     builder.order = builder.current.iter().map(|(member, list)| (list.len(), *member)).collect();
     builder.balance(&before, all, unassigned, revoked);
-    builder.current.into_iter().map(|(member, list)| (member.to_owned(), list)).collect()
+    builder.current.into_iter().map(|(member, list)| (member.to_owned(), list)).collect_map()
 }
 
 impl<'a> Builder<'a> {

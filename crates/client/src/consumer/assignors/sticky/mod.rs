@@ -15,6 +15,7 @@ mod general;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use super::{Assignment, Member, TopicRacks, is_rack_aware};
@@ -161,8 +162,8 @@ fn moving(members: &[Member], assignment: &Assignment) -> BTreeMap<TopicPartitio
     let mut added = BTreeMap::new();
     let mut revoked = BTreeSet::new();
     for member in members {
-        let owned: BTreeSet<&TopicPartition> = member.owned_partitions.iter().collect();
-        let assigned: BTreeSet<&TopicPartition> = assignment.get(&member.id).into_iter().flatten().collect();
+        let owned: BTreeSet<&TopicPartition> = member.owned_partitions.iter().collect_set();
+        let assigned: BTreeSet<&TopicPartition> = assignment.get(&member.id).into_iter().flatten().collect_set();
         added.extend(assigned.difference(&owned).map(|partition| ((*partition).clone(), member.id.clone())));
         revoked.extend(owned.difference(&assigned).map(|partition| (*partition).clone()));
     }

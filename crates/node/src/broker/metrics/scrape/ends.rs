@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -32,7 +33,7 @@ pub(super) async fn high_watermarks<'a>(broker: &Broker, wanted: &BTreeSet<(&'a 
         let end = told.get(topic).and_then(|ends| ends.get(&partition).copied()).or_else(|| here(topic, partition))?;
         Some(((topic, partition), end))
     };
-    wanted.iter().filter_map(end).collect()
+    wanted.iter().filter_map(end).collect_map()
 }
 
 async fn ask_other_leaders(broker: &Broker, wanted: &BTreeSet<(&str, i32)>) -> BTreeMap<String, BTreeMap<i32, i64>> {

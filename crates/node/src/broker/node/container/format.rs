@@ -9,6 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
+use ottla_wire::internal::Collect;
 use tempfile::NamedTempFile;
 
 use super::say;
@@ -94,7 +95,7 @@ pub(super) fn if_new(
 /// Resolves or refuses a reference, as the node does for PLAIN. Otherwise its text would log in.
 fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::Result<String> {
     let providers = config.originals().iter().filter(|(name, _)| name.starts_with("config.providers"));
-    let mut values: BTreeMap<String, String> = providers.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut values: BTreeMap<String, String> = providers.map(|(name, value)| (name.clone(), value.clone())).collect_map();
     let key = format!("user_{user}.password");
     values.insert(key.clone(), text.to_owned());
     config_providers::resolve_strictly(&mut values, |_| true)?;

@@ -13,6 +13,7 @@ use std::process::{self, ExitCode};
 
 use anyhow::{Context, anyhow};
 use clap::{Arg, Command, value_parser};
+use ottla_wire::internal::Collect;
 
 use super::loggers::AUTHORIZER;
 use super::serve::advice;
@@ -59,7 +60,7 @@ fn read(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
 /// environment, because its properties may refer to any variable.
 fn launch(file: &Path) -> anyhow::Result<()> {
     let environment: BTreeMap<String, String> =
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect();
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect_map();
     let variables = Variables(&environment);
     let filter = log_filter(variables).map_err(anyhow::Error::msg)?;
     let written = read(file)?;

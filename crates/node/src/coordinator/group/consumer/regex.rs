@@ -15,6 +15,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
+
 use super::{ConsumerGroup, ConsumerGroupMember, SubscribedTopics, records};
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::{Effects, GroupError, GroupShard};
@@ -91,7 +93,7 @@ pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, Resolve
         let resolved = ResolvedRegex { topics, version: resolution.image.provenance.offset, timestamp_ms: resolution.now_ms };
         (regex.clone(), resolved)
     };
-    resolution.regexes.iter().map(resolved).collect()
+    resolution.regexes.iter().map(resolved).collect_map()
 }
 
 impl GroupShard {
@@ -138,7 +140,7 @@ impl GroupShard {
         if last.is_some_and(|last| !now.is_past(last.timestamp_ms, MIN_REFRESH_INTERVAL_MS + 1)) {
             return Ok(update);
         }
-        let regexes: BTreeSet<String> = group.subscribed_regexes_after(old, new).into_keys().collect();
+        let regexes: BTreeSet<String> = group.subscribed_regexes_after(old, new).into_keys().collect_set();
         let refresh_interval_ms = self.config.consumer_regex_refresh_interval_ms;
         due |= regexes.len() != group.resolved_regexes.len()
             || last.map_or(0, |last| last.version) < self.topics.last_version_with_new_topics()

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
+
 use super::{ConsumerGroup, ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, ResolvedRegex};
 use crate::coordinator::group::modern::TopicPartitions;
 use crate::coordinator::group::records::GroupRecord;
@@ -45,7 +47,7 @@ impl GroupShard {
 }
 
 fn topic_names(group: &ConsumerGroup) -> BTreeSet<String> {
-    group.common.subscribed_topics().names().map(str::to_owned).collect()
+    group.common.subscribed_topics().names().map(str::to_owned).collect_set()
 }
 
 impl ConsumerGroup {

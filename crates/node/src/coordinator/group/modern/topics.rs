@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use twox_hash::XxHash3_64;
 
 use crate::common::uuid::Uuid;
@@ -89,7 +90,7 @@ impl Topics {
 
     /// Returns the ids of the topics that exist.
     pub fn ids<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> BTreeSet<Uuid> {
-        names.into_iter().filter_map(|name| Some(self.image.topics.topic(name)?.id)).collect()
+        names.into_iter().filter_map(|name| Some(self.image.topics.topic(name)?.id)).collect_set()
     }
 
     /// Returns the metadata hash of a group that reads these topics, or 0 if none of them exists.
@@ -154,7 +155,7 @@ fn put_string(bytes: &mut Vec<u8>, text: &str) {
 
 /// Returns names by id for responses, without deleted topics.
 pub fn names_by_id<'a>(image: &'a MetadataImage, ids: impl IntoIterator<Item = &'a Uuid>) -> BTreeMap<Uuid, String> {
-    ids.into_iter().filter_map(|&id| Some((id, image.topics.topic_by_id(id)?.name.clone()))).collect()
+    ids.into_iter().filter_map(|&id| Some((id, image.topics.topic_by_id(id)?.name.clone()))).collect_map()
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
+
 use super::{InitTopic, ShareGroup, ShareGroupMember, StatePartitions};
 use crate::coordinator::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, TopicPartitions};
 use crate::coordinator::group::records::GroupRecord;
@@ -43,7 +45,7 @@ impl GroupShard {
 }
 
 fn topic_names(group: &ShareGroup) -> BTreeSet<String> {
-    group.common.subscribed_topics().names().map(str::to_owned).collect()
+    group.common.subscribed_topics().names().map(str::to_owned).collect_set()
 }
 
 impl ShareGroup {

@@ -8,6 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::{ShareGroup, records};
 use crate::common::uuid::Uuid;
 use crate::coordinator::group::modern::TopicPartitions;
@@ -135,7 +137,7 @@ impl GroupShard {
             let initializing = state.and_then(|state| state.initializing.get(&topic.id)).filter(|_| is_recent(&topic.id));
             let is_known =
                 |partition: &i32| [initialized, initializing].into_iter().flatten().any(|topic| topic.partitions.contains(partition));
-            let partitions: BTreeSet<i32> = topic.partitions.keys().copied().filter(|partition| !is_known(partition)).collect();
+            let partitions: BTreeSet<i32> = topic.partitions.keys().copied().filter(|partition| !is_known(partition)).collect_set();
             if !partitions.is_empty() {
                 added.insert(topic.id, InitTopic { name: topic.name.clone(), partitions });
             }
@@ -174,7 +176,7 @@ impl GroupShard {
         let added: InitTopics = partitions
             .iter()
             .map(|(&id, partitions)| (id, InitTopic { name: self.topic_name(id), partitions: partitions.clone() }))
-            .collect();
+            .collect_map();
         let mut state = group.state_partitions.clone().unwrap_or_default();
         state.initialized = combine(state.initialized, &added);
         state.initializing = without(&state.initializing, partitions);

@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use ottla_wire::internal::Collect;
+
 use super::internal_topics::ConfiguredSubtopology;
 use super::tasks::{TaskId, TaskSets, Tasks, ids};
 
@@ -301,7 +303,7 @@ impl Assignor {
 
     fn assignments(self) -> BTreeMap<String, Tasks> {
         let tasks = |member: Member| (member.id, Tasks { active: member.active, standby: member.standby, warmup: TaskSets::new() });
-        self.members.into_iter().map(tasks).collect()
+        self.members.into_iter().map(tasks).collect_map()
     }
 }
 

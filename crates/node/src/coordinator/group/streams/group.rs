@@ -4,6 +4,8 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use ottla_wire::internal::Collect;
+
 use super::StreamsError;
 use super::internal_topics::ConfiguredTopology;
 use super::member::StreamsGroupMember;
@@ -165,7 +167,7 @@ impl StreamsGroup {
         self.metadata_hash = value.metadata_hash;
         self.validated_topology_epoch = value.validated_topology_epoch;
         let configs = value.last_assignment_configs.unwrap_or_default();
-        self.last_assignment_configs = configs.into_iter().map(|config| (config.key, config.value)).collect();
+        self.last_assignment_configs = configs.into_iter().map(|config| (config.key, config.value)).collect_map();
     }
 
     pub(super) fn update_member(&mut self, member: StreamsGroupMember) {
@@ -227,7 +229,7 @@ impl StreamsGroup {
     fn topic_epochs(&self, member: &StreamsGroupMember) -> BTreeMap<String, BTreeMap<i32, i32>> {
         let tasks = member.pending_revocation.clone().merged(member.assigned.clone()).active;
         let topics = self.topology.iter().flat_map(StreamsTopology::topics_and_subtopologies);
-        topics.filter_map(|(topic, subtopology)| Some((topic.to_owned(), tasks.get(subtopology)?.clone()))).collect()
+        topics.filter_map(|(topic, subtopology)| Some((topic.to_owned(), tasks.get(subtopology)?.clone()))).collect_map()
     }
 
     /// Checks whether this member, with this epoch, may read offsets. Tools name neither and are

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::assignor::{self, AssignmentMember};
 use super::endpoints;
 use super::group::MetadataDeadline;
@@ -536,7 +538,7 @@ fn updated_member(member: &StreamsGroupMember, client: &ClientContext, request: 
         updated.process_id.clone_from(process_id);
     }
     if let Some(tags) = &request.client_tags {
-        updated.client_tags = tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect();
+        updated.client_tags = tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect_map();
     }
     if let Some(endpoint) = &request.user_endpoint {
         updated.user_endpoint = Some(UserEndpoint { host: endpoint.host.clone(), port: endpoint.port });
@@ -595,8 +597,8 @@ fn compute_target(
         let spec = AssignmentMember { process_id: member.process_id.clone(), previous: group.target(&member.member_id) };
         (member.member_id.clone(), spec)
     });
-    let members: BTreeMap<String, AssignmentMember> = members.collect();
-    let Some(subtopologies) = configured.ready() else { return Some(members.into_keys().map(|id| (id, Tasks::default())).collect()) };
+    let members: BTreeMap<String, AssignmentMember> = members.collect_map();
+    let Some(subtopologies) = configured.ready() else { return Some(members.into_keys().map(|id| (id, Tasks::default())).collect_map()) };
     let standby_replicas = assignment_configs.get(NUM_STANDBY_REPLICAS).and_then(|count| count.parse().ok()).unwrap_or(0);
     let (assignment, unplaced) = assignor::assign(&members, subtopologies, standby_replicas)?;
     if unplaced > 0 {

@@ -8,6 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::StreamsError;
 use super::topology::{StreamsTopology, source_topics};
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -141,7 +143,7 @@ fn subtopologies_and_missing_topics(
     copartition_groups: &[BTreeSet<&str>],
 ) -> Result<Configured, Obstacle> {
     let external = topology.subtopologies.values().flat_map(|subtopology| &subtopology.source_topics);
-    let missing: BTreeSet<&str> = external.map(String::as_str).filter(|topic| partitions(topic).is_none()).collect();
+    let missing: BTreeSet<&str> = external.map(String::as_str).filter(|topic| partitions(topic).is_none()).collect_set();
     if !missing.is_empty() {
         let detail = format!("Source topics {} are missing.", summarize(missing.into_iter()));
         return Err(Obstacle::Topics(StatusCode::MissingSourceTopics.with(detail)));
@@ -200,7 +202,7 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
 fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> Option<i32>) -> Result<BTreeMap<String, i32>, StreamsError> {
     let sources = || topology.subtopologies.values().flat_map(|subtopology| &subtopology.repartition_source_topics);
     let mut counts: BTreeMap<String, i32> =
-        sources().filter(|topic| topic.partitions != 0).map(|topic| (topic.name.clone(), topic.partitions)).collect();
+        sources().filter(|topic| topic.partitions != 0).map(|topic| (topic.name.clone(), topic.partitions)).collect_map();
     loop {
         let (mut progress, mut open) = (false, false);
         for subtopology in topology.subtopologies.values() {
@@ -239,8 +241,8 @@ fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> O
 fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>], counts: &mut Counts<'_>) -> Result<(), Obstacle> {
     let sources = || topology.subtopologies.values().flat_map(|subtopology| &subtopology.repartition_source_topics);
     let named = |fixed: bool| sources().filter(move |topic| (topic.partitions != 0) == fixed).map(|topic| topic.name.as_str());
-    let fixed: BTreeSet<&str> = named(true).collect();
-    let repartition: BTreeSet<&str> = fixed.iter().copied().chain(named(false)).collect();
+    let fixed: BTreeSet<&str> = named(true).collect_set();
+    let repartition: BTreeSet<&str> = fixed.iter().copied().chain(named(false)).collect_set();
     for group in groups.iter().filter(|group| !group.is_empty()) {
         let mut internal = BTreeMap::new();
         let mut external = BTreeMap::new();
@@ -309,7 +311,7 @@ fn decide_changelog_counts(topology: &StreamsTopology, counts: &mut Counts<'_>) 
 
 fn configured_subtopology(subtopology: &Subtopology, counts: &Counts<'_>) -> Result<ConfiguredSubtopology, StreamsError> {
     let topics = |topics: &[TopicInfo]| -> Result<BTreeMap<String, ConfiguredInternalTopic>, StreamsError> {
-        topics.iter().map(|topic| Ok((topic.name.clone(), configured_topic(topic, &counts.decided)?))).collect()
+        topics.iter().map(|topic| Ok((topic.name.clone(), configured_topic(topic, &counts.decided)?))).try_collect_map()
     };
     let number_of_tasks = number_of_tasks(subtopology, counts)?.filter(|&tasks| tasks > 0);
     Ok(ConfiguredSubtopology {
@@ -329,7 +331,7 @@ fn configured_topic(topic: &TopicInfo, decided: &BTreeMap<String, i32>) -> Resul
             .filter(|&partitions| partitions > 0)
             .ok_or_else(|| StreamsError::unknown("an internal topic without partitions"))?,
         replication_factor: (topic.replication_factor != 0).then_some(topic.replication_factor),
-        configs: topic.topic_configs.iter().map(|config| (config.key.clone(), config.value.clone())).collect(),
+        configs: topic.topic_configs.iter().map(|config| (config.key.clone(), config.value.clone())).collect_map(),
     })
 }
 
@@ -342,7 +344,7 @@ fn missing_topics(
     let internal = subtopologies
         .values()
         .flat_map(|subtopology| subtopology.repartition_source_topics.values().chain(subtopology.state_changelog_topics.values()));
-    let internal: BTreeMap<&str, &ConfiguredInternalTopic> = internal.map(|topic| (topic.name.as_str(), topic)).collect();
+    let internal: BTreeMap<&str, &ConfiguredInternalTopic> = internal.map(|topic| (topic.name.as_str(), topic)).collect_map();
     let mut missing = Vec::new();
     for topic in internal.into_values() {
         match partitions(&topic.name) {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::tasks::{AssignedTasks, Tasks};
 use crate::protocol::messages::streams_group_describe_response as describe_response;
 use crate::protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
@@ -128,7 +130,7 @@ impl StreamsGroupMember {
             topology_epoch: value.topology_epoch,
             process_id: value.process_id,
             user_endpoint: value.user_endpoint.map(|endpoint| UserEndpoint { host: endpoint.host, port: endpoint.port }),
-            client_tags: value.client_tags.into_iter().map(|tag| (tag.key, tag.value)).collect(),
+            client_tags: value.client_tags.into_iter().map(|tag| (tag.key, tag.value)).collect_map(),
             ..self
         }
     }

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
+
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;
 use super::tasks::Tasks;
@@ -43,7 +45,7 @@ impl GroupShard {
 }
 
 fn required_topics(group: &StreamsGroup) -> BTreeSet<String> {
-    group.topology().into_iter().flat_map(StreamsTopology::required_topics).map(str::to_owned).collect()
+    group.topology().into_iter().flat_map(StreamsTopology::required_topics).map(str::to_owned).collect_set()
 }
 
 impl StreamsGroup {

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::StreamsError;
 use crate::protocol::messages::streams_group_describe_response as describe_response;
 use crate::protocol::messages::streams_group_heartbeat_request as heartbeat_request;
@@ -48,7 +50,7 @@ impl StreamsTopology {
             .subtopologies
             .values()
             .flat_map(|subtopology| source_topics(subtopology).chain(names(&subtopology.state_changelog_topics)));
-        topics.collect()
+        topics.collect_set()
     }
 
     /// Returns the subtopology that reads `topic`.

@@ -9,6 +9,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
+
 use super::{GroupSpec, PartitionAssignorError, TopicPartitions};
 use crate::common::uuid::Uuid;
 
@@ -101,7 +103,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
     let mut least = std::collections::BTreeSet::new();
     least.extend(topic.subscribers.iter().map(|&member| (loads[member], member)));
     let mut most: std::collections::BTreeSet<(usize, usize)> =
-        topic.subscribers.iter().filter(|member| partitions_of.contains_key(member)).map(|&member| (loads[member], member)).collect();
+        topic.subscribers.iter().filter(|member| partitions_of.contains_key(member)).map(|&member| (loads[member], member)).collect_set();
     let mut moved = 0;
     while let (Some(&(high, from)), Some(&(low, to))) = (most.last(), least.first()) {
         if high <= low + 1 {
@@ -128,7 +130,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
 
 fn collect(group: &GroupSpec<'_>, topics: &[Topic]) -> BTreeMap<String, TopicPartitions> {
     let ids: Vec<&String> = group.members.keys().collect();
-    let mut assignment: BTreeMap<String, TopicPartitions> = ids.iter().map(|&id| (id.clone(), TopicPartitions::new())).collect();
+    let mut assignment: BTreeMap<String, TopicPartitions> = ids.iter().map(|&id| (id.clone(), TopicPartitions::new())).collect_map();
     for topic in topics {
         for (partition, owner) in topic.owners.iter().enumerate() {
             let Some(partitions) = owner.and_then(|owner| assignment.get_mut(ids[owner])) else { continue };
