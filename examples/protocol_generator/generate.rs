@@ -395,7 +395,7 @@ impl Context<'_> {
             out.push_str("        if flexible {\n");
             let tagged: Vec<&Field> = fields.iter().filter(|field| field.tag.is_some()).collect();
             if tagged.is_empty() {
-                out.push_str("            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;\n");
+                out.push_str("            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;\n");
             } else {
                 out.push_str(
                     "            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {\n                match tag {\n",

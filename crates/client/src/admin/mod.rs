@@ -70,7 +70,7 @@ use super::config::ClientConfig;
 use super::conn::Connection;
 use super::error::{ApiError, ClientError};
 use super::pool::Use;
-use super::retry::Recovery;
+use super::retry::{Attempts, Recovery};
 use crate::common::topic_partition::TopicPartition;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
@@ -177,13 +177,19 @@ impl Admin {
         loop {
             match attempt().await {
                 Ok(value) => return Ok(value),
-                Err(error) if !self.is_worth_a_retry(&error, attempts.failures()) => return Err(error),
-                Err(error) => {
-                    attempts.pause(error.clone()).await?;
-                    self.cluster.recover(&error, None, None).await;
-                }
+                Err(error) => self.before_retry(&mut attempts, error).await?,
             }
         }
+    }
+
+    /// Pauses and recovers after a failed attempt. Fails if there is to be no other attempt.
+    async fn before_retry(&self, attempts: &mut Attempts<'_>, error: ClientError) -> Result<(), ClientError> {
+        if !self.is_worth_a_retry(&error, attempts.failures()) {
+            return Err(error);
+        }
+        attempts.pause(error.clone()).await?;
+        self.cluster.recover(&error, None, None).await;
+        Ok(())
     }
 
     /// Calls `round` with the items that have no final outcome yet, until all have one. An item that a round leaves out is retried too.
@@ -269,9 +275,8 @@ impl Admin {
         build: impl Fn(&Connection, &[K]) -> Result<(R, i16), ClientError>,
     ) -> Vec<(i32, Vec<K>, Result<(R::Response, i16), ClientError>)> {
         let mut connecting = JoinSet::new();
-        for broker in items.keys().copied() {
-            let cluster = self.cluster.clone();
-            connecting.spawn(async move { (broker, cluster.connection(broker, Use::General).await) });
+        for broker in items.keys() {
+            self.begin_connecting(*broker, &mut connecting);
         }
         let mut started = Vec::new();
         // In the order in which they can be reached, so that none waits for another.
@@ -296,6 +301,13 @@ impl Admin {
             answers.push((broker, items, answer));
         }
         answers
+    }
+
+    /// Adds a task that connects to a broker. Inside a generic function, the compiler would
+    /// generate Tokio's code for the task again for each API.
+    fn begin_connecting(&self, broker: i32, tasks: &mut JoinSet<(i32, Result<Connection, ClientError>)>) {
+        let cluster = self.cluster.clone();
+        tasks.spawn(async move { (broker, cluster.connection(broker, Use::General).await) });
     }
 
     /// Sorts partitions by their leaders; those without one come back with the reason.

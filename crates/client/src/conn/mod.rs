@@ -136,6 +136,13 @@ impl ServedApis {
 
 type ResponseBytes = Result<Bytes, Disconnect>;
 
+/// A request without its type, so that the code which sends it is compiled once for all APIs.
+struct Encoded {
+    api: ApiKey,
+    version: i16,
+    frame: Result<Frame, EncodeError>,
+}
+
 struct Outgoing {
     chunks: Vec<Bytes>,
     /// For requests without a response: notified when the operating system has taken the frame.
@@ -168,18 +175,16 @@ struct Shared {
 }
 
 impl Shared {
-    /// Encodes a request and gives it its correlation id.
-    fn prepare<R: Request>(
-        &self,
-        request: &R,
-        version: i16,
-        has_answer: bool,
-    ) -> Result<(Outgoing, oneshot::Receiver<ResponseBytes>), RequestError> {
-        let encode = |error| RequestError::Encode { api: R::KEY, version, error };
-        // The header is encoded with a placeholder: the id is only known under the lock, and encoding
-        // takes too long to do it there.
-        let frame = encode_request(0, Some(&self.options.client_id), request, version).map_err(encode)?;
-        let mut chunks = in_memory(frame).map_err(encode)?;
+    /// Encodes a request with a placeholder for its correlation id. The id is only known under the
+    /// lock, and encoding takes too long to do it there.
+    fn encode<R: Request>(&self, request: &R, version: i16) -> Encoded {
+        Encoded { api: R::KEY, version, frame: encode_request(0, Some(&self.options.client_id), request, version) }
+    }
+
+    /// Gives a request its correlation id.
+    fn prepare(&self, request: Encoded, has_answer: bool) -> Result<(Outgoing, oneshot::Receiver<ResponseBytes>), RequestError> {
+        let Encoded { api, version, frame } = request;
+        let mut chunks = frame.and_then(in_memory).map_err(|error| RequestError::Encode { api, version, error })?;
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
         if let Some(reason) = &state.closed {
@@ -288,18 +293,68 @@ impl fmt::Debug for Connection {
 /// A request that has been queued or sent.
 #[must_use = "the answer is lost unless it is waited for"]
 pub struct Pending<R: Request> {
-    connection: Connection,
-    /// `None` after the request has ended.
-    receiver: Option<oneshot::Receiver<ResponseBytes>>,
-    version: i16,
-    deadline: Instant,
-    timeout: Duration,
-    has_answer: bool,
+    call: Call,
     request: PhantomData<fn() -> R>,
 }
 
 impl<R: Request> Drop for Pending<R> {
     fn drop(&mut self) {
+        self.call.abandon();
+    }
+}
+
+/// The part of [`Pending`] that is the same for all APIs.
+struct Call {
+    connection: Connection,
+    /// `None` after the request has ended.
+    receiver: Option<oneshot::Receiver<ResponseBytes>>,
+    api: ApiKey,
+    version: i16,
+    deadline: Instant,
+    timeout: Duration,
+    has_answer: bool,
+}
+
+impl Call {
+    /// Waits for the response and returns its body, or `None` for a request without a response.
+    async fn body(&mut self) -> Result<Option<Bytes>, RequestError> {
+        let peer = self.connection.handle.shared.peer;
+        let Some(receiver) = &mut self.receiver else { return Err(RequestError::Disconnected { peer, reason: Disconnect::ClosedHere }) };
+        let outcome = timeout_at(self.deadline, receiver).await;
+        self.receiver = None;
+        let answer = match outcome {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(_)) => Err(self.connection.closed().unwrap_or(Disconnect::ClosedHere)),
+            Err(_) => {
+                self.connection.handle.shared.close(Disconnect::RequestTimedOut);
+                return Err(RequestError::TimedOut { peer, api: self.api, timeout: self.timeout });
+            }
+        };
+        let bytes = answer.map_err(|reason| RequestError::Disconnected { peer, reason })?;
+        if !self.has_answer {
+            return Ok(None);
+        }
+        response_body(bytes, self.api, self.version).map(Some).map_err(|error| self.reject(error))
+    }
+
+    /// Closes the connection after a response that cannot be decoded, and returns the error.
+    fn reject(&self, error: DecodeError) -> RequestError {
+        self.connection.handle.shared.close(Disconnect::NotKafka);
+        RequestError::Decode { peer: self.connection.peer(), api: self.api, error }
+    }
+
+    /// Pauses the connection if the response asks for that.
+    fn maybe_throttle(&self, throttle_time_ms: i32) {
+        if let Ok(millis @ 1..) = u64::try_from(throttle_time_ms)
+            && self.version >= first_throttled_version(self.api)
+        {
+            tracing::debug!(peer = %self.connection.peer(), api = self.api.name(), millis, "throttled");
+            self.connection.handle.shared.throttle(Duration::from_millis(millis));
+        }
+    }
+
+    /// Stops waiting for the response, unless the request has ended.
+    fn abandon(&mut self) {
         if let Some(receiver) = self.receiver.take() {
             close_if_unanswered(&self.connection.handle.shared, receiver, self.deadline);
         }
@@ -324,39 +379,20 @@ fn close_if_unanswered(shared: &Arc<Shared>, response: oneshot::Receiver<Respons
 impl<R: Request> Pending<R> {
     /// Returns the version in which the request is sent.
     pub fn version(&self) -> i16 {
-        self.version
+        self.call.version
     }
 
     /// Returns the response. For a request without one, returns a default value as soon as the
     /// operating system has taken the request.
     pub async fn answer(mut self) -> Result<R::Response, RequestError> {
-        let peer = self.connection.handle.shared.peer;
-        let Some(receiver) = &mut self.receiver else { return Err(RequestError::Disconnected { peer, reason: Disconnect::ClosedHere }) };
-        let outcome = timeout_at(self.deadline, receiver).await;
-        self.receiver = None;
-        let answer = match outcome {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(self.connection.closed().unwrap_or(Disconnect::ClosedHere)),
-            Err(_) => {
-                self.connection.handle.shared.close(Disconnect::RequestTimedOut);
-                return Err(RequestError::TimedOut { peer, api: R::KEY, timeout: self.timeout });
+        let Some(body) = self.call.body().await? else { return Ok(R::Response::default()) };
+        match R::Response::from_bytes(body, self.call.version) {
+            Ok(response) => {
+                self.call.maybe_throttle(response.throttle_time_ms());
+                Ok(response)
             }
-        };
-        let bytes = answer.map_err(|reason| RequestError::Disconnected { peer, reason })?;
-        if !self.has_answer {
-            return Ok(R::Response::default());
+            Err(error) => Err(self.call.reject(error)),
         }
-        let response = decode_response::<R>(bytes, self.version).map_err(|error| {
-            self.connection.handle.shared.close(Disconnect::NotKafka);
-            RequestError::Decode { peer, api: R::KEY, error }
-        })?;
-        if let Ok(millis @ 1..) = u64::try_from(response.throttle_time_ms())
-            && self.version >= first_throttled_version(R::KEY)
-        {
-            tracing::debug!(%peer, api = R::KEY.name(), millis, "throttled");
-            self.connection.handle.shared.throttle(Duration::from_millis(millis));
-        }
-        Ok(response)
     }
 }
 
@@ -415,11 +451,16 @@ fn first_throttled_version(api: ApiKey) -> i16 {
 
 /// Decodes the body of a response whose correlation id has been read.
 fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
+    R::Response::from_bytes(response_body(bytes, R::KEY, version)?, version)
+}
+
+/// Skips the rest of the header of a response whose correlation id has been read.
+fn response_body(bytes: Bytes, api: ApiKey, version: i16) -> Result<Bytes, DecodeError> {
     let mut reader = Reader::new(bytes);
-    if R::KEY.response_header_version(version) >= 1 {
+    if api.response_header_version(version) >= 1 {
         reader.tagged_fields(&mut Default::default(), |_, _| Ok(false))?;
     }
-    R::Response::from_bytes(reader.into_rest(), version)
+    Ok(reader.into_rest())
 }
 
 impl Connection {
@@ -571,14 +612,18 @@ impl Connection {
     /// As [`Connection::version_of`], for a caller that cannot fill the fields of versions above
     /// `max`.
     pub fn version_up_to<R: Request>(&self, max: i16) -> Result<i16, RequestError> {
-        let mut ours = R::KEY.versions();
+        self.common_version(R::KEY, max)
+    }
+
+    fn common_version(&self, api: ApiKey, max: i16) -> Result<i16, RequestError> {
+        let mut ours = api.versions();
         ours.max = ours.max.min(max);
         let served = &self.handle.served;
-        served.highest_common(R::KEY, ours).ok_or_else(|| RequestError::UnsupportedVersion {
+        served.highest_common(api, ours).ok_or_else(|| RequestError::UnsupportedVersion {
             peer: self.handle.shared.peer,
-            api: R::KEY,
+            api,
             ours,
-            theirs: served.range(R::KEY),
+            theirs: served.range(api),
         })
     }
 
@@ -608,24 +653,32 @@ impl Connection {
     /// [`Connection::version_of`] or a lower one. `has_answer` is false for a Produce request with
     /// `acks=0`, to which the broker does not respond.
     pub fn start_at<R: Request>(&self, request: &R, version: i16, limit: Duration, has_answer: bool) -> Result<Pending<R>, RequestError> {
-        if let Some(guard) = &self.guard {
-            guard.check(request, version).map_err(|reason| RequestError::Guarded { api: R::KEY, reason })?;
+        if let Some(guard) = &self.guard
+            && let Err(reason) = guard.check(request, version)
+        {
+            return Err(RequestError::Guarded { api: R::KEY, reason });
         }
-        let (outgoing, receiver) = self.handle.shared.prepare(request, version, has_answer)?;
+        let call = self.queue(self.handle.shared.encode(request, version), limit, has_answer)?;
+        Ok(Pending { call, request: PhantomData })
+    }
+
+    fn queue(&self, request: Encoded, limit: Duration, has_answer: bool) -> Result<Call, RequestError> {
+        let (api, version) = (request.api, request.version);
+        let (outgoing, receiver) = self.handle.shared.prepare(request, has_answer)?;
         // The writer only ends after the connection has closed, and then the request gets the reason.
         let _ = self.handle.outgoing.send(outgoing);
         // If the broker throttles the connection, the time limit of the request starts when it may
         // be sent. The deadline of the call still applies.
         let by_itself = self.throttled_until().unwrap_or_else(Instant::now) + limit;
         let deadline = self.deadline.map_or(by_itself, |of_call| of_call.min(by_itself));
-        Ok(Pending {
+        Ok(Call {
             connection: self.clone(),
             receiver: Some(receiver),
+            api,
             version,
             deadline,
             timeout: limit.min(deadline.saturating_duration_since(Instant::now())),
             has_answer,
-            request: PhantomData,
         })
     }
 }

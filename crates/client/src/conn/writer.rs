@@ -18,7 +18,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Sends a request ahead of those in the queue, and returns the body of its response.
     pub(super) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<Bytes, Disconnect> {
-        let (outgoing, response) = self.shared.prepare(request, version, true).map_err(|error| match error {
+        let (outgoing, response) = self.shared.prepare(self.shared.encode(request, version), true).map_err(|error| match error {
             RequestError::Disconnected { reason, .. } => reason,
             other => Disconnect::Io(other.to_string()),
         })?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::context::Node;
 use super::request_context::RequestContext;
+use crate::broker::tasks::is_stopping;
 use crate::controller::operation::{Operation, OperationResponse};
 use crate::controller::refusal::Refuse;
 use crate::controller::tokens::TokenOperation;
@@ -59,7 +60,7 @@ where
 pub(super) async fn remove_expired(node: Arc<Node>) {
     let interval = Duration::from_millis(node.config().long("delegation.token.expiry.check.interval.ms").unsigned_abs());
     let mut shutdown = node.shutdown_signal();
-    while tokio::time::timeout(interval, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
+    while tokio::time::timeout(interval, shutdown.wait_for(is_stopping)).await.is_err() {
         while let count @ 1.. = node.controller.sweep_tokens().await {
             tracing::info!(count, "removed expired delegation tokens");
         }

@@ -16,6 +16,7 @@ use crate::client::conn::{ConnectionOptions, RequestError};
 use crate::client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::MetadataImage;
+use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 
@@ -77,15 +78,14 @@ impl InterBroker {
         let address = self.address(&image, broker).ok_or(ErrorCode::NetworkException)?;
         let answer = tokio::select! {
             answer = self.connections.call(Purpose::Coordination(R::KEY), address, request, self.request_timeout) => answer,
-            _ = self.metadata.wait_for(|image| self.address(image, broker).is_none()) => return Err(ErrorCode::NetworkException),
+            () = self.fenced(broker) => return Err(ErrorCode::NetworkException),
         };
-        answer.map_err(|error| {
-            tracing::debug!(broker, api = R::KEY.name(), %error, "a request to another broker failed");
-            match error {
-                NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => ErrorCode::UnsupportedVersion,
-                _ => ErrorCode::NetworkException,
-            }
-        })
+        answer.map_err(|error| report_failure(broker, R::KEY, &error))
+    }
+
+    /// Waits until a broker is fenced or has no address any more.
+    async fn fenced(&self, broker: i32) {
+        self.metadata.wait_for(|image| self.address(image, broker).is_none()).await;
     }
 
     /// Sends a request to a broker whether or not it is fenced, for a node whose metadata may be old.
@@ -99,6 +99,15 @@ impl InterBroker {
     fn address<'a>(&self, image: &'a MetadataImage, broker: i32) -> Option<(&'a str, u16)> {
         let endpoint = image.cluster.broker(broker).filter(|broker| !broker.fenced)?.listener(&self.listener_name)?;
         Some((endpoint.host.as_str(), endpoint.port))
+    }
+}
+
+/// Logs why a request to another broker has failed, and returns the error code for it.
+fn report_failure(broker: i32, api: ApiKey, error: &NodeError) -> ErrorCode {
+    tracing::debug!(broker, api = api.name(), %error, "a request to another broker failed");
+    match error {
+        NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => ErrorCode::UnsupportedVersion,
+        _ => ErrorCode::NetworkException,
     }
 }
 

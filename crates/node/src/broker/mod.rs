@@ -62,6 +62,7 @@ mod quota;
 mod reply;
 pub mod request_context;
 mod share;
+mod tasks;
 
 #[doc(hidden)]
 pub use node::container;

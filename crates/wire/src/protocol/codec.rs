@@ -309,10 +309,36 @@ impl Reader {
     pub fn tagged_fields(
         &mut self,
         unknown: &mut TaggedFields,
+        known: impl FnMut(u32, &mut Reader) -> Result<bool, DecodeError>,
+    ) -> Result<(), DecodeError> {
+        let count = self.uvarint()?;
+        self.counted_fields(count, unknown, known)
+    }
+
+    /// As [`Reader::tagged_fields`], for a structure that defines no tags. Hundreds of structures
+    /// are like this, and they share one copy of the loop.
+    #[inline]
+    pub(crate) fn unknown_tagged_fields(&mut self, unknown: &mut TaggedFields) -> Result<(), DecodeError> {
+        match self.uvarint()? {
+            0 => Ok(()),
+            count => self.counted_unknown_fields(count, unknown),
+        }
+    }
+
+    #[cold]
+    fn counted_unknown_fields(&mut self, count: u32, unknown: &mut TaggedFields) -> Result<(), DecodeError> {
+        self.counted_fields(count, unknown, |_, _| Ok(false))
+    }
+
+    /// Reads tagged fields whose count has been read.
+    fn counted_fields(
+        &mut self,
+        count: u32,
+        unknown: &mut TaggedFields,
         mut known: impl FnMut(u32, &mut Reader) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         let mut previous = None;
-        for _ in 0..self.uvarint()? {
+        for _ in 0..count {
             let tag = self.uvarint()?;
             if previous.is_some_and(|previous| tag <= previous) {
                 return Err(DecodeError::TagOrder(tag));

@@ -31,17 +31,23 @@ impl Frame {
 
 /// Encodes a request as a frame.
 pub fn encode_request<R: Request>(correlation_id: i32, client_id: Option<&str>, request: &R, version: i16) -> Result<Frame, EncodeError> {
+    let mut writer = begin_request(correlation_id, client_id, R::KEY, version)?;
+    request.encode(&mut writer, version)?;
+    Ok(Frame { chunks: writer.finish_frame()? })
+}
+
+/// Returns the writer of a frame that holds a request's header.
+fn begin_request(correlation_id: i32, client_id: Option<&str>, key: ApiKey, version: i16) -> Result<Writer, EncodeError> {
     let header = RequestHeader {
-        request_api_key: R::KEY.code(),
+        request_api_key: key.code(),
         request_api_version: version,
         correlation_id,
         client_id: client_id.map(str::to_owned),
         ..RequestHeader::default()
     };
     let mut writer = Writer::for_frame();
-    header.encode(&mut writer, R::KEY.request_header_version(version))?;
-    request.encode(&mut writer, version)?;
-    Ok(Frame { chunks: writer.finish_frame()? })
+    header.encode(&mut writer, key.request_header_version(version))?;
+    Ok(writer)
 }
 
 /// Encodes a response as a frame.

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::broker::context::Node;
+use crate::broker::tasks::is_stopping;
 use crate::metadata::features::MetadataVersion;
 use crate::metadata::image::MetadataImage;
 use crate::protocol::error_code::ErrorCode;
@@ -24,7 +25,7 @@ pub(crate) async fn run(node: Arc<Node>, registration: ControllerRegistrationReq
     let mut shutdown = node.shutdown_signal();
     tokio::select! {
         biased;
-        _ = shutdown.wait_for(|&stopping| stopping) => {}
+        _ = shutdown.wait_for(is_stopping) => {}
         () = keep_registered(&node, registration) => {}
     }
 }

@@ -24,6 +24,7 @@ use tracing::{info, warn};
 use crate::broker::config::DEATH_WATCH_ENABLE;
 use crate::broker::context::Node;
 use crate::broker::quorum::{Address, QuorumLeader};
+use crate::broker::tasks::is_stopping;
 use crate::controller::operation::EndedBroker;
 use crate::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
 use crate::protocol::error_code::ErrorCode;
@@ -109,7 +110,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         };
         tokio::select! {
             biased;
-            _ = shutdown.wait_for(|&stopping| stopping) => return,
+            _ = shutdown.wait_for(is_stopping) => return,
             () = node.heartbeat_connections.ended() => {
                 watch.brokers.values_mut().filter(|watched| watched.address.is_some()).for_each(Watched::hurry);
             }

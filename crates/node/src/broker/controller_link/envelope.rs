@@ -11,7 +11,7 @@ use crate::broker::request_context::{Peer, Principal, RequestContext};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::{EncodeError, Message, Reader, Request, Writer};
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::{decode_response_header, encode_request};
+use crate::protocol::frame::{Frame, decode_response_header, encode_request};
 use crate::protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
 
 /// The version of the principal's serialized form.
@@ -49,14 +49,17 @@ pub(crate) fn is_forwardable(key: ApiKey) -> bool {
 
 /// Puts `request` of the client of `ctx` into an Envelope.
 pub(crate) fn seal<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) -> Result<EnvelopeRequest, EncodeError> {
-    let frame = encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?.to_bytes();
+    seal_frame(ctx, encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?)
+}
+
+fn seal_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, EncodeError> {
     let address = match ctx.client_address.ip().to_canonical() {
         IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
     };
     Ok(EnvelopeRequest {
         // Without the length of the frame.
-        request_data: frame.slice(4..),
+        request_data: frame.to_bytes().slice(4..),
         request_principal: Some(serialize(&ctx.principal, ctx.token_authenticated)?),
         client_host_address: address,
         ..Default::default()
@@ -65,6 +68,12 @@ pub(crate) fn seal<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) 
 
 /// Returns the controller's response to a request that was sealed in `version`.
 pub(crate) fn open_response<Q: Request>(response: EnvelopeResponse, version: i16) -> Result<Q::Response, ErrorCode> {
+    let mut reader = open_body(response, Q::KEY, version)?;
+    Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
+}
+
+/// Returns a reader at the body of the controller's response.
+fn open_body(response: EnvelopeResponse, api: ApiKey, version: i16) -> Result<Reader, ErrorCode> {
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => {}
         code @ (ErrorCode::NotController | ErrorCode::UnsupportedVersion) => return Err(code),
@@ -72,8 +81,8 @@ pub(crate) fn open_response<Q: Request>(response: EnvelopeResponse, version: i16
         _ => return Err(ErrorCode::UnknownServerError),
     }
     let mut reader = Reader::new(response.response_data.unwrap_or_default());
-    let decoded = decode_response_header(&mut reader, Q::KEY, version).and_then(|_| Q::Response::decode(&mut reader, version));
-    decoded.map_err(|_| ErrorCode::UnknownServerError)
+    decode_response_header(&mut reader, api, version).map_err(|_| ErrorCode::UnknownServerError)?;
+    Ok(reader)
 }
 
 /// Returns the client whose request is in an Envelope that came with `ctx`.

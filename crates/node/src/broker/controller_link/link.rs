@@ -73,6 +73,10 @@ impl From<NodeError> for Unanswered {
     }
 }
 
+fn log_lost(api: ApiKey, leader: i32, reason: &str) {
+    tracing::debug!(api = api.name(), leader, reason, "the controller did not answer, trying again");
+}
+
 /// Returns the settings of this node's connections to controllers.
 pub(crate) fn connection_options(node_id: i32) -> ConnectionOptions {
     ConnectionOptions {
@@ -161,9 +165,7 @@ impl ControllerLink {
                 match self.ask((host, *port), request, &leader, search.deadline).await {
                     Ok(response) => return Some(response),
                     Err(Unanswered::Refused(code)) => return Some(request.refuse(code)),
-                    Err(Unanswered::Lost(reason)) => {
-                        tracing::debug!(api = Q::KEY.name(), leader = leader.id, reason, "the controller did not answer, trying again");
-                    }
+                    Err(Unanswered::Lost(reason)) => log_lost(Q::KEY, leader.id, &reason),
                 }
             }
             if !search.wait().await {
@@ -180,6 +182,20 @@ impl ControllerLink {
         asked: &QuorumLeader,
         deadline: Instant,
     ) -> Result<Q::Response, Unanswered> {
+        // A caller that gives up leaves the connection open until the response is overdue, because
+        // others wait for responses on it.
+        let response = tokio::select! {
+            biased;
+            response = self.exchange(address, request) => response?,
+            reason = self.give_up(asked, deadline) => return Err(reason),
+        };
+        let mut is_active = true;
+        response.each_error_code(&mut |code| is_active &= code != ErrorCode::NotController.code());
+        if is_active { Ok(response) } else { Err(Unanswered::Lost("it is not the active controller".to_owned())) }
+    }
+
+    /// Waits until the time of a request is up or another node than `asked` leads, and returns which.
+    async fn give_up(&self, asked: &QuorumLeader, deadline: Instant) -> Unanswered {
         let mut leader = self.leader.clone();
         let replaced = async {
             if leader.wait_for(|now| now != asked).await.is_err() {
@@ -187,32 +203,31 @@ impl ControllerLink {
             }
             sleep(OLD_LEADER_PATIENCE).await;
         };
-        // A caller that gives up leaves the connection open until the response is overdue, because
-        // others wait for responses on it.
-        let response = tokio::select! {
+        tokio::select! {
             biased;
-            response = self.exchange(address, request) => response?,
-            () = sleep_until(deadline) => return Err(Unanswered::Refused(ErrorCode::RequestTimedOut)),
-            () = replaced => return Err(Unanswered::Lost("another node leads now".to_owned())),
-        };
-        let mut is_active = true;
-        response.each_error_code(&mut |code| is_active &= code != ErrorCode::NotController.code());
-        if is_active { Ok(response) } else { Err(Unanswered::Lost("it is not the active controller".to_owned())) }
+            () = sleep_until(deadline) => Unanswered::Refused(ErrorCode::RequestTimedOut),
+            () = replaced => Unanswered::Lost("another node leads now".to_owned()),
+        }
     }
 
     /// Returns the connection for a request. One that waits for long must not hold up heartbeats, nor
     /// what this broker needs for its work.
-    fn purpose<Q: Request>(&self) -> Purpose {
-        match Q::KEY {
+    fn purpose(&self, api: ApiKey) -> Purpose {
+        match api {
             ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat => Purpose::Heartbeats,
             key if self.client.is_none() => Purpose::Coordination(key),
             _ => Purpose::Changes,
         }
     }
 
-    async fn exchange<Q: Request>(&self, (host, port): (&str, u16), request: &Q) -> Result<Q::Response, Unanswered> {
-        let connection = self.connections.connection(self.purpose::<Q>(), host, port).await.map_err(NodeError::from)?;
+    async fn connect(&self, api: ApiKey, (host, port): (&str, u16)) -> Result<Connection, Unanswered> {
+        let connection = self.connections.connection(self.purpose(api), host, port).await.map_err(NodeError::from)?;
         *self.last_connection.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection.clone());
+        Ok(connection)
+    }
+
+    async fn exchange<Q: Request>(&self, address: (&str, u16), request: &Q) -> Result<Q::Response, Unanswered> {
+        let connection = self.connect(Q::KEY, address).await?;
         let Some(client) = &self.client else {
             return Ok(connection.send_within(request, self.response_limit).await.map_err(NodeError::from)?);
         };

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Notify, watch};
 
 use crate::broker::quorum::ControllerHandle;
+use crate::broker::tasks::is_stopping;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::AllocateProducerIdsRequest;
 
@@ -82,7 +83,7 @@ impl ProducerIds {
         loop {
             tokio::select! {
                 biased;
-                () = async { drop(shutdown.wait_for(|&stopping| stopping).await) } => return,
+                () = async { drop(shutdown.wait_for(is_stopping).await) } => return,
                 () = self.wanted.notified() => {}
             }
             // If this fails, the next request that needs an id causes another attempt.

@@ -23,6 +23,7 @@ use crate::broker::context::{Node, Role};
 use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::reply::Reply;
 use crate::broker::request_context::{Peer, ProduceWait};
+use crate::broker::tasks::is_stopping;
 use crate::protocol::api_key::ApiKey;
 use crate::security::transport::Transport;
 
@@ -59,7 +60,7 @@ pub(crate) fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send +
     async move {
         tokio::select! {
             biased;
-            _ = shutdown.wait_for(|&stopping| stopping) => {}
+            _ = shutdown.wait_for(is_stopping) => {}
             () = serve_requests(&ended.role, &mut socket, &ended.peer, None) => {}
         }
         drop(ended);
@@ -83,7 +84,7 @@ pub(crate) async fn serve_secured(role: Role, gate: Arc<Gate>, stream: TcpStream
     };
     tokio::select! {
         biased;
-        _ = shutdown.wait_for(|&stopping| stopping) => {}
+        _ = shutdown.wait_for(is_stopping) => {}
         () = Box::pin(serving) => {}
     }
     drop(held);

@@ -23,6 +23,7 @@ use crate::broker::dispatch;
 use crate::broker::quota::Quotas;
 use crate::broker::quota::connections::{Admission, ConnectionLimits, Connections};
 use crate::broker::request_context::{Peer, Principal};
+use crate::broker::tasks::is_stopping;
 
 /// How long to wait after the kernel has refused a connection, most often because file descriptors
 /// have run out.
@@ -164,7 +165,7 @@ pub(crate) async fn accept(role: Role, listener: TcpListener, name: Arc<str>, ga
 
 pub(crate) async fn stopped(shutdown: &mut watch::Receiver<bool>) {
     // An error means that the node no longer exists.
-    let _ = shutdown.wait_for(|&stopping| stopping).await;
+    let _ = shutdown.wait_for(is_stopping).await;
 }
 
 /// Waits until the limits allow one more connection, and returns the next one. Returns `None` after

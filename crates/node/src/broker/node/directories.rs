@@ -13,6 +13,7 @@ use tracing::{debug, warn};
 use super::full_disks::FullDirectories;
 use crate::broker::context::Broker;
 use crate::broker::controller_link::news::untold_directories;
+use crate::broker::tasks::is_stopping;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
@@ -67,7 +68,7 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
 pub(super) async fn report_failures(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     let mut full = FullDirectories::default();
-    while timeout(INTERVAL, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
+    while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
         full.check(&broker).await;
         let own = (broker.node_id(), broker.controller.broker_epoch());
         let failed = untold_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
@@ -101,7 +102,7 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
     const AT_ONCE: usize = 2250;
     let mut shutdown = broker.shutdown_signal();
     let mut known_at = None;
-    while timeout(INTERVAL, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
+    while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
         let provenance = broker.image().provenance;
         // A broker with one directory moves no replicas. So only new metadata can make it look again.
         if known_at == Some(provenance) && broker.replicas.log_dirs().directories().len() < 2 {
@@ -146,7 +147,7 @@ pub(super) async fn follow_cordoned(broker: Arc<Broker>) {
         broker.replicas.log_dirs().set_cordoned(|path| config.is_cordoned(path));
         tokio::select! {
             biased;
-            _ = shutdown.wait_for(|&stopping| stopping) => return,
+            _ = shutdown.wait_for(is_stopping) => return,
             new = broker.dynamic_config.changed(&config) => config = new,
         }
     }

@@ -13,6 +13,7 @@ use tracing::error;
 use super::{directories, replica_moves, replication};
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
+use crate::broker::tasks::is_stopping;
 use crate::storage::cleaner::CleanerConfig;
 
 /// How often deleted files are removed and failed directories are detected.
@@ -74,7 +75,7 @@ async fn flush_rolled_segments(broker: Arc<Broker>) {
     loop {
         let rolled = tokio::select! {
             biased;
-            _ = shutdown.wait_for(|&stopping| stopping) => return,
+            _ = shutdown.wait_for(is_stopping) => return,
             rolled = std::future::poll_fn(|context| broker.replicas.log_dirs().poll_rolled(context)) => rolled,
         };
         let broker = Arc::clone(&broker);
@@ -115,7 +116,7 @@ async fn cleaners(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     let mut running = JoinSet::new();
     let mut pause = Duration::ZERO;
-    while tokio::time::timeout(pause, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
+    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
         let config = broker.config();
         broker.replicas.log_dirs().configure_cleaner(cleaner_config(&config));
         while running.try_join_next().is_some() {}
@@ -136,7 +137,7 @@ async fn cleaners(broker: Arc<Broker>) {
 async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, work: fn(&Broker)) {
     let mut shutdown = broker.shutdown_signal();
     let mut pause = first;
-    while tokio::time::timeout(pause, shutdown.wait_for(|&stopping| stopping)).await.is_err() {
+    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
         let broker = Arc::clone(&broker);
         if let Err(failure) = tokio::task::spawn_blocking(move || work(&broker)).await {
             error!("periodic work on the logs failed: {failure}");

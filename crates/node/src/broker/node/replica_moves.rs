@@ -12,6 +12,7 @@ use std::time::Duration;
 use tracing::warn;
 
 use crate::broker::context::Broker;
+use crate::broker::tasks::is_stopping;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
@@ -45,7 +46,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         if futures.is_empty() {
             tokio::select! {
                 biased;
-                _ = shutdown.wait_for(|&stopping| stopping) => return,
+                _ = shutdown.wait_for(is_stopping) => return,
                 () = broker.replica_moves.notified() => {}
             }
         }
@@ -54,7 +55,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 warn!(topic_partition = %future.topic_partition, "moving the replica failed, trying again: {failure}");
                 FAILURE_PAUSE
             });
-            if tokio::time::timeout(pause, shutdown.wait_for(|&stopping| stopping)).await.is_ok() {
+            if tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_ok() {
                 return;
             }
         }
@@ -118,7 +119,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
     let mut shutdown = broker.shutdown_signal();
     tokio::select! {
         biased;
-        _ = shutdown.wait_for(|&stopping| stopping) => return Ok(false),
+        _ = shutdown.wait_for(is_stopping) => return Ok(false),
         assigned = assign(broker, (partition.topic_id(), topic_partition.partition, directory)) => assigned?,
     }
     blocking(broker, topic_partition, move |broker, topic_partition| {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
+use crate::broker::tasks::is_stopping;
 use crate::client::conn::ConnectionOptions;
 use crate::client::nodes::{NodeConnections, NodeCredentials};
 use crate::common::clock::Clock;
@@ -56,7 +57,7 @@ pub(super) async fn change_isrs(broker: Arc<Broker>) {
     });
     tokio::select! {
         () = changes => {}
-        _ = shutdown.wait_for(|&stopping| stopping) => {}
+        _ = shutdown.wait_for(is_stopping) => {}
     }
 }
 

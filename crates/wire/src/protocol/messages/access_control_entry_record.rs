@@ -54,7 +54,7 @@ impl Message for AccessControlEntryRecord {
         this.operation = reader.i8()?;
         this.permission_type = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

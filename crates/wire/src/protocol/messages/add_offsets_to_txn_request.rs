@@ -41,7 +41,7 @@ impl Message for AddOffsetsToTxnRequest {
         this.producer_epoch = reader.i16()?;
         this.group_id = reader.string(flexible, "group_id")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -31,7 +31,7 @@ impl Message for AddOffsetsToTxnResponse {
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -55,7 +55,7 @@ impl Message for AddPartitionsToTxnRequest {
                 reader.array(flexible, "v3_and_below_topics", |reader| AddPartitionsToTxnTopic::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -153,7 +153,7 @@ impl AddPartitionsToTxnTopic {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -223,7 +223,7 @@ impl AddPartitionsToTxnTransaction {
             this.topics = reader.array(flexible, "topics", |reader| AddPartitionsToTxnTopic::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -49,7 +49,7 @@ impl Message for AddPartitionsToTxnResponse {
                 reader.array(flexible, "results_by_topic_v3_and_below", |reader| AddPartitionsToTxnTopicResult::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -145,7 +145,7 @@ impl AddPartitionsToTxnPartitionResult {
         this.partition_index = reader.i32()?;
         this.partition_error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -202,7 +202,7 @@ impl AddPartitionsToTxnResult {
                 reader.array(flexible, "topic_results", |reader| AddPartitionsToTxnTopicResult::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -274,7 +274,7 @@ impl AddPartitionsToTxnTopicResult {
         this.results_by_partition =
             reader.array(flexible, "results_by_partition", |reader| AddPartitionsToTxnPartitionResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for AllocateProducerIdsResponse {
         this.producer_id_start = reader.i64()?;
         this.producer_id_len = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for AlterClientQuotasRequest {
         this.entries = reader.array(flexible, "entries", |reader| EntryData::decode(reader, version))?;
         this.validate_only = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -85,7 +85,7 @@ impl EntityData {
         this.entity_type = reader.string(flexible, "entity_type")?;
         this.entity_name = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -129,7 +129,7 @@ impl EntryData {
         this.entity = reader.array(flexible, "entity", |reader| EntityData::decode(reader, version))?;
         this.ops = reader.array(flexible, "ops", |reader| OpData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -181,7 +181,7 @@ impl OpData {
         this.value = reader.f64()?;
         this.remove = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for AlterClientQuotasResponse {
         this.throttle_time_ms = reader.i32()?;
         this.entries = reader.array(flexible, "entries", |reader| EntryData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -99,7 +99,7 @@ impl EntityData {
         this.entity_type = reader.string(flexible, "entity_type")?;
         this.entity_name = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -150,7 +150,7 @@ impl EntryData {
         this.error_message = reader.nullable_string(flexible)?;
         this.entity = reader.array(flexible, "entity", |reader| EntityData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

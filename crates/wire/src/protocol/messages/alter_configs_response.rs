@@ -35,7 +35,7 @@ impl Message for AlterConfigsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.responses = reader.array(flexible, "responses", |reader| AlterConfigsResourceResponse::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -109,7 +109,7 @@ impl AlterConfigsResourceResponse {
         this.resource_type = reader.i8()?;
         this.resource_name = reader.string(flexible, "resource_name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

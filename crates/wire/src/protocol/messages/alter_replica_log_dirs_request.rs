@@ -29,7 +29,7 @@ impl Message for AlterReplicaLogDirsRequest {
         let mut this = Self::default();
         this.dirs = reader.array(flexible, "dirs", |reader| AlterReplicaLogDir::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -81,7 +81,7 @@ impl AlterReplicaLogDir {
         this.path = reader.string(flexible, "path")?;
         this.topics = reader.array(flexible, "topics", |reader| AlterReplicaLogDirTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -132,7 +132,7 @@ impl AlterReplicaLogDirTopic {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for AlterReplicaLogDirsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.results = reader.array(flexible, "results", |reader| AlterReplicaLogDirTopicResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -99,7 +99,7 @@ impl AlterReplicaLogDirPartitionResult {
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -151,7 +151,7 @@ impl AlterReplicaLogDirTopicResult {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| AlterReplicaLogDirPartitionResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

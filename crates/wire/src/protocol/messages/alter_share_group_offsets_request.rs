@@ -35,7 +35,7 @@ impl Message for AlterShareGroupOffsetsRequest {
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| AlterShareGroupOffsetsRequestTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -85,7 +85,7 @@ impl AlterShareGroupOffsetsRequestPartition {
         this.partition_index = reader.i32()?;
         this.start_offset = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -133,7 +133,7 @@ impl AlterShareGroupOffsetsRequestTopic {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| AlterShareGroupOffsetsRequestPartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -42,7 +42,7 @@ impl Message for AlterShareGroupOffsetsResponse {
         this.error_message = reader.nullable_string(flexible)?;
         this.responses = reader.array(flexible, "responses", |reader| AlterShareGroupOffsetsResponseTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -118,7 +118,7 @@ impl AlterShareGroupOffsetsResponsePartition {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -176,7 +176,7 @@ impl AlterShareGroupOffsetsResponseTopic {
         this.partitions =
             reader.array(flexible, "partitions", |reader| AlterShareGroupOffsetsResponsePartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

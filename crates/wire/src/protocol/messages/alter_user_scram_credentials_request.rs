@@ -36,7 +36,7 @@ impl Message for AlterUserScramCredentialsRequest {
         this.deletions = reader.array(flexible, "deletions", |reader| ScramCredentialDeletion::decode(reader, version))?;
         this.upsertions = reader.array(flexible, "upsertions", |reader| ScramCredentialUpsertion::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -89,7 +89,7 @@ impl ScramCredentialDeletion {
         this.name = reader.string(flexible, "name")?;
         this.mechanism = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -146,7 +146,7 @@ impl ScramCredentialUpsertion {
         this.salt = reader.bytes(flexible, "salt")?;
         this.salted_password = reader.bytes(flexible, "salted_password")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for AlterUserScramCredentialsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.results = reader.array(flexible, "results", |reader| AlterUserScramCredentialsResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -106,7 +106,7 @@ impl AlterUserScramCredentialsResult {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

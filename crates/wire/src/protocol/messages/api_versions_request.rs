@@ -39,7 +39,7 @@ impl Message for ApiVersionsRequest {
             this.client_software_version = reader.string(flexible, "client_software_version")?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

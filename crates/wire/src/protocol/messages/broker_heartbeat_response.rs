@@ -44,7 +44,7 @@ impl Message for BrokerHeartbeatResponse {
         this.is_fenced = reader.bool()?;
         this.should_shut_down = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

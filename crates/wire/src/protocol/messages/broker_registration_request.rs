@@ -63,7 +63,7 @@ impl Message for BrokerRegistrationRequest {
             this.previous_broker_epoch = reader.i64()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -155,7 +155,7 @@ impl Feature {
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -211,7 +211,7 @@ impl Listener {
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

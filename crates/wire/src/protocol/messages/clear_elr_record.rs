@@ -29,7 +29,7 @@ impl Message for ClearElrRecord {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for ClientQuotaRecord {
         this.value = reader.f64()?;
         this.remove = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -95,7 +95,7 @@ impl EntityData {
         this.entity_type = reader.string(flexible, "entity_type")?;
         this.entity_name = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for ConfigRecord {
         this.name = reader.string(flexible, "name")?;
         this.value = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

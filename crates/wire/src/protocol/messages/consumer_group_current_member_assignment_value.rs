@@ -46,7 +46,7 @@ impl Message for ConsumerGroupCurrentMemberAssignmentValue {
         this.partitions_pending_revocation =
             reader.array(flexible, "partitions_pending_revocation", |reader| TopicPartitions::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for ConsumerGroupDescribeRequest {
         this.group_ids = reader.array(flexible, "group_ids", |reader| reader.string(flexible, "element"))?;
         this.include_authorized_operations = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -62,7 +62,7 @@ impl Message for ConsumerGroupHeartbeatRequest {
         this.server_assignor = reader.nullable_string(flexible)?;
         this.topic_partitions = reader.nullable_array(flexible, |reader| TopicPartitions::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -147,7 +147,7 @@ impl TopicPartitions {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

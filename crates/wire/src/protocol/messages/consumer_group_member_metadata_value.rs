@@ -153,7 +153,7 @@ impl ClassicMemberMetadata {
         this.session_timeout_ms = reader.i32()?;
         this.supported_protocols = reader.array(flexible, "supported_protocols", |reader| ClassicProtocol::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -200,7 +200,7 @@ impl ClassicProtocol {
         this.name = reader.string(flexible, "name")?;
         this.metadata = reader.bytes(flexible, "metadata")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

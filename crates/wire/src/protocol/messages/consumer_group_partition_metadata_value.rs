@@ -30,7 +30,7 @@ impl Message for ConsumerGroupPartitionMetadataValue {
         let mut this = Self::default();
         this.topics = reader.array(flexible, "topics", |reader| TopicMetadata::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -78,7 +78,7 @@ impl PartitionMetadata {
         this.partition = reader.i32()?;
         this.racks = reader.array(flexible, "racks", |reader| reader.string(flexible, "element"))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -135,7 +135,7 @@ impl TopicMetadata {
         this.num_partitions = reader.i32()?;
         this.partition_metadata = reader.array(flexible, "partition_metadata", |reader| PartitionMetadata::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

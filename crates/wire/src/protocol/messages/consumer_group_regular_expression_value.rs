@@ -38,7 +38,7 @@ impl Message for ConsumerGroupRegularExpressionValue {
         this.version = reader.i64()?;
         this.timestamp = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

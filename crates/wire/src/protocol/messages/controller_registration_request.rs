@@ -45,7 +45,7 @@ impl Message for ControllerRegistrationRequest {
         this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
         this.features = reader.array(flexible, "features", |reader| Feature::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -111,7 +111,7 @@ impl Feature {
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -167,7 +167,7 @@ impl Listener {
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -45,7 +45,7 @@ impl Message for CreateDelegationTokenRequest {
         this.renewers = reader.array(flexible, "renewers", |reader| CreatableRenewers::decode(reader, version))?;
         this.max_lifetime_ms = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -123,7 +123,7 @@ impl CreatableRenewers {
         this.principal_type = reader.string(flexible, "principal_type")?;
         this.principal_name = reader.string(flexible, "principal_name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -67,7 +67,7 @@ impl Message for CreateDelegationTokenResponse {
         this.hmac = reader.bytes(flexible, "hmac")?;
         this.throttle_time_ms = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -38,7 +38,7 @@ impl Message for CreatePartitionsRequest {
         this.timeout_ms = reader.i32()?;
         this.validate_only = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -88,7 +88,7 @@ impl CreatePartitionsAssignment {
         let mut this = Self::default();
         this.broker_ids = reader.array(flexible, "broker_ids", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -140,7 +140,7 @@ impl CreatePartitionsTopic {
         this.count = reader.i32()?;
         this.assignments = reader.nullable_array(flexible, |reader| CreatePartitionsAssignment::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

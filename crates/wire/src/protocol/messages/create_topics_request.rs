@@ -38,7 +38,7 @@ impl Message for CreateTopicsRequest {
         this.timeout_ms = reader.i32()?;
         this.validate_only = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -90,7 +90,7 @@ impl CreatableReplicaAssignment {
         this.partition_index = reader.i32()?;
         this.broker_ids = reader.array(flexible, "broker_ids", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -150,7 +150,7 @@ impl CreatableTopic {
         this.assignments = reader.array(flexible, "assignments", |reader| CreatableReplicaAssignment::decode(reader, version))?;
         this.configs = reader.array(flexible, "configs", |reader| CreatableTopicConfig::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -206,7 +206,7 @@ impl CreatableTopicConfig {
         this.name = reader.string(flexible, "name")?;
         this.value = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

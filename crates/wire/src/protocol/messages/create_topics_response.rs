@@ -36,7 +36,7 @@ impl Message for CreateTopicsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.topics = reader.array(flexible, "topics", |reader| CreatableTopicResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -123,7 +123,7 @@ impl CreatableTopicConfigs {
             this.is_sensitive = reader.bool()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -38,7 +38,7 @@ impl Message for DefaultPrincipalData {
         this.name = reader.string(flexible, "name")?;
         this.token_authenticated = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -50,7 +50,7 @@ impl Message for DelegationTokenRecord {
         this.expiration_timestamp = reader.i64()?;
         this.token_id = reader.string(flexible, "token_id")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -29,7 +29,7 @@ impl Message for DeleteAclsRequest {
         let mut this = Self::default();
         this.filters = reader.array(flexible, "filters", |reader| DeleteAclsFilter::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -96,7 +96,7 @@ impl DeleteAclsFilter {
         this.operation = reader.i8()?;
         this.permission_type = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

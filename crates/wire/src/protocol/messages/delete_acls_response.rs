@@ -35,7 +35,7 @@ impl Message for DeleteAclsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.filter_results = reader.array(flexible, "filter_results", |reader| DeleteAclsFilterResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -106,7 +106,7 @@ impl DeleteAclsFilterResult {
         this.error_message = reader.nullable_string(flexible)?;
         this.matching_acls = reader.array(flexible, "matching_acls", |reader| DeleteAclsMatchingAcl::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -187,7 +187,7 @@ impl DeleteAclsMatchingAcl {
         this.operation = reader.i8()?;
         this.permission_type = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -29,7 +29,7 @@ impl Message for DeleteGroupsRequest {
         let mut this = Self::default();
         this.groups_names = reader.array(flexible, "groups_names", |reader| reader.string(flexible, "element"))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for DeleteGroupsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.results = reader.array(flexible, "results", |reader| DeletableGroupResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -99,7 +99,7 @@ impl DeletableGroupResult {
         this.group_id = reader.string(flexible, "group_id")?;
         this.error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -31,7 +31,7 @@ impl Message for DeleteRecordsRequest {
         this.topics = reader.array(flexible, "topics", |reader| DeleteRecordsTopic::decode(reader, version))?;
         this.timeout_ms = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -81,7 +81,7 @@ impl DeleteRecordsPartition {
         this.partition_index = reader.i32()?;
         this.offset = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -129,7 +129,7 @@ impl DeleteRecordsTopic {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| DeleteRecordsPartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

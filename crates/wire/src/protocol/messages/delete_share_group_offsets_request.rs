@@ -35,7 +35,7 @@ impl Message for DeleteShareGroupOffsetsRequest {
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| DeleteShareGroupOffsetsRequestTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -83,7 +83,7 @@ impl DeleteShareGroupOffsetsRequestTopic {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -42,7 +42,7 @@ impl Message for DeleteShareGroupOffsetsResponse {
         this.error_message = reader.nullable_string(flexible)?;
         this.responses = reader.array(flexible, "responses", |reader| DeleteShareGroupOffsetsResponseTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -121,7 +121,7 @@ impl DeleteShareGroupOffsetsResponseTopic {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -43,7 +43,7 @@ impl Message for DeleteTopicsRequest {
         }
         this.timeout_ms = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -113,7 +113,7 @@ impl DeleteTopicState {
             this.topic_id = reader.uuid()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

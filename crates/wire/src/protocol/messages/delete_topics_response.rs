@@ -36,7 +36,7 @@ impl Message for DeleteTopicsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.responses = reader.array(flexible, "responses", |reader| DeletableTopicResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -117,7 +117,7 @@ impl DeletableTopicResult {
             this.error_message = reader.nullable_string(flexible)?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -50,7 +50,7 @@ impl Message for DescribeAclsRequest {
         this.operation = reader.i8()?;
         this.permission_type = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for DescribeAclsResponse {
         this.error_message = reader.nullable_string(flexible)?;
         this.resources = reader.array(flexible, "resources", |reader| DescribeAclsResource::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -117,7 +117,7 @@ impl AclDescription {
         this.operation = reader.i8()?;
         this.permission_type = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -175,7 +175,7 @@ impl DescribeAclsResource {
         this.pattern_type = reader.i8()?;
         this.acls = reader.array(flexible, "acls", |reader| AclDescription::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

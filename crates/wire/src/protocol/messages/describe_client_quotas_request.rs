@@ -35,7 +35,7 @@ impl Message for DescribeClientQuotasRequest {
         this.components = reader.array(flexible, "components", |reader| ComponentData::decode(reader, version))?;
         this.strict = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -92,7 +92,7 @@ impl ComponentData {
         this.match_type = reader.i8()?;
         this.match_ = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for DescribeClientQuotasResponse {
         this.error_message = reader.nullable_string(flexible)?;
         this.entries = reader.nullable_array(flexible, |reader| EntryData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -110,7 +110,7 @@ impl EntityData {
         this.entity_type = reader.string(flexible, "entity_type")?;
         this.entity_name = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -158,7 +158,7 @@ impl EntryData {
         this.entity = reader.array(flexible, "entity", |reader| EntityData::decode(reader, version))?;
         this.values = reader.array(flexible, "values", |reader| ValueData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -208,7 +208,7 @@ impl ValueData {
         this.key = reader.string(flexible, "key")?;
         this.value = reader.f64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

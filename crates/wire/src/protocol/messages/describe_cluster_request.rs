@@ -42,7 +42,7 @@ impl Message for DescribeClusterRequest {
             this.include_fenced_brokers = reader.bool()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -55,7 +55,7 @@ impl Message for DescribeClusterResponse {
         this.brokers = reader.array(flexible, "brokers", |reader| DescribeClusterBroker::decode(reader, version))?;
         this.cluster_authorized_operations = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -151,7 +151,7 @@ impl DescribeClusterBroker {
             this.is_fenced = reader.bool()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

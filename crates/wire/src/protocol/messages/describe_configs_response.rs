@@ -35,7 +35,7 @@ impl Message for DescribeConfigsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.results = reader.array(flexible, "results", |reader| DescribeConfigsResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -125,7 +125,7 @@ impl DescribeConfigsResourceResult {
             this.documentation = reader.nullable_string(flexible)?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -205,7 +205,7 @@ impl DescribeConfigsResult {
         this.resource_name = reader.string(flexible, "resource_name")?;
         this.configs = reader.array(flexible, "configs", |reader| DescribeConfigsResourceResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -269,7 +269,7 @@ impl DescribeConfigsSynonym {
         this.value = reader.nullable_string(flexible)?;
         this.source = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -32,7 +32,7 @@ impl Message for DescribeDelegationTokenRequest {
         let mut this = Self::default();
         this.owners = reader.nullable_array(flexible, |reader| DescribeDelegationTokenOwner::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -87,7 +87,7 @@ impl DescribeDelegationTokenOwner {
         this.principal_type = reader.string(flexible, "principal_type")?;
         this.principal_name = reader.string(flexible, "principal_name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -39,7 +39,7 @@ impl Message for DescribeDelegationTokenResponse {
         this.tokens = reader.array(flexible, "tokens", |reader| DescribedDelegationToken::decode(reader, version))?;
         this.throttle_time_ms = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -135,7 +135,7 @@ impl DescribedDelegationToken {
         this.hmac = reader.bytes(flexible, "hmac")?;
         this.renewers = reader.array(flexible, "renewers", |reader| DescribedDelegationTokenRenewer::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -216,7 +216,7 @@ impl DescribedDelegationTokenRenewer {
         this.principal_type = reader.string(flexible, "principal_type")?;
         this.principal_name = reader.string(flexible, "principal_name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

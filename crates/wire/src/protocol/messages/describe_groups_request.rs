@@ -37,7 +37,7 @@ impl Message for DescribeGroupsRequest {
             this.include_authorized_operations = reader.bool()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

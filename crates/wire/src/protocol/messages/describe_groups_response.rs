@@ -38,7 +38,7 @@ impl Message for DescribeGroupsResponse {
         }
         this.groups = reader.array(flexible, "groups", |reader| DescribedGroup::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -132,7 +132,7 @@ impl DescribedGroup {
             this.authorized_operations = reader.i32()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -227,7 +227,7 @@ impl DescribedGroupMember {
         this.member_metadata = reader.bytes(flexible, "member_metadata")?;
         this.member_assignment = reader.bytes(flexible, "member_assignment")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

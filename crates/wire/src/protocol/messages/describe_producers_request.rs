@@ -29,7 +29,7 @@ impl Message for DescribeProducersRequest {
         let mut this = Self::default();
         this.topics = reader.array(flexible, "topics", |reader| TopicRequest::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -77,7 +77,7 @@ impl TopicRequest {
         this.name = reader.string(flexible, "name")?;
         this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for DescribeProducersResponse {
         this.throttle_time_ms = reader.i32()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicResponse::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -109,7 +109,7 @@ impl PartitionResponse {
         this.error_message = reader.nullable_string(flexible)?;
         this.active_producers = reader.array(flexible, "active_producers", |reader| ProducerState::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -180,7 +180,7 @@ impl ProducerState {
         this.coordinator_epoch = reader.i32()?;
         this.current_txn_start_offset = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -236,7 +236,7 @@ impl TopicResponse {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionResponse::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

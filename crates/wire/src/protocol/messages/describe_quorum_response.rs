@@ -46,7 +46,7 @@ impl Message for DescribeQuorumResponse {
             this.nodes = reader.array(flexible, "nodes", |reader| Node::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -129,7 +129,7 @@ impl Listener {
             this.port = reader.u16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -200,7 +200,7 @@ impl Node {
             this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -285,7 +285,7 @@ impl PartitionData {
         this.current_voters = reader.array(flexible, "current_voters", |reader| ReplicaState::decode(reader, version))?;
         this.observers = reader.array(flexible, "observers", |reader| ReplicaState::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -374,7 +374,7 @@ impl ReplicaState {
             this.last_caught_up_timestamp = reader.i64()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -443,7 +443,7 @@ impl TopicData {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -32,7 +32,7 @@ impl Message for DescribeShareGroupOffsetsRequest {
         let mut this = Self::default();
         this.groups = reader.array(flexible, "groups", |reader| DescribeShareGroupOffsetsRequestGroup::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -84,7 +84,7 @@ impl DescribeShareGroupOffsetsRequestGroup {
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.nullable_array(flexible, |reader| DescribeShareGroupOffsetsRequestTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -138,7 +138,7 @@ impl DescribeShareGroupOffsetsRequestTopic {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

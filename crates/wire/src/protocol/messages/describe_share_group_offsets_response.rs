@@ -36,7 +36,7 @@ impl Message for DescribeShareGroupOffsetsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.groups = reader.array(flexible, "groups", |reader| DescribeShareGroupOffsetsResponseGroup::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -110,7 +110,7 @@ impl DescribeShareGroupOffsetsResponseGroup {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -186,7 +186,7 @@ impl DescribeShareGroupOffsetsResponsePartition {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -254,7 +254,7 @@ impl DescribeShareGroupOffsetsResponseTopic {
         this.partitions =
             reader.array(flexible, "partitions", |reader| DescribeShareGroupOffsetsResponsePartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

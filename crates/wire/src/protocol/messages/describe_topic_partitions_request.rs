@@ -38,7 +38,7 @@ impl Message for DescribeTopicPartitionsRequest {
         this.response_partition_limit = reader.i32()?;
         this.cursor = if reader.i8()? < 0 { None } else { Some(Cursor::decode(reader, version)?) };
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -96,7 +96,7 @@ impl Cursor {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partition_index = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -138,7 +138,7 @@ impl TopicRequest {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

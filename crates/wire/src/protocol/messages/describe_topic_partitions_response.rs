@@ -39,7 +39,7 @@ impl Message for DescribeTopicPartitionsResponse {
         this.topics = reader.array(flexible, "topics", |reader| DescribeTopicPartitionsResponseTopic::decode(reader, version))?;
         this.next_cursor = if reader.i8()? < 0 { None } else { Some(Cursor::decode(reader, version)?) };
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -111,7 +111,7 @@ impl Cursor {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partition_index = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -180,7 +180,7 @@ impl DescribeTopicPartitionsResponsePartition {
         this.last_known_elr = reader.nullable_array(flexible, |reader| reader.i32())?;
         this.offline_replicas = reader.array(flexible, "offline_replicas", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -280,7 +280,7 @@ impl DescribeTopicPartitionsResponseTopic {
             reader.array(flexible, "partitions", |reader| DescribeTopicPartitionsResponsePartition::decode(reader, version))?;
         this.topic_authorized_operations = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

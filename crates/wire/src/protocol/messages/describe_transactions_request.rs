@@ -29,7 +29,7 @@ impl Message for DescribeTransactionsRequest {
         let mut this = Self::default();
         this.transactional_ids = reader.array(flexible, "transactional_ids", |reader| reader.string(flexible, "element"))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

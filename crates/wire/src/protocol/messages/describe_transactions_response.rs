@@ -35,7 +35,7 @@ impl Message for DescribeTransactionsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.transaction_states = reader.array(flexible, "transaction_states", |reader| TransactionState::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -99,7 +99,7 @@ impl TopicData {
         this.topic = reader.string(flexible, "topic")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -168,7 +168,7 @@ impl TransactionState {
         this.producer_epoch = reader.i16()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -29,7 +29,7 @@ impl Message for DescribeUserScramCredentialsRequest {
         let mut this = Self::default();
         this.users = reader.nullable_array(flexible, |reader| UserName::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -78,7 +78,7 @@ impl UserName {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for DescribeUserScramCredentialsResponse {
         this.error_message = reader.nullable_string(flexible)?;
         this.results = reader.array(flexible, "results", |reader| DescribeUserScramCredentialsResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -110,7 +110,7 @@ impl CredentialInfo {
         this.mechanism = reader.i8()?;
         this.iterations = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -164,7 +164,7 @@ impl DescribeUserScramCredentialsResult {
         this.error_message = reader.nullable_string(flexible)?;
         this.credential_infos = reader.array(flexible, "credential_infos", |reader| CredentialInfo::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

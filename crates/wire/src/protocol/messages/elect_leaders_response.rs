@@ -41,7 +41,7 @@ impl Message for ElectLeadersResponse {
         this.replica_election_results =
             reader.array(flexible, "replica_election_results", |reader| ReplicaElectionResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -122,7 +122,7 @@ impl PartitionResult {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -176,7 +176,7 @@ impl ReplicaElectionResult {
         this.topic = reader.string(flexible, "topic")?;
         this.partition_result = reader.array(flexible, "partition_result", |reader| PartitionResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for EndQuorumEpochRequest {
             this.leader_endpoints = reader.array(flexible, "leader_endpoints", |reader| LeaderEndpoint::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -108,7 +108,7 @@ impl LeaderEndpoint {
             this.port = reader.u16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -192,7 +192,7 @@ impl PartitionData {
             this.preferred_candidates = reader.array(flexible, "preferred_candidates", |reader| ReplicaInfo::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -260,7 +260,7 @@ impl ReplicaInfo {
             this.candidate_directory_id = reader.uuid()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -322,7 +322,7 @@ impl TopicData {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

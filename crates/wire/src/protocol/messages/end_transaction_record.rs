@@ -27,7 +27,7 @@ impl Message for EndTransactionRecord {
         let flexible = true;
         let mut this = Self::default();
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for EndTxnRequest {
         this.producer_epoch = reader.i16()?;
         this.committed = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -45,7 +45,7 @@ impl Message for EndTxnResponse {
             this.producer_epoch = reader.i16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -39,7 +39,7 @@ impl Message for EnvelopeRequest {
         this.request_principal = reader.nullable_bytes(flexible)?;
         this.client_host_address = reader.bytes(flexible, "client_host_address")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

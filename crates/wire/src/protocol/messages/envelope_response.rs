@@ -32,7 +32,7 @@ impl Message for EnvelopeResponse {
         this.response_data = reader.nullable_bytes(flexible)?;
         this.error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

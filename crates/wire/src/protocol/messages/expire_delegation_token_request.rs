@@ -32,7 +32,7 @@ impl Message for ExpireDelegationTokenRequest {
         this.hmac = reader.bytes(flexible, "hmac")?;
         this.expiry_time_period_ms = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

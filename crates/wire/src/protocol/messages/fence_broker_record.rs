@@ -31,7 +31,7 @@ impl Message for FenceBrokerRecord {
         this.id = reader.i32()?;
         this.epoch = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

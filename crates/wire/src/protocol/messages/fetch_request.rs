@@ -329,7 +329,7 @@ impl FetchTopic {
         }
         this.partitions = reader.array(flexible, "partitions", |reader| FetchPartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -399,7 +399,7 @@ impl ForgottenTopic {
             this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -467,7 +467,7 @@ impl ReplicaState {
             this.replica_epoch = reader.i64()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -44,7 +44,7 @@ impl Message for FindCoordinatorRequest {
             this.coordinator_keys = reader.array(flexible, "coordinator_keys", |reader| reader.string(flexible, "element"))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -57,7 +57,7 @@ impl Message for GetTelemetrySubscriptionsResponse {
         this.delta_temporality = reader.bool()?;
         this.requested_metrics = reader.array(flexible, "requested_metrics", |reader| reader.string(flexible, "element"))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

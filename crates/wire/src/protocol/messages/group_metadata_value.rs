@@ -50,7 +50,7 @@ impl Message for GroupMetadataValue {
         }
         this.members = reader.array(flexible, "members", |reader| MemberMetadata::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -138,7 +138,7 @@ impl MemberMetadata {
         this.subscription = reader.bytes(flexible, "subscription")?;
         this.assignment = reader.bytes(flexible, "assignment")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

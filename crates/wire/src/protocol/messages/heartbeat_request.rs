@@ -43,7 +43,7 @@ impl Message for HeartbeatRequest {
             this.group_instance_id = reader.nullable_string(flexible)?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

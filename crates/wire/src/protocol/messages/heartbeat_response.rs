@@ -33,7 +33,7 @@ impl Message for HeartbeatResponse {
         }
         this.error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

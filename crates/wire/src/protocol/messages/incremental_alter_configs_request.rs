@@ -35,7 +35,7 @@ impl Message for IncrementalAlterConfigsRequest {
         this.resources = reader.array(flexible, "resources", |reader| AlterConfigsResource::decode(reader, version))?;
         this.validate_only = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -92,7 +92,7 @@ impl AlterConfigsResource {
         this.resource_name = reader.string(flexible, "resource_name")?;
         this.configs = reader.array(flexible, "configs", |reader| AlterableConfig::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -148,7 +148,7 @@ impl AlterableConfig {
         this.config_operation = reader.i8()?;
         this.value = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -55,7 +55,7 @@ impl Message for InitProducerIdRequest {
             this.keep_prepared_txn = reader.bool()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -60,7 +60,7 @@ impl Message for JoinGroupRequest {
             this.reason = reader.nullable_string(flexible)?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -140,7 +140,7 @@ impl JoinGroupRequestProtocol {
         this.name = reader.string(flexible, "name")?;
         this.metadata = reader.bytes(flexible, "metadata")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

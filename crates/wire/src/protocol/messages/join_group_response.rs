@@ -66,7 +66,7 @@ impl Message for JoinGroupResponse {
         this.member_id = reader.string(flexible, "member_id")?;
         this.members = reader.array(flexible, "members", |reader| JoinGroupResponseMember::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -169,7 +169,7 @@ impl JoinGroupResponseMember {
         }
         this.metadata = reader.bytes(flexible, "metadata")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

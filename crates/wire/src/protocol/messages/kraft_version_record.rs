@@ -31,7 +31,7 @@ impl Message for KRaftVersionRecord {
         this.version = reader.i16()?;
         this.kraft_version = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -42,7 +42,7 @@ impl Message for LeaderChangeMessage {
         this.voters = reader.array(flexible, "voters", |reader| Voter::decode(reader, version))?;
         this.granting_voters = reader.array(flexible, "granting_voters", |reader| Voter::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -101,7 +101,7 @@ impl Voter {
             this.voter_directory_id = reader.uuid()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -42,7 +42,7 @@ impl Message for LeaveGroupRequest {
             this.members = reader.array(flexible, "members", |reader| MemberIdentity::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -121,7 +121,7 @@ impl MemberIdentity {
             this.reason = reader.nullable_string(flexible)?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -42,7 +42,7 @@ impl Message for LeaveGroupResponse {
             this.members = reader.array(flexible, "members", |reader| MemberResponse::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -133,7 +133,7 @@ impl MemberResponse {
             this.error_code = reader.i16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

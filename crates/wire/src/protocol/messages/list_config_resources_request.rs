@@ -31,7 +31,7 @@ impl Message for ListConfigResourcesRequest {
             this.resource_types = reader.array(flexible, "resource_types", |reader| reader.i8())?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

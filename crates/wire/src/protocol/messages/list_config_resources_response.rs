@@ -38,7 +38,7 @@ impl Message for ListConfigResourcesResponse {
         this.error_code = reader.i16()?;
         this.config_resources = reader.array(flexible, "config_resources", |reader| ConfigResource::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -104,7 +104,7 @@ impl ConfigResource {
             this.resource_type = reader.i8()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

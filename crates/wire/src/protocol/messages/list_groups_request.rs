@@ -39,7 +39,7 @@ impl Message for ListGroupsRequest {
             this.types_filter = reader.array(flexible, "types_filter", |reader| reader.string(flexible, "element"))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

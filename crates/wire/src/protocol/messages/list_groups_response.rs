@@ -40,7 +40,7 @@ impl Message for ListGroupsResponse {
         this.error_code = reader.i16()?;
         this.groups = reader.array(flexible, "groups", |reader| ListedGroup::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -122,7 +122,7 @@ impl ListedGroup {
             this.group_type = reader.string(flexible, "group_type")?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -31,7 +31,7 @@ impl Message for ListPartitionReassignmentsRequest {
         this.timeout_ms = reader.i32()?;
         this.topics = reader.nullable_array(flexible, |reader| ListPartitionReassignmentsTopics::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -88,7 +88,7 @@ impl ListPartitionReassignmentsTopics {
         this.name = reader.string(flexible, "name")?;
         this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

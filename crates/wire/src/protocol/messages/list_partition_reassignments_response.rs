@@ -41,7 +41,7 @@ impl Message for ListPartitionReassignmentsResponse {
         this.error_message = reader.nullable_string(flexible)?;
         this.topics = reader.array(flexible, "topics", |reader| OngoingTopicReassignment::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -117,7 +117,7 @@ impl OngoingPartitionReassignment {
         this.adding_replicas = reader.array(flexible, "adding_replicas", |reader| reader.i32())?;
         this.removing_replicas = reader.array(flexible, "removing_replicas", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -178,7 +178,7 @@ impl OngoingTopicReassignment {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| OngoingPartitionReassignment::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for ListTransactionsResponse {
         this.unknown_state_filters = reader.array(flexible, "unknown_state_filters", |reader| reader.string(flexible, "element"))?;
         this.transaction_states = reader.array(flexible, "transaction_states", |reader| TransactionState::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -117,7 +117,7 @@ impl TransactionState {
         this.producer_id = reader.i64()?;
         this.transaction_state = reader.string(flexible, "transaction_state")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

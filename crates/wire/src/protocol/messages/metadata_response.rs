@@ -61,7 +61,7 @@ impl Message for MetadataResponse {
             this.error_code = reader.i16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -168,7 +168,7 @@ impl MetadataResponseBroker {
             this.rack = reader.nullable_string(flexible)?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -243,7 +243,7 @@ impl MetadataResponsePartition {
             this.offline_replicas = reader.array(flexible, "offline_replicas", |reader| reader.i32())?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -343,7 +343,7 @@ impl MetadataResponseTopic {
             this.topic_authorized_operations = reader.i32()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

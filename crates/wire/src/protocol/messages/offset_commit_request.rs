@@ -52,7 +52,7 @@ impl Message for OffsetCommitRequest {
         }
         this.topics = reader.array(flexible, "topics", |reader| OffsetCommitRequestTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -136,7 +136,7 @@ impl OffsetCommitRequestPartition {
         }
         this.committed_metadata = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -202,7 +202,7 @@ impl OffsetCommitRequestTopic {
         }
         this.partitions = reader.array(flexible, "partitions", |reader| OffsetCommitRequestPartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -38,7 +38,7 @@ impl Message for OffsetCommitResponse {
         }
         this.topics = reader.array(flexible, "topics", |reader| OffsetCommitResponseTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -106,7 +106,7 @@ impl OffsetCommitResponsePartition {
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -165,7 +165,7 @@ impl OffsetCommitResponseTopic {
         }
         this.partitions = reader.array(flexible, "partitions", |reader| OffsetCommitResponsePartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -53,7 +53,7 @@ impl Message for OffsetFetchRequest {
             this.require_stable = reader.bool()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -162,7 +162,7 @@ impl OffsetFetchRequestGroup {
             this.topics = reader.nullable_array(flexible, |reader| OffsetFetchRequestTopics::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -246,7 +246,7 @@ impl OffsetFetchRequestTopic {
             this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -320,7 +320,7 @@ impl OffsetFetchRequestTopics {
             this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

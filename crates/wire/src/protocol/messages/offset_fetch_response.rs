@@ -50,7 +50,7 @@ impl Message for OffsetFetchResponse {
             this.groups = reader.array(flexible, "groups", |reader| OffsetFetchResponseGroup::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -160,7 +160,7 @@ impl OffsetFetchResponseGroup {
             this.error_code = reader.i16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -260,7 +260,7 @@ impl OffsetFetchResponsePartition {
             this.error_code = reader.i16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -369,7 +369,7 @@ impl OffsetFetchResponsePartitions {
             this.error_code = reader.i16()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -463,7 +463,7 @@ impl OffsetFetchResponseTopic {
             this.partitions = reader.array(flexible, "partitions", |reader| OffsetFetchResponsePartition::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -543,7 +543,7 @@ impl OffsetFetchResponseTopics {
             this.partitions = reader.array(flexible, "partitions", |reader| OffsetFetchResponsePartitions::decode(reader, version))?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

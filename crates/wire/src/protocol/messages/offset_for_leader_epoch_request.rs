@@ -37,7 +37,7 @@ impl Message for OffsetForLeaderEpochRequest {
         }
         this.topics = reader.array(flexible, "topics", |reader| OffsetForLeaderTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -93,7 +93,7 @@ impl OffsetForLeaderPartition {
         this.current_leader_epoch = reader.i32()?;
         this.leader_epoch = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -143,7 +143,7 @@ impl OffsetForLeaderTopic {
         this.topic = reader.string(flexible, "topic")?;
         this.partitions = reader.array(flexible, "partitions", |reader| OffsetForLeaderPartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -35,7 +35,7 @@ impl Message for OffsetForLeaderEpochResponse {
         this.throttle_time_ms = reader.i32()?;
         this.topics = reader.array(flexible, "topics", |reader| OffsetForLeaderTopicResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -103,7 +103,7 @@ impl EpochEndOffset {
         this.leader_epoch = reader.i32()?;
         this.end_offset = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -159,7 +159,7 @@ impl OffsetForLeaderTopicResult {
         this.topic = reader.string(flexible, "topic")?;
         this.partitions = reader.array(flexible, "partitions", |reader| EpochEndOffset::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

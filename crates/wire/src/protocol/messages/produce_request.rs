@@ -43,7 +43,7 @@ impl Message for ProduceRequest {
         this.timeout_ms = reader.i32()?;
         this.topic_data = reader.array(flexible, "topic_data", |reader| TopicProduceData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -97,7 +97,7 @@ impl PartitionProduceData {
         this.index = reader.i32()?;
         this.records = reader.nullable_records(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -152,7 +152,7 @@ impl TopicProduceData {
         }
         this.partition_data = reader.array(flexible, "partition_data", |reader| PartitionProduceData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -33,7 +33,7 @@ impl Message for ProducerIdsRecord {
         this.broker_epoch = reader.i64()?;
         this.next_producer_id = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

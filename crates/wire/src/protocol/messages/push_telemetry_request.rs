@@ -46,7 +46,7 @@ impl Message for PushTelemetryRequest {
         this.compression_type = reader.i8()?;
         this.metrics = reader.bytes(flexible, "metrics")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

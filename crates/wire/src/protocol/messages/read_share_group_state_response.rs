@@ -30,7 +30,7 @@ impl Message for ReadShareGroupStateResponse {
         let mut this = Self::default();
         this.results = reader.array(flexible, "results", |reader| ReadStateResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -100,7 +100,7 @@ impl PartitionResult {
         this.start_offset = reader.i64()?;
         this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -163,7 +163,7 @@ impl ReadStateResult {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -220,7 +220,7 @@ impl StateBatch {
         this.delivery_state = reader.i8()?;
         this.delivery_count = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -199,7 +199,7 @@ impl BrokerEndpoint {
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -254,7 +254,7 @@ impl BrokerFeature {
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -45,7 +45,7 @@ impl Message for RegisterControllerRecord {
         this.end_points = reader.array(flexible, "end_points", |reader| ControllerEndpoint::decode(reader, version))?;
         this.features = reader.array(flexible, "features", |reader| ControllerFeature::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -114,7 +114,7 @@ impl ControllerEndpoint {
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -169,7 +169,7 @@ impl ControllerFeature {
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -150,7 +150,7 @@ impl RemoteLogSegmentIdEntry {
         this.topic_id_partition = TopicIdPartitionEntry::decode(reader, version)?;
         this.id = reader.uuid()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -194,7 +194,7 @@ impl SegmentLeaderEpochEntry {
         this.leader_epoch = reader.i32()?;
         this.offset = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -240,7 +240,7 @@ impl TopicIdPartitionEntry {
         this.id = reader.uuid()?;
         this.partition = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -146,7 +146,7 @@ impl SegmentLeaderEpochEntry {
         this.leader_epoch = reader.i32()?;
         this.offset = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -46,7 +46,7 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
         this.custom_metadata = reader.nullable_bytes(flexible)?;
         this.remote_log_segment_state = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -103,7 +103,7 @@ impl RemoteLogSegmentIdEntry {
         this.topic_id_partition = TopicIdPartitionEntry::decode(reader, version)?;
         this.id = reader.uuid()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -149,7 +149,7 @@ impl TopicIdPartitionEntry {
         this.id = reader.uuid()?;
         this.partition = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -42,7 +42,7 @@ impl Message for RemotePartitionDeleteMetadataRecord {
         this.event_timestamp_ms = reader.i64()?;
         this.remote_partition_delete_state = reader.i8()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -95,7 +95,7 @@ impl TopicIdPartitionEntry {
         this.id = reader.uuid()?;
         this.partition = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

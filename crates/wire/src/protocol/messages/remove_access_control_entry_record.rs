@@ -30,7 +30,7 @@ impl Message for RemoveAccessControlEntryRecord {
         let mut this = Self::default();
         this.id = reader.uuid()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

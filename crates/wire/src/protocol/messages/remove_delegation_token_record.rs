@@ -29,7 +29,7 @@ impl Message for RemoveDelegationTokenRecord {
         let mut this = Self::default();
         this.token_id = reader.string(flexible, "token_id")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

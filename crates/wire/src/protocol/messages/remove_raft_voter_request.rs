@@ -39,7 +39,7 @@ impl Message for RemoveRaftVoterRequest {
         this.voter_id = reader.i32()?;
         this.voter_directory_id = reader.uuid()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

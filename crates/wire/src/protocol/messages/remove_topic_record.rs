@@ -30,7 +30,7 @@ impl Message for RemoveTopicRecord {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -38,7 +38,7 @@ impl Message for RenewDelegationTokenResponse {
         this.expiry_timestamp_ms = reader.i64()?;
         this.throttle_time_ms = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -41,7 +41,7 @@ impl Message for RequestHeader {
         this.correlation_id = reader.i32()?;
         this.client_id = reader.nullable_string(false)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

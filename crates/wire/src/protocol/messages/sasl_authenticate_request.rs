@@ -30,7 +30,7 @@ impl Message for SaslAuthenticateRequest {
         let mut this = Self::default();
         this.auth_bytes = reader.bytes(flexible, "auth_bytes")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -44,7 +44,7 @@ impl Message for SaslAuthenticateResponse {
             this.session_lifetime_ms = reader.i64()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

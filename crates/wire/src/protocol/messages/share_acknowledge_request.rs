@@ -47,7 +47,7 @@ impl Message for ShareAcknowledgeRequest {
         }
         this.topics = reader.array(flexible, "topics", |reader| AcknowledgeTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -115,7 +115,7 @@ impl AcknowledgePartition {
         this.acknowledgement_batches =
             reader.array(flexible, "acknowledgement_batches", |reader| AcknowledgementBatch::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -166,7 +166,7 @@ impl AcknowledgeTopic {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| AcknowledgePartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -220,7 +220,7 @@ impl AcknowledgementBatch {
         this.last_offset = reader.i64()?;
         this.acknowledge_types = reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

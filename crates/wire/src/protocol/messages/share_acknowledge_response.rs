@@ -50,7 +50,7 @@ impl Message for ShareAcknowledgeResponse {
         this.responses = reader.array(flexible, "responses", |reader| ShareAcknowledgeTopicResponse::decode(reader, version))?;
         this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -130,7 +130,7 @@ impl LeaderIdAndEpoch {
         this.leader_id = reader.i32()?;
         this.leader_epoch = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -178,7 +178,7 @@ impl NodeEndpoint {
         this.port = reader.i32()?;
         this.rack = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -236,7 +236,7 @@ impl PartitionData {
         this.error_message = reader.nullable_string(flexible)?;
         this.current_leader = LeaderIdAndEpoch::decode(reader, version)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -292,7 +292,7 @@ impl ShareAcknowledgeTopicResponse {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

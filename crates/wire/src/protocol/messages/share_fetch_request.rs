@@ -70,7 +70,7 @@ impl Message for ShareFetchRequest {
         this.topics = reader.array(flexible, "topics", |reader| FetchTopic::decode(reader, version))?;
         this.forgotten_topics_data = reader.array(flexible, "forgotten_topics_data", |reader| ForgottenTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -161,7 +161,7 @@ impl AcknowledgementBatch {
         this.last_offset = reader.i64()?;
         this.acknowledge_types = reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -217,7 +217,7 @@ impl FetchPartition {
         this.acknowledgement_batches =
             reader.array(flexible, "acknowledgement_batches", |reader| AcknowledgementBatch::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -270,7 +270,7 @@ impl FetchTopic {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| FetchPartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -317,7 +317,7 @@ impl ForgottenTopic {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -49,7 +49,7 @@ impl Message for ShareFetchResponse {
         this.responses = reader.array(flexible, "responses", |reader| ShareFetchableTopicResponse::decode(reader, version))?;
         this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -127,7 +127,7 @@ impl AcquiredRecords {
         this.last_offset = reader.i64()?;
         this.delivery_count = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -173,7 +173,7 @@ impl LeaderIdAndEpoch {
         this.leader_id = reader.i32()?;
         this.leader_epoch = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -221,7 +221,7 @@ impl NodeEndpoint {
         this.port = reader.i32()?;
         this.rack = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -294,7 +294,7 @@ impl PartitionData {
         };
         this.acquired_records = reader.array(flexible, "acquired_records", |reader| AcquiredRecords::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -368,7 +368,7 @@ impl ShareFetchableTopicResponse {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -42,7 +42,7 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
         this.state = reader.i8()?;
         this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| TopicPartitions::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -96,7 +96,7 @@ impl TopicPartitions {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -44,7 +44,7 @@ impl Message for ShareGroupHeartbeatRequest {
         this.rack_id = reader.nullable_string(flexible)?;
         this.subscribed_topic_names = reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -51,7 +51,7 @@ impl Message for ShareGroupHeartbeatResponse {
         this.heartbeat_interval_ms = reader.i32()?;
         this.assignment = if reader.i8()? < 0 { None } else { Some(Assignment::decode(reader, version)?) };
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -124,7 +124,7 @@ impl Assignment {
         let mut this = Self::default();
         this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| TopicPartitions::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -169,7 +169,7 @@ impl TopicPartitions {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

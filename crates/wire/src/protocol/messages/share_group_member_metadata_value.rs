@@ -41,7 +41,7 @@ impl Message for ShareGroupMemberMetadataValue {
         this.client_host = reader.string(flexible, "client_host")?;
         this.subscribed_topic_names = reader.array(flexible, "subscribed_topic_names", |reader| reader.string(flexible, "element"))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -31,7 +31,7 @@ impl Message for ShareGroupMetadataValue {
         this.epoch = reader.i32()?;
         this.metadata_hash = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

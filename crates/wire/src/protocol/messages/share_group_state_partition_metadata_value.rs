@@ -39,7 +39,7 @@ impl Message for ShareGroupStatePartitionMetadataValue {
         this.initialized_topics = reader.array(flexible, "initialized_topics", |reader| TopicPartitionsInfo::decode(reader, version))?;
         this.deleting_topics = reader.array(flexible, "deleting_topics", |reader| TopicInfo::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -97,7 +97,7 @@ impl TopicInfo {
         this.topic_id = reader.uuid()?;
         this.topic_name = reader.string(flexible, "topic_name")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -148,7 +148,7 @@ impl TopicPartitionsInfo {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

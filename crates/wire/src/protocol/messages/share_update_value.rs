@@ -117,7 +117,7 @@ impl StateBatch {
         this.delivery_state = reader.i8()?;
         this.delivery_count = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

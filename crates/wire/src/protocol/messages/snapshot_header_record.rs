@@ -31,7 +31,7 @@ impl Message for SnapshotHeaderRecord {
         this.version = reader.i16()?;
         this.last_contained_log_timestamp = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

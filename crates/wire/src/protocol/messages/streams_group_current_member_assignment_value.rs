@@ -59,7 +59,7 @@ impl Message for StreamsGroupCurrentMemberAssignmentValue {
         this.warmup_tasks_pending_revocation =
             reader.array(flexible, "warmup_tasks_pending_revocation", |reader| TaskIds::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

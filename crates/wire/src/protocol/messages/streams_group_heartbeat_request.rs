@@ -80,7 +80,7 @@ impl Message for StreamsGroupHeartbeatRequest {
         this.task_end_offsets = reader.nullable_array(flexible, |reader| TaskOffset::decode(reader, version))?;
         this.shutdown_application = reader.bool()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -212,7 +212,7 @@ impl CopartitionGroup {
         this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
         this.repartition_source_topics = reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -267,7 +267,7 @@ impl Endpoint {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -311,7 +311,7 @@ impl KeyValue {
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -375,7 +375,7 @@ impl Subtopology {
             reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
         this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| CopartitionGroup::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -450,7 +450,7 @@ impl TaskIds {
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -499,7 +499,7 @@ impl TaskOffset {
         this.partition = reader.i32()?;
         this.offset = reader.i64()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -555,7 +555,7 @@ impl TopicInfo {
         this.replication_factor = reader.i16()?;
         this.topic_configs = reader.array(flexible, "topic_configs", |reader| KeyValue::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -606,7 +606,7 @@ impl Topology {
         this.epoch = reader.i32()?;
         this.subtopologies = reader.array(flexible, "subtopologies", |reader| Subtopology::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

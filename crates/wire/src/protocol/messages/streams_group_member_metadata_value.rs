@@ -56,7 +56,7 @@ impl Message for StreamsGroupMemberMetadataValue {
         this.user_endpoint = if reader.i8()? < 0 { None } else { Some(Endpoint::decode(reader, version)?) };
         this.client_tags = reader.array(flexible, "client_tags", |reader| KeyValue::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -126,7 +126,7 @@ impl Endpoint {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -170,7 +170,7 @@ impl KeyValue {
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -121,7 +121,7 @@ impl LastAssignmentConfig {
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

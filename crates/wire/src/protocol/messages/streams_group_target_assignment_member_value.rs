@@ -38,7 +38,7 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
         this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| TaskIds::decode(reader, version))?;
         this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| TaskIds::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -96,7 +96,7 @@ impl TaskIds {
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -31,7 +31,7 @@ impl Message for StreamsGroupTopologyValue {
         this.epoch = reader.i32()?;
         this.subtopologies = reader.array(flexible, "subtopologies", |reader| Subtopology::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -88,7 +88,7 @@ impl CopartitionGroup {
         this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
         this.repartition_source_topics = reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -163,7 +163,7 @@ impl Subtopology {
             reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
         this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| CopartitionGroup::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -238,7 +238,7 @@ impl TopicConfig {
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -292,7 +292,7 @@ impl TopicInfo {
         this.replication_factor = reader.i16()?;
         this.topic_configs = reader.array(flexible, "topic_configs", |reader| TopicConfig::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

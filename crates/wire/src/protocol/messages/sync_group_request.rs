@@ -57,7 +57,7 @@ impl Message for SyncGroupRequest {
         }
         this.assignments = reader.array(flexible, "assignments", |reader| SyncGroupRequestAssignment::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -139,7 +139,7 @@ impl SyncGroupRequestAssignment {
         this.member_id = reader.string(flexible, "member_id")?;
         this.assignment = reader.bytes(flexible, "assignment")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -51,7 +51,7 @@ impl Message for SyncGroupResponse {
         }
         this.assignment = reader.bytes(flexible, "assignment")?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -32,7 +32,7 @@ impl Message for TopicRecord {
         this.name = reader.string(flexible, "name")?;
         this.topic_id = reader.uuid()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -179,7 +179,7 @@ impl PartitionsSchema {
         this.topic = reader.string(flexible, "topic")?;
         this.partition_ids = reader.array(flexible, "partition_ids", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

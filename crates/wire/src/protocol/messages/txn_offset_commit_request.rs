@@ -59,7 +59,7 @@ impl Message for TxnOffsetCommitRequest {
         }
         this.topics = reader.array(flexible, "topics", |reader| TxnOffsetCommitRequestTopic::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -157,7 +157,7 @@ impl TxnOffsetCommitRequestPartition {
         }
         this.committed_metadata = reader.nullable_string(flexible)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -216,7 +216,7 @@ impl TxnOffsetCommitRequestTopic {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| TxnOffsetCommitRequestPartition::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

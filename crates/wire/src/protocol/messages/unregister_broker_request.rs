@@ -29,7 +29,7 @@ impl Message for UnregisterBrokerRequest {
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -48,7 +48,7 @@ impl Message for UpdateRaftVoterRequest {
         this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
         this.kraft_version_feature = KRaftVersionFeature::decode(reader, version)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -106,7 +106,7 @@ impl KRaftVersionFeature {
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -152,7 +152,7 @@ impl Listener {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

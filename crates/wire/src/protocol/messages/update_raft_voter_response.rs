@@ -116,7 +116,7 @@ impl CurrentLeader {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -48,7 +48,7 @@ impl Message for UserScramCredentialRecord {
         this.server_key = reader.bytes(flexible, "server_key")?;
         this.iterations = reader.i32()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -32,7 +32,7 @@ impl Message for VotersRecord {
         this.version = reader.i16()?;
         this.voters = reader.array(flexible, "voters", |reader| Voter::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -84,7 +84,7 @@ impl Endpoint {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -130,7 +130,7 @@ impl KRaftVersionFeature {
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -184,7 +184,7 @@ impl Voter {
         this.endpoints = reader.array(flexible, "endpoints", |reader| Endpoint::decode(reader, version))?;
         this.kraft_version_feature = KRaftVersionFeature::decode(reader, version)?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

@@ -36,7 +36,7 @@ impl Message for WriteShareGroupStateRequest {
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| WriteStateData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -104,7 +104,7 @@ impl PartitionData {
         }
         this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -167,7 +167,7 @@ impl StateBatch {
         this.delivery_state = reader.i8()?;
         this.delivery_count = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -215,7 +215,7 @@ impl WriteStateData {
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

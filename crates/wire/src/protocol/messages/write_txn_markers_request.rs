@@ -29,7 +29,7 @@ impl Message for WriteTxnMarkersRequest {
         let mut this = Self::default();
         this.markers = reader.array(flexible, "markers", |reader| WritableTxnMarker::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -95,7 +95,7 @@ impl WritableTxnMarker {
             this.transaction_version = reader.i8()?;
         }
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -158,7 +158,7 @@ impl WritableTxnMarkerTopic {
         this.name = reader.string(flexible, "name")?;
         this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }

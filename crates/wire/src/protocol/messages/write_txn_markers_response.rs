@@ -29,7 +29,7 @@ impl Message for WriteTxnMarkersResponse {
         let mut this = Self::default();
         this.markers = reader.array(flexible, "markers", |reader| WritableTxnMarkerResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -83,7 +83,7 @@ impl WritableTxnMarkerPartitionResult {
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -135,7 +135,7 @@ impl WritableTxnMarkerResult {
         this.producer_id = reader.i64()?;
         this.topics = reader.array(flexible, "topics", |reader| WritableTxnMarkerTopicResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
@@ -192,7 +192,7 @@ impl WritableTxnMarkerTopicResult {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| WritableTxnMarkerPartitionResult::decode(reader, version))?;
         if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |_, _| Ok(false))?;
+            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
         Ok(this)
     }
