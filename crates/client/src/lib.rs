@@ -12,6 +12,7 @@
 //! over an `await`.
 
 pub mod admin;
+mod boxed;
 pub mod cluster;
 mod committed;
 pub mod config;

@@ -26,6 +26,7 @@ use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, Con
 use super::dns::resolve;
 use super::lost_brokers::Losses;
 use super::retry::Backoff;
+use crate::boxed::Boxed;
 
 /// What a connection is for. Requests that brokers hold back on purpose have connections of their
 /// own, so that they delay no other requests.
@@ -301,75 +302,78 @@ where
 /// Connects to the first of several servers that responds. Tries all their addresses in order, each
 /// a little later than the one before, within one setup timeout for all of them. Returns the
 /// connection and the index of its server.
-pub(super) async fn connect_any(
-    servers: &[(String, u16)],
-    options: &ConnectionOptions,
-    credentials: &Credentials,
-) -> Result<(Connection, usize), ConnectFailures> {
-    let start = Instant::now();
-    let limit = options.setup_timeout;
-    let mut failures = Vec::new();
-    let mut lookups = JoinSet::new();
-    for (index, (host, port)) in servers.iter().cloned().enumerate() {
-        lookups.spawn(async move { (index, resolve(&host, port, limit).await) });
-    }
-    // In the order of the servers, then of their addresses.
-    let mut waiting = BTreeSet::new();
-    let mut attempts = JoinSet::new();
-    let mut launch = start;
-    loop {
-        tokio::select! {
-            biased;
-            outcome = attempts.join_next(), if !attempts.is_empty() => {
-                match outcome {
-                    Some(Ok((index, _, _, Ok(connection)))) => return Ok((connection, index)),
-                    Some(Ok((index, rank, address, Err(error)))) => {
-                        if ConnectError::authentication(&error).is_some() {
-                            // The server has answered, so its other addresses do not matter. Each
-                            // of them would count another failed login.
-                            waiting.retain(|(other, _, _)| *other != index);
-                            failures.retain(|(other, _, _)| *other != index);
+#[inline(never)]
+pub(super) fn connect_any<'a>(
+    servers: &'a [(String, u16)],
+    options: &'a ConnectionOptions,
+    credentials: &'a Credentials,
+) -> Boxed<'a, Result<(Connection, usize), ConnectFailures>> {
+    Box::pin(async move {
+        let start = Instant::now();
+        let limit = options.setup_timeout;
+        let mut failures = Vec::new();
+        let mut lookups = JoinSet::new();
+        for (index, (host, port)) in servers.iter().cloned().enumerate() {
+            lookups.spawn(async move { (index, resolve(&host, port, limit).await) });
+        }
+        // In the order of the servers, then of their addresses.
+        let mut waiting = BTreeSet::new();
+        let mut attempts = JoinSet::new();
+        let mut launch = start;
+        loop {
+            tokio::select! {
+                biased;
+                outcome = attempts.join_next(), if !attempts.is_empty() => {
+                    match outcome {
+                        Some(Ok((index, _, _, Ok(connection)))) => return Ok((connection, index)),
+                        Some(Ok((index, rank, address, Err(error)))) => {
+                            if ConnectError::authentication(&error).is_some() {
+                                // The server has answered, so its other addresses do not matter. Each
+                                // of them would count another failed login.
+                                waiting.retain(|(other, _, _)| *other != index);
+                                failures.retain(|(other, _, _)| *other != index);
+                            }
+                            failures.push((index, rank, ConnectFailure { server: text(&servers[index]), address: Some(address), error }));
+                            launch = Instant::now();
                         }
-                        failures.push((index, rank, ConnectFailure { server: text(&servers[index]), address: Some(address), error }));
-                        launch = Instant::now();
+                        Some(Err(_)) | None => {}
                     }
-                    Some(Err(_)) | None => {}
                 }
-            }
-            found = lookups.join_next(), if !lookups.is_empty() => {
-                match found {
-                    Some(Ok((index, Ok(found)))) => {
-                        waiting.extend(found.into_iter().enumerate().map(|(rank, address)| (index, rank, address)));
+                found = lookups.join_next(), if !lookups.is_empty() => {
+                    match found {
+                        Some(Ok((index, Ok(found)))) => {
+                            waiting.extend(found.into_iter().enumerate().map(|(rank, address)| (index, rank, address)));
+                        }
+                        Some(Ok((index, Err(error)))) => {
+                            failures.push((index, 0, ConnectFailure { server: text(&servers[index]), address: None, error }));
+                        }
+                        Some(Err(_)) | None => {}
                     }
-                    Some(Ok((index, Err(error)))) => {
-                        failures.push((index, 0, ConnectFailure { server: text(&servers[index]), address: None, error }));
+                }
+                () = sleep_until(launch), if !waiting.is_empty() => {
+                    if let Some((index, rank, address)) = waiting.pop_first() {
+                        let mut options = options.clone();
+                        options.setup_timeout = options.setup_timeout.saturating_sub(start.elapsed()).max(Duration::from_millis(1));
+                        let (credentials, host) = (credentials.clone(), servers[index].0.clone());
+                        attempts.spawn(async move {
+                            let outcome = match Connection::connect_as(&credentials, &host, address, &options).await {
+                                // The time limit covers all attempts together, so the error states that
+                                // limit.
+                                Err(ConnectError::TimedOut(_)) => Err(ConnectError::TimedOut(limit)),
+                                outcome => outcome,
+                            };
+                            (index, rank, address, outcome)
+                        });
                     }
-                    Some(Err(_)) | None => {}
+                    launch = Instant::now() + STAGGER;
                 }
-            }
-            () = sleep_until(launch), if !waiting.is_empty() => {
-                if let Some((index, rank, address)) = waiting.pop_first() {
-                    let mut options = options.clone();
-                    options.setup_timeout = options.setup_timeout.saturating_sub(start.elapsed()).max(Duration::from_millis(1));
-                    let (credentials, host) = (credentials.clone(), servers[index].0.clone());
-                    attempts.spawn(async move {
-                        let outcome = match Connection::connect_as(&credentials, &host, address, &options).await {
-                            // The time limit covers all attempts together, so the error states that
-                            // limit.
-                            Err(ConnectError::TimedOut(_)) => Err(ConnectError::TimedOut(limit)),
-                            outcome => outcome,
-                        };
-                        (index, rank, address, outcome)
-                    });
+                else => {
+                    failures.sort_by_key(|(index, rank, _)| (*index, *rank));
+                    return Err(ConnectFailures { failures: failures.into_iter().map(|(_, _, failure)| failure).collect() });
                 }
-                launch = Instant::now() + STAGGER;
-            }
-            else => {
-                failures.sort_by_key(|(index, rank, _)| (*index, *rank));
-                return Err(ConnectFailures { failures: failures.into_iter().map(|(_, _, failure)| failure).collect() });
             }
         }
-    }
+    })
 }
 
 /// Returns `host:port`, with brackets around an IPv6 address.

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{AutoCreate, Cluster, Inner, Topics};
+use crate::boxed::Boxed;
 use crate::common::random::Random;
 use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
@@ -37,33 +38,41 @@ impl Cluster {
             return Ok(self.lent(connection));
         }
         let brokers: Vec<Broker> = brokers.into_iter().map(|(_, broker)| broker.clone()).collect();
-        let may_bootstrap = brokers.is_empty() || self.inner.rebootstrap_after.is_some();
-        let attempts = brokers.into_iter().map(|broker| {
-            let cluster = self.clone();
-            async move { cluster.connection_to(&broker, Use::General).await }
-        });
-        let mut failures: Vec<ConnectFailure> = match first_of(attempts).await {
-            Ok(connection) => return Ok(connection),
-            Err(errors) => errors.into_iter().flat_map(|error: ConnectFailures| error.failures).collect(),
-        };
-        if !may_bootstrap {
-            return Err(ConnectFailures { failures }.into());
-        }
-        let mut options = self.inner.pool.options().clone();
-        if let Some(deadline) = self.deadline {
-            options.setup_timeout = options.setup_timeout.min(deadline.saturating_duration_since(Instant::now()));
-        }
-        match connect_any(&self.inner.bootstrap, &options, self.inner.pool.credentials()).await {
-            Ok((connection, _)) => {
-                self.learn_features(&connection);
-                Ok(self.lent(connection))
+        self.connect_to_any(brokers).await
+    }
+
+    /// Connects to the first of `brokers` that responds, otherwise to a bootstrap server.
+    #[inline(never)]
+    fn connect_to_any(&self, brokers: Vec<Broker>) -> Boxed<'_, Result<Connection, ClientError>> {
+        Box::pin(async move {
+            let may_bootstrap = brokers.is_empty() || self.inner.rebootstrap_after.is_some();
+            let attempts = brokers.into_iter().map(|broker| {
+                let cluster = self.clone();
+                async move { cluster.connection_to(&broker, Use::General).await }
+            });
+            let mut failures: Vec<ConnectFailure> = match first_of(attempts).await {
+                Ok(connection) => return Ok(connection),
+                Err(errors) => errors.into_iter().flat_map(|error: ConnectFailures| error.failures).collect(),
+            };
+            if !may_bootstrap {
+                return Err(ConnectFailures { failures }.into());
             }
-            Err(mut error) => {
-                failures.retain(|failure| error.failures.iter().all(|other| other.server != failure.server));
-                error.failures.extend(failures);
-                Err(error.into())
+            let mut options = self.inner.pool.options().clone();
+            if let Some(deadline) = self.deadline {
+                options.setup_timeout = options.setup_timeout.min(deadline.saturating_duration_since(Instant::now()));
             }
-        }
+            match connect_any(&self.inner.bootstrap, &options, self.inner.pool.credentials()).await {
+                Ok((connection, _)) => {
+                    self.learn_features(&connection);
+                    Ok(self.lent(connection))
+                }
+                Err(mut error) => {
+                    failures.retain(|failure| error.failures.iter().all(|other| other.server != failure.server));
+                    error.failures.extend(failures);
+                    Err(error.into())
+                }
+            }
+        })
     }
 
     /// A connection for calls through this handle.

@@ -2,6 +2,7 @@
 //! finds that the coordinator has moved.
 
 use super::{Cluster, CoordinatorKind};
+use crate::boxed::Boxed;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 use crate::protocol::error_code::ErrorCode;
@@ -46,39 +47,46 @@ impl Cluster {
         self.inner.coordinators.lock().ok()?.get(&(kind, key.to_owned())).copied()
     }
 
-    async fn find_coordinators(&self, kind: CoordinatorKind, keys: &[&str]) -> Result<Vec<Result<i32, ClientError>>, ClientError> {
-        let connection = self.any_connection().await?;
-        let key_type = match kind {
-            CoordinatorKind::Group => 0,
-            CoordinatorKind::Transaction => 1,
-        };
-        if connection.version_of::<FindCoordinatorRequest>()? >= MANY_KEYS_VERSION {
-            let coordinator_keys = keys.iter().map(|key| (*key).to_owned()).collect();
-            let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
-            let mut found = connection.send(&request).await?.coordinators;
-            let of_key = |key: &&str| {
-                let index = found.iter().position(|found| found.key == **key).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-                let found = found.swap_remove(index);
-                ApiError::check(found.error_code, found.error_message)?;
-                Ok(self.remember_coordinator(kind, key, Broker { id: found.node_id, host: found.host, port: found.port, rack: None }))
+    #[inline(never)]
+    fn find_coordinators<'a>(
+        &'a self,
+        kind: CoordinatorKind,
+        keys: &'a [&str],
+    ) -> Boxed<'a, Result<Vec<Result<i32, ClientError>>, ClientError>> {
+        Box::pin(async move {
+            let connection = self.any_connection().await?;
+            let key_type = match kind {
+                CoordinatorKind::Group => 0,
+                CoordinatorKind::Transaction => 1,
             };
-            return Ok(keys.iter().map(of_key).collect());
-        }
-        let mut requests = Vec::new();
-        for key in keys {
-            let request = FindCoordinatorRequest { key: (*key).to_owned(), key_type, ..Default::default() };
-            requests.push((*key, connection.start(&request)?));
-        }
-        let mut outcomes = Vec::new();
-        for (key, request) in requests {
-            let outcome = request.answer().await.map_err(ClientError::from).and_then(|response: FindCoordinatorResponse| {
-                ApiError::check(response.error_code, response.error_message)?;
-                let broker = Broker { id: response.node_id, host: response.host, port: response.port, rack: None };
-                Ok(self.remember_coordinator(kind, key, broker))
-            });
-            outcomes.push(outcome);
-        }
-        Ok(outcomes)
+            if connection.version_of::<FindCoordinatorRequest>()? >= MANY_KEYS_VERSION {
+                let coordinator_keys = keys.iter().map(|key| (*key).to_owned()).collect();
+                let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
+                let mut found = connection.send(&request).await?.coordinators;
+                let of_key = |key: &&str| {
+                    let index = found.iter().position(|found| found.key == **key).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+                    let found = found.swap_remove(index);
+                    ApiError::check(found.error_code, found.error_message)?;
+                    Ok(self.remember_coordinator(kind, key, Broker { id: found.node_id, host: found.host, port: found.port, rack: None }))
+                };
+                return Ok(keys.iter().map(of_key).collect());
+            }
+            let mut requests = Vec::new();
+            for key in keys {
+                let request = FindCoordinatorRequest { key: (*key).to_owned(), key_type, ..Default::default() };
+                requests.push((*key, connection.start(&request)?));
+            }
+            let mut outcomes = Vec::new();
+            for (key, request) in requests {
+                let outcome = request.answer().await.map_err(ClientError::from).and_then(|response: FindCoordinatorResponse| {
+                    ApiError::check(response.error_code, response.error_message)?;
+                    let broker = Broker { id: response.node_id, host: response.host, port: response.port, rack: None };
+                    Ok(self.remember_coordinator(kind, key, broker))
+                });
+                outcomes.push(outcome);
+            }
+            Ok(outcomes)
+        })
     }
 
     fn remember_coordinator(&self, kind: CoordinatorKind, key: &str, broker: Broker) -> i32 {

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
+use crate::boxed::Boxed;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::config::{ClientConfig, ClientKind};
@@ -227,38 +228,45 @@ impl Cluster {
     /// Fetches metadata once and updates the cache. Returns the response too, for its errors for
     /// single topics.
     pub async fn refresh(&self, topics: Topics<'_>, auto_create: AutoCreate) -> Result<MetadataResponse, ClientError> {
-        let _one_at_a_time = self.in_time(self.inner.refreshing.lock()).await?;
-        self.rebootstrap_if_overdue();
-        let connection = self.any_connection().await?;
-        let (response, version) = if self.inner.controllers {
-            (controllers(&connection, topics).await?, i16::MAX)
-        } else {
-            let version = connection.version_of::<MetadataRequest>()?;
-            (connection.send(&metadata_request(topics, auto_create, version)).await?, version)
-        };
-        let code = ErrorCode::from_code(response.error_code);
-        if code == ErrorCode::RebootstrapRequired && self.inner.rebootstrap_after.is_some() {
-            self.rebootstrap();
-        }
-        ApiError::check(response.error_code, None)?;
-        if response.brokers.is_empty() {
-            // The old metadata is better than none, so the cache stays as it is.
-            let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
-            return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
-        }
-        if let Some(guard) = &self.inner.guard {
-            let nodes = response.brokers.iter().map(|node| format!("{}:{}", node.host, node.port));
-            guard.meets(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })?;
-        }
-        self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
-        if let Ok(mut fetched) = self.inner.brokers_fetched.lock() {
-            *fetched = Instant::now();
-        }
-        if let Ok(mut wanted) = self.inner.metadata_wanted.lock() {
-            *wanted = None;
-        }
-        self.adopt(&response, connection).await;
-        Ok(response)
+        self.fetch_metadata(topics, auto_create).await
+    }
+
+    #[inline(never)]
+    fn fetch_metadata<'a>(&'a self, topics: Topics<'a>, auto_create: AutoCreate) -> Boxed<'a, Result<MetadataResponse, ClientError>> {
+        Box::pin(async move {
+            let _one_at_a_time = self.in_time(self.inner.refreshing.lock()).await?;
+            self.rebootstrap_if_overdue();
+            let connection = self.any_connection().await?;
+            let (response, version) = if self.inner.controllers {
+                (controllers(&connection, topics).await?, i16::MAX)
+            } else {
+                let version = connection.version_of::<MetadataRequest>()?;
+                (connection.send(&metadata_request(topics, auto_create, version)).await?, version)
+            };
+            let code = ErrorCode::from_code(response.error_code);
+            if code == ErrorCode::RebootstrapRequired && self.inner.rebootstrap_after.is_some() {
+                self.rebootstrap();
+            }
+            ApiError::check(response.error_code, None)?;
+            if response.brokers.is_empty() {
+                // The old metadata is better than none, so the cache stays as it is.
+                let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
+                return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
+            }
+            if let Some(guard) = &self.inner.guard {
+                let nodes = response.brokers.iter().map(|node| format!("{}:{}", node.host, node.port));
+                guard.meets(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })?;
+            }
+            self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
+            if let Ok(mut fetched) = self.inner.brokers_fetched.lock() {
+                *fetched = Instant::now();
+            }
+            if let Ok(mut wanted) = self.inner.metadata_wanted.lock() {
+                *wanted = None;
+            }
+            self.adopt(&response, connection).await;
+            Ok(response)
+        })
     }
 
     /// Returns to the bootstrap servers if no broker has sent metadata for

@@ -252,7 +252,12 @@ impl Consumer {
             Some(group) => format!("consumer-{group}-1"),
             None => "consumer-null-1".to_owned(),
         };
-        let cluster = Cluster::connect(config, &client_id).await?;
+        Ok(Consumer::start(settings, Cluster::connect(config, &client_id).await?))
+    }
+
+    /// Starts the consumer's tasks. Inside [`Consumer::new`], each program would compile them again.
+    #[inline(never)]
+    fn start(settings: Settings, cluster: Cluster) -> Consumer {
         let (commits, queue) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             cluster: cluster.clone(),
@@ -272,7 +277,7 @@ impl Consumer {
             true => tokio::spawn(membership::run(Arc::clone(&shared))),
             false => tokio::spawn(group::run(Arc::clone(&shared))),
         });
-        Ok(Consumer { shared, admin: Admin::new(cluster), tasks: tokio::sync::Mutex::new(group.into_iter().chain([driver]).collect()) })
+        Consumer { shared, admin: Admin::new(cluster), tasks: tokio::sync::Mutex::new(group.into_iter().chain([driver]).collect()) }
     }
 
     /// Returns the cluster, for requests that have no method here.

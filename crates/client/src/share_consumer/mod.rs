@@ -174,6 +174,13 @@ impl ShareConsumer {
     pub async fn new(config: &ClientConfig) -> Result<ShareConsumer, ShareConsumerError> {
         let settings = Settings::new(config)?;
         let cluster = Cluster::connect(config, &format!("consumer-{}-1", settings.group_id)).await?;
+        Ok(ShareConsumer::start(settings, cluster))
+    }
+
+    /// Starts the consumer's tasks. Inside [`ShareConsumer::new`], each program would compile them
+    /// again.
+    #[inline(never)]
+    fn start(settings: Settings, cluster: Cluster) -> ShareConsumer {
         let shared = Arc::new(Shared {
             cluster,
             settings,
@@ -186,7 +193,7 @@ impl ShareConsumer {
             callback: Mutex::default(),
         });
         let tasks = [tokio::spawn(driver::run(Arc::clone(&shared))), tokio::spawn(membership::run(Arc::clone(&shared)))];
-        Ok(ShareConsumer { shared, tasks: tokio::sync::Mutex::new(Some(tasks)) })
+        ShareConsumer { shared, tasks: tokio::sync::Mutex::new(Some(tasks)) }
     }
 
     /// Returns the cluster, for requests that this type has no method for.
