@@ -20,6 +20,7 @@ use tracing::{info, warn};
 use super::news::{News, Place};
 use crate::broker::config::BrokerConfig;
 use crate::broker::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
+use crate::broker::tasks::boxed;
 use crate::common::uuid::Uuid;
 use crate::controller::operation::EndedBroker;
 use crate::metadata::cache::MetadataCache;
@@ -92,7 +93,7 @@ impl Lifecycle {
         let is_unfenced = metadata.image().cluster.is_active(controller.node_id()) && controller.broker_epoch() >= 0;
         let (sender, state) = watch::channel(if is_unfenced { State::Running } else { State::Starting });
         let task = Task { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
-        Lifecycle { controller, metadata, state, heartbeats: tokio::spawn(task.run()) }
+        Lifecycle { controller, metadata, state, heartbeats: tokio::spawn(boxed(task.run())) }
     }
 
     /// Waits until the controller has unfenced the broker and this node knows it. From then on the

@@ -14,6 +14,7 @@ use super::log::CoordinatorLog;
 use crate::broker::access::TopicFilter;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::request_context::RequestContext;
+use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::topic_name;
@@ -147,7 +148,7 @@ impl GroupCoordinator {
         let (runtime, tasks) = (Arc::clone(&self.runtime), self.tasks.clone());
         move |shard| {
             while let Some(resolution) = shard.take_regex_resolution() {
-                tasks.spawn(resolve(Arc::clone(&runtime), partition, resolution, visible.clone()));
+                tasks.spawn(boxed(resolve(Arc::clone(&runtime), partition, resolution, visible.clone())));
             }
         }
     }
@@ -478,12 +479,12 @@ impl GroupCoordinator {
         let deleted = Arc::new(deleted);
         for partition in self.runtime.partitions() {
             let (runtime, deleted) = (Arc::clone(&self.runtime), Arc::clone(&deleted));
-            self.tasks.spawn(async move {
+            self.tasks.spawn(boxed(async move {
                 let forgotten = runtime.write(partition, move |shard, _| Ok(((), shard.on_topics_deleted(&deleted)))).await;
                 if let Err(error) = forgotten {
                     tracing::warn!(partition, %error, "could not delete the offsets of deleted topics");
                 }
-            });
+            }));
         }
     }
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use super::log::CoordinatorLog;
 use crate::broker::config::BrokerConfig;
+use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::topic_name;
 use crate::common::uuid::Uuid;
@@ -73,7 +74,7 @@ impl ShareCoordinator {
             tasks: tokio::runtime::Handle::current(),
         });
         let interval_ms = u64::try_from(config.long("share.coordinator.state.topic.prune.interval.ms")).unwrap_or(u64::MAX);
-        coordinator.tasks.spawn(prune_regularly(Arc::downgrade(&coordinator), Duration::from_millis(interval_ms)));
+        coordinator.tasks.spawn(boxed(prune_regularly(Arc::downgrade(&coordinator), Duration::from_millis(interval_ms))));
         coordinator
     }
 
@@ -153,12 +154,12 @@ impl ShareCoordinator {
         let topic_ids = Arc::new(topic_ids);
         for partition in self.runtime.partitions() {
             let (runtime, topic_ids) = (Arc::clone(&self.runtime), Arc::clone(&topic_ids));
-            self.tasks.spawn(async move {
+            self.tasks.spawn(boxed(async move {
                 let forgotten = runtime.write(partition, move |shard, _| Ok(((), shard.on_topics_deleted(&topic_ids)))).await;
                 if let Err(error) = forgotten {
                     tracing::warn!(partition, %error, "could not delete the share group states of deleted topics");
                 }
-            });
+            }));
         }
     }
 

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::broker::quorum::ControllerHandle;
 use crate::broker::request_context::RequestContext;
+use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::controller::PartitionChangeQuota;
 use crate::protocol::error_code::ErrorCode;
@@ -72,7 +73,7 @@ impl StreamsTopics {
             return;
         }
         let (this, controller, principal) = (Arc::clone(self), self.controller.on_behalf_of(ctx), Arc::clone(&ctx.principal));
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
             tracing::info!(%principal, topics = names.join(", "), "creating internal topics of a streams group");
             let response = controller.create_topics(CreateTopicsRequest { topics, ..request }, quota).await;
@@ -86,7 +87,7 @@ impl StreamsTopics {
                 }
             }
             this.state().done(&names, errors, this.clock.monotonic_ms(), keep_ms);
-        });
+        }));
     }
 }
 

@@ -19,6 +19,7 @@ use super::markers::MarkerWriter;
 use super::producer_ids::ProducerIds;
 use crate::broker::config::BrokerConfig;
 use crate::broker::inter_broker::InterBroker;
+use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
@@ -88,7 +89,7 @@ impl TransactionCoordinator {
             move |transactional_id: &str| partition_for(&replicas.image(), num_partitions, transactional_id)
         };
         let (writer, reported_to) = (Arc::clone(&markers), Arc::downgrade(&runtime));
-        tokio::spawn(write_requested(requested, writer, reported_to, Arc::clone(&completed), partition_for));
+        tokio::spawn(boxed(write_requested(requested, writer, reported_to, Arc::clone(&completed), partition_for)));
         TransactionCoordinator { runtime, config: transaction_config, replicas, markers, completed }
     }
 

@@ -20,6 +20,7 @@ use crate::broker::config::{BrokerConfig, Endpoint};
 use crate::broker::context::{Broker, Role};
 use crate::broker::node::start_error::StartError;
 use crate::broker::quorum::BrokerOptions;
+use crate::broker::tasks::boxed;
 use crate::protocol::error_code::ErrorCode;
 
 struct Acceptors {
@@ -61,13 +62,13 @@ impl Acceptors {
         self.ports.insert(Arc::clone(&bound.name), bound.port);
         let accepting = self.open.entry(Arc::clone(&bound.name)).or_default();
         for socket in bound.sockets {
-            accepting.spawn(listener::accept(
+            accepting.spawn(boxed(listener::accept(
                 self.role.clone(),
                 socket,
                 Arc::clone(&bound.name),
                 bound.gate.clone(),
                 Arc::clone(&self.admissions),
-            ));
+            )));
         }
     }
 

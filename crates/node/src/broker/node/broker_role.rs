@@ -30,6 +30,7 @@ use crate::broker::net::listener::Admissions;
 use crate::broker::net::ports::Reserved;
 use crate::broker::quorum::{BrokerOptions, QuorumError};
 use crate::broker::share::SharePartitions;
+use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::metadata::image::MetadataImage;
@@ -166,7 +167,7 @@ impl BrokerParts {
             share_persister: self.share_persister,
             shares: self.shares,
         });
-        let accepting = tokio::spawn(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions));
+        let accepting = tokio::spawn(boxed(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions)));
         let housekeeping = housekeeping::start(&config, &broker);
         Ok(BrokerRole { broker, lifecycle, accepting, housekeeping })
     }

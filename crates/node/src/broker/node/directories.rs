@@ -13,7 +13,7 @@ use tracing::{debug, warn};
 use super::full_disks::FullDirectories;
 use crate::broker::context::Broker;
 use crate::broker::controller_link::news::untold_directories;
-use crate::broker::tasks::is_stopping;
+use crate::broker::tasks::{is_stopping, spawn_blocking};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
@@ -78,7 +78,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
         // The replicas stop fetching first, or a leader would ask for their return to the ISR. A disk
         // that hangs can hold that up, but not the report.
         let replicas = Arc::clone(&broker.replicas);
-        let _ = timeout(INTERVAL, tokio::task::spawn_blocking(move || replicas.take_failed_logs_offline())).await;
+        let _ = timeout(INTERVAL, spawn_blocking(move || replicas.take_failed_logs_offline())).await;
         let code = ErrorCode::from_code(broker.controller.report_offline_directories(failed).await.error_code);
         if code != ErrorCode::None {
             warn!("the controller has not heard of the failed log directory, trying again: {}", code.name());
@@ -109,7 +109,7 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
             continue;
         }
         let sweeping = Arc::clone(&broker);
-        let unknown = tokio::task::spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
+        let unknown = spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
         known_at = unknown.is_empty().then_some(provenance);
         for replicas in unknown.chunks(AT_ONCE) {
             let response = broker.controller.assign_directories(replicas).await;

@@ -13,7 +13,7 @@ use tracing::error;
 use super::{directories, replica_moves, replication};
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
-use crate::broker::tasks::is_stopping;
+use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
 use crate::storage::cleaner::CleanerConfig;
 
 /// How often deleted files are removed and failed directories are detected.
@@ -22,18 +22,18 @@ const SWEEP_INTERVAL_MS: i64 = 1000;
 /// Starts the regular work. It ends when the broker stops, after the work that is then running.
 pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(directories::report_failures(Arc::clone(broker)));
-    tasks.spawn(directories::report_assignments(Arc::clone(broker)));
-    tasks.spawn(directories::follow_cordoned(Arc::clone(broker)));
-    tasks.spawn(flush_rolled_segments(Arc::clone(broker)));
-    tasks.spawn(replica_moves::run(Arc::clone(broker)));
-    tasks.spawn(replication::change_isrs(Arc::clone(broker)));
-    tasks.spawn(Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal()));
+    tasks.spawn(boxed(directories::report_failures(Arc::clone(broker))));
+    tasks.spawn(boxed(directories::report_assignments(Arc::clone(broker))));
+    tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
+    tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker))));
+    tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
+    tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
+    tasks.spawn(boxed(Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone(), broker.shutdown_signal())));
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
         // Kafka uses an interval of centuries to say never.
         if let Some(interval) = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000) {
             let first = Duration::from_millis(u64::try_from(first_ms).unwrap_or(0));
-            tasks.spawn(repeat(first, Duration::from_millis(interval), Arc::clone(broker), work));
+            tasks.spawn(boxed(repeat(first, Duration::from_millis(interval), Arc::clone(broker), work)));
         }
     };
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
@@ -63,7 +63,7 @@ pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> 
     });
     broker.replicas.log_dirs().configure_cleaner(cleaner_config(config));
     if config.log_cleaner_enable {
-        tasks.spawn(cleaners(Arc::clone(broker)));
+        tasks.spawn(boxed(cleaners(Arc::clone(broker))));
     }
     tasks
 }
@@ -80,7 +80,7 @@ async fn flush_rolled_segments(broker: Arc<Broker>) {
         };
         let broker = Arc::clone(&broker);
         let flush = move || rolled.iter().for_each(|topic_partition| broker.replicas.log_dirs().flush_rolled(topic_partition));
-        if let Err(failure) = tokio::task::spawn_blocking(flush).await {
+        if let Err(failure) = spawn_blocking(flush).await {
             error!("syncing rolled segments failed: {failure}");
         }
     }
@@ -139,7 +139,7 @@ async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, work: 
     let mut pause = first;
     while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
         let broker = Arc::clone(&broker);
-        if let Err(failure) = tokio::task::spawn_blocking(move || work(&broker)).await {
+        if let Err(failure) = spawn_blocking(move || work(&broker)).await {
             error!("periodic work on the logs failed: {failure}");
         }
         pause = interval;

@@ -18,6 +18,7 @@ use crate::broker::net::complaints::Complaints;
 use crate::broker::net::request_memory::RequestMemory;
 use crate::broker::quorum::{BrokerOptions, MetadataLogConfig, Quorum, QuorumError, QuorumOptions, QuorumTimeouts};
 use crate::broker::quota::Quotas;
+use crate::broker::tasks::boxed;
 use crate::client::nodes::NodeConnections;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
@@ -134,8 +135,8 @@ impl NodeParts {
             quotas,
         });
         if node.config().is_controller() {
-            tokio::spawn(controller_registration::run(Arc::clone(&node), registration));
-            tokio::spawn(death_watch::run(Arc::clone(&node)));
+            tokio::spawn(boxed(controller_registration::run(Arc::clone(&node), registration)));
+            tokio::spawn(boxed(death_watch::run(Arc::clone(&node))));
         }
         Ok(node)
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tracing::warn;
 
 use crate::broker::context::Broker;
-use crate::broker::tasks::is_stopping;
+use crate::broker::tasks::{is_stopping, spawn_blocking};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
@@ -41,7 +41,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         // A copy whose source is offline stays as it is.
         if futures.extract_if(.., |future| broker.replicas.log_dirs().log(&future.topic_partition).is_none()).count() > 0 {
             let broker = Arc::clone(&broker);
-            let _ = tokio::task::spawn_blocking(move || set_abandoned_aside(&broker)).await;
+            let _ = spawn_blocking(move || set_abandoned_aside(&broker)).await;
         }
         if futures.is_empty() {
             tokio::select! {
@@ -92,7 +92,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Broker, &TopicPartition) -> Result<T, MoveError> + Send + 'static,
 ) -> Result<T, String> {
     let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
-    let done = tokio::task::spawn_blocking(move || work(&broker, &topic_partition)).await;
+    let done = spawn_blocking(move || work(&broker, &topic_partition)).await;
     done.map_err(|failure| failure.to_string())?.map_err(|failure| failure.to_string())
 }
 

@@ -32,6 +32,7 @@ use crate::broker::net::listener::{self, Admissions};
 use crate::broker::net::ports::{Reserved, host_and_port};
 use crate::broker::quorum::{BrokerOptions, METADATA_DIR, Quorum};
 use crate::broker::request_context::ListenerKind;
+use crate::broker::tasks::{boxed, spawn_blocking};
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
@@ -87,7 +88,7 @@ impl Server {
         // would have the node restarted.
         let (mut chores, observed) = (JoinSet::new(), Arc::new(Observed::default()));
         for listener in endpoints::open_metrics(&config).await? {
-            chores.spawn(endpoint::serve(Arc::<Observed>::clone(&observed), listener));
+            chores.spawn(boxed(endpoint::serve(Arc::<Observed>::clone(&observed), listener)));
         }
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);
@@ -156,11 +157,11 @@ impl Server {
         // The other controllers can elect a leader only with this one's vote, so it listens to them
         // before it knows any leader.
         let admissions = Admissions::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
-        chores.spawn(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock));
-        chores.spawn(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions)));
-        chores.spawn(delegation_tokens::remove_expired(Arc::clone(&node)));
+        chores.spawn(boxed(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock)));
+        chores.spawn(boxed(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions))));
+        chores.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
         let role = Role::Controller(Arc::clone(&node));
-        let controllers = tokio::spawn(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions)));
+        let controllers = tokio::spawn(boxed(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions))));
         let mut server = Server {
             node,
             broker: None,
@@ -268,7 +269,7 @@ impl Server {
         let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
         // A broker that has not registered has what it had under its last epoch.
         let broker_epoch = if broker_epoch < 0 { log_dirs.previous_broker_epoch() } else { broker_epoch };
-        if let Err(failure) = tokio::task::spawn_blocking(move || log_dirs.shutdown(broker_epoch)).await {
+        if let Err(failure) = spawn_blocking(move || log_dirs.shutdown(broker_epoch)).await {
             error!("the logs could not be closed: {failure}");
         }
     }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::handle::Message;
 use super::messages::{Address, AnswerContent, NoAnswer, PeerAnswer, RaftMessage};
+use crate::broker::tasks::boxed;
 use crate::client::nodes::{NodeConnections, NodeError, Purpose};
 use crate::client::troubles::Troubles;
 use crate::protocol::codec::{Message as _, Request};
@@ -101,7 +102,7 @@ impl Peers {
         let is_known = self.deliveries.get(&to.id).is_some_and(|(known, _)| *known == address);
         if !is_known {
             let (sender, receiver) = watch::channel(None);
-            self.runtime.spawn(deliver(Arc::clone(&self.line), address.clone(), receiver));
+            self.runtime.spawn(boxed(deliver(Arc::clone(&self.line), address.clone(), receiver)));
             self.deliveries.insert(to.id, (address, sender));
         }
         if let Some((_, deliveries)) = self.deliveries.get(&to.id) {

@@ -10,6 +10,7 @@ use crate::broker::context::Broker;
 use crate::broker::coordinators::auto_topic_creation;
 use crate::broker::coordinators::group::{GroupCoordinator, client};
 use crate::broker::request_context::RequestContext;
+use crate::broker::tasks::boxed;
 use crate::common::topic_name;
 use crate::common::uuid::Uuid;
 use crate::coordinator::group::modern::TopicPartitions;
@@ -170,14 +171,14 @@ async fn forget(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid
 /// member learns the result from its next ones.
 pub(crate) fn initialize_in_background(broker: &Arc<Broker>, initialization: StateInitialization) {
     let broker = Arc::clone(broker);
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         let errors = initialize(&broker, &initialization).await;
         let partitions = initialization.topic_partitions();
         let group_id = initialization.group_id;
         if let Err(error) = broker.groups.share_state_initialized(group_id.clone(), partitions, errors.is_empty()).await {
             tracing::warn!(group = group_id, %error, "could not store the initialization of share partitions");
         }
-    });
+    }));
 }
 
 /// Sets the offsets of a group that has no members.

@@ -43,6 +43,7 @@ pub(crate) use self::share_partition::{AcknowledgementBatch, AcquireMode, acknow
 use self::share_partition::{Change, SharePartition, ShareSettings};
 use super::config::DynamicConfig;
 use super::coordinators::share_persister::SharePersister;
+use crate::broker::tasks::boxed;
 use crate::common::clock::Clock;
 use crate::common::uuid::Uuid;
 use crate::coordinator::share::batches::StateBatch;
@@ -266,7 +267,7 @@ impl SharePartitions {
         });
         loaded.insert(key, Arc::clone(&new));
         if let Some(this) = self.this.upgrade() {
-            self.tasks.spawn(load(this, Arc::clone(&new)));
+            self.tasks.spawn(boxed(load(this, Arc::clone(&new))));
         }
         Ok(new)
     }
@@ -414,7 +415,7 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
                 }
                 inner.state = State::Active(partition);
             }
-            shares.tasks.spawn(expire_locks(Weak::clone(&shares.this), Arc::downgrade(&loaded), Arc::clone(&loaded.locks_changed)));
+            shares.tasks.spawn(boxed(expire_locks(Weak::clone(&shares.this), Arc::downgrade(&loaded), Arc::clone(&loaded.locks_changed))));
             loaded.waiters.wake_all();
         }
         Err(error) => {
