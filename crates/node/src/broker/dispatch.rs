@@ -251,7 +251,7 @@ fn versions(kind: ListenerKind) -> Vec<ApiVersion> {
     let mut versions: Vec<ApiVersion> = served
         .map(|api| ApiVersion { api_key: api.key.code(), min_version: api.min, max_version: api.max, ..Default::default() })
         .collect();
-    versions.sort_by_key(|api| api.api_key);
+    versions.sort_unstable_by_key(|api| api.api_key);
     versions
 }
 

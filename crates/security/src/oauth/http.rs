@@ -6,6 +6,7 @@
 //! Differs: the timeouts are ten seconds unless they are set. Redirects and proxies are not used.
 
 use std::fmt;
+use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -67,7 +68,14 @@ impl Endpoint {
 
     /// Posts `form`, or sends a GET request without one, and returns the body of the response.
     /// It tries again after failures that may pass.
-    pub(super) async fn fetch(&self, form: Option<&Form>) -> Result<String, String> {
+    ///
+    /// The future is boxed, because otherwise each crate that awaits it would compile hyper's client.
+    #[inline(never)]
+    pub(super) fn fetch<'a>(&'a self, form: Option<&'a Form>) -> Pin<Box<dyn Future<Output = Result<String, String>> + Send + 'a>> {
+        Box::pin(self.retried(form))
+    }
+
+    async fn retried(&self, form: Option<&Form>) -> Result<String, String> {
         let began = Instant::now();
         let mut backoff = self.first_backoff;
         loop {

@@ -129,7 +129,7 @@ fn even_out(partitions: &mut Assignment, brokers: &Brokers) {
     partitions.values().for_each(|replicas| load.add(replicas));
     loop {
         let mut by_load: Vec<i32> = brokers.keys().copied().collect();
-        by_load.sort_by_key(|broker| (load.replicas(*broker), *broker));
+        by_load.sort_unstable_by_key(|broker| (load.replicas(*broker), *broker));
         let pairs = by_load.iter().flat_map(|to| by_load.iter().rev().map(move |from| (*from, *to)));
         let worth_it = pairs.filter(|(from, to)| load.replicas(*from) > load.replicas(*to) + 1);
         let Some((partition, at, to)) = worth_it.into_iter().find_map(|(from, to)| {

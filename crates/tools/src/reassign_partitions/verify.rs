@@ -191,7 +191,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
     let is_done = !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
     let by_broker = || {
         let mut states: Vec<_> = log_dirs.iter().collect();
-        states.sort_by(|(a, _), (b, _)| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
+        states.sort_unstable_by(|(a, _), (b, _)| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
         states
     };
     match session.format() {

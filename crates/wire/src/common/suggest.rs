@@ -23,10 +23,13 @@ fn distance(a: &str, b: &str) -> usize {
 /// Returns the known name most similar to `name` if it is similar enough for a typo, and the first
 /// of several equal ones.
 pub fn closest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    closest_of(name, &mut known.into_iter())
+}
+
+fn closest_of<'a>(name: &str, known: &mut dyn Iterator<Item = &'a str>) -> Option<&'a str> {
     let lower = name.to_lowercase();
     let allowed = (name.chars().count() / 3).clamp(1, 4);
     known
-        .into_iter()
         // A name of a very different length is not a typo, and skipping it saves computing its
         // table.
         .filter(|candidate| candidate.chars().count().abs_diff(name.chars().count()) <= allowed)

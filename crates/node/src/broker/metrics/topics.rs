@@ -103,7 +103,7 @@ impl TopicMetrics {
             exists
         });
         let mut topics: Vec<_> = by_topic.iter().map(|(topic, counters)| (topic.clone(), counters.read())).collect();
-        topics.sort_by(|a, b| a.0.cmp(&b.0));
+        topics.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let mut sum = self.deleted.read();
         for (_, counts) in &topics {
             sum.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
