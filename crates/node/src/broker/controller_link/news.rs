@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
-
 use crate::broker::controller_link::link::QuorumLeader;
 use crate::common::uuid::Uuid;
 use crate::metadata::features::MetadataVersion;
@@ -60,7 +58,7 @@ impl News {
             is_fenced: own.is_none_or(|broker| broker.fenced),
             lacks_directories: own.is_some_and(|broker| broker.directories.is_empty()) && supports(MetadataVersion::has_directories),
             is_replaced: image.cluster.broker(id).is_some_and(|broker| broker.epoch > epoch && broker.fenced && is_predecessor(broker)),
-            stopping: stopping.map(|broker| (broker.id, broker.epoch)).collect_map(),
+            stopping: stopping.map(|broker| (broker.id, broker.epoch)).collect(),
             // Before the broker has read the metadata, it does not know its configs.
             cordoned: (own.is_some() && supports(MetadataVersion::has_cordoned_directories)).then(cordoned),
         }
