@@ -37,6 +37,7 @@
 //! | how a directory is formatted | `metadata/format.rs` |
 //! | how a topic is created | `controller/topics.rs`, `metadata/image.rs`, `replication/replicas.rs` |
 //! | how groups work | `coordinator/group/`, then `broker/coordinators/group.rs` |
+//! | how a client stays a member of a group | `crates/client/src/group/`, then `consumer/group.rs` |
 //! | how transactions work | `coordinator/transaction/`, then `broker/coordinators/transaction.rs` and `storage/verification.rs` |
 //! | which member of a share group gets a record | `broker/share/share_partition.rs`, then `coordinator/share/` |
 //! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/security` |

@@ -20,7 +20,10 @@ pub mod consumer;
 mod credentials;
 mod dns;
 pub mod error;
+mod group;
 mod guard;
+#[doc(hidden)]
+pub mod internal;
 pub mod lost_brokers;
 pub mod metadata;
 pub mod nodes;

@@ -9,6 +9,7 @@ mod consumer_positions;
 mod consumer_protocol;
 pub(crate) mod fake_broker;
 mod fetch_sessions;
+mod group_protocol;
 mod producer;
 pub(crate) mod proxy;
 mod rebalance_hook;

@@ -1,194 +1,175 @@
-//! The task that keeps this consumer a member of its group with the classic protocol.
+//! The task that keeps this consumer a member of its group with the classic protocol. [`Group`]
+//! sends the requests; this file is what a consumer adds to them.
 //!
 //! It joins when there is a subscription and a poll. It assigns the partitions if the coordinator
-//! makes it the group's leader, keeps the membership alive with heartbeats, and joins again when
-//! the coordinator asks for it or the topics change.
+//! makes it the group's leader, and joins again when the coordinator asks for it or the topics
+//! change.
 //!
 //! Invariants: partitions are only revoked with the [`Permission`] of a poll. Without it they are
 //! lost, when the coordinator no longer knows the member, and the next join waits for a poll.
 //! Heartbeats continue while the task waits for permission.
 //!
-//! Source: `AbstractCoordinator`, `ConsumerCoordinator`; KIP-62, KIP-345, KIP-394, KIP-429.
+//! Source: `ConsumerCoordinator`; KIP-62, KIP-345, KIP-429.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use bytes::Bytes;
+use tokio::sync::Notify;
 
 use super::assignors::{Assignor, Member, TopicRacks};
 use super::commits::Positions;
-use super::rebalance::Woken;
 use super::state::{self, Permission};
 use super::{RebalanceEvent, Shared, protocol};
-use crate::cluster::{Cluster, CoordinatorKind, Topics};
+use crate::cluster::Topics;
 use crate::common::topic_partition::TopicPartition;
-use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
+use crate::group::Woken;
+use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 use crate::metadata::Metadata;
-use crate::pool::Use;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
-};
-use crate::retry::Recovery;
+use crate::protocol::messages::JoinGroupResponse;
 
-const PROTOCOL_TYPE: &str = "consumer";
-/// A join takes as long as the slowest member needs. This is the additional time for the
-/// coordinator's response.
-const JOIN_GRACE: Duration = Duration::from_secs(5);
-/// The first version of LeaveGroup that contains a list of members.
-const LEAVE_BY_MEMBER: i16 = 3;
-
-/// What the task does next.
-enum Next {
-    Join,
-    /// Wait for a poll or a subscription.
-    Wait,
-    /// Stop, because another process has taken over this member's instance id.
-    End,
-}
-
-/// The result of a heartbeat.
-enum Beat {
-    Fine,
-    Rebalancing,
-    Lost,
-    Fenced,
-}
-
-struct Group {
+struct ConsumerProtocol {
     shared: Arc<Shared>,
-    id: String,
     cooperative: bool,
-    /// The topics of the last join.
-    joined: BTreeSet<String>,
+    /// The topics of the last attempt to join.
+    topics: BTreeSet<String>,
     /// Only in a leader: the topics of all members, each with its number of partitions at the last
     /// assignment, which is 0 if it did not exist.
     counted: BTreeMap<String, usize>,
     /// The last assignment, which the sticky assignor gets.
     last_assigned: Option<(Vec<TopicPartition>, i32)>,
-    last_beat: Instant,
-    reason: &'static str,
 }
 
 /// Runs until the consumer is closed, then leaves the group.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let id = shared.settings.group_id.clone().unwrap_or_default();
-    let cooperative = shared.settings.assignors.iter().all(|assignor| assignor.is_cooperative());
-    let mut group = Group {
-        id,
-        cooperative,
-        joined: BTreeSet::new(),
+    let settings = &shared.settings;
+    let group_settings = GroupSettings {
+        group_id: settings.group_id.clone().unwrap_or_default(),
+        group_instance_id: settings.group_instance_id.clone(),
+        heartbeat_interval: settings.heartbeat_interval,
+        session_timeout: settings.session_timeout,
+        rebalance_timeout: settings.max_poll_interval,
+    };
+    let mut group = Group::new(shared.cluster.clone(), group_settings);
+    let mut consumer = ConsumerProtocol {
+        cooperative: settings.assignors.iter().all(|assignor| assignor.is_cooperative()),
+        topics: BTreeSet::new(),
         counted: BTreeMap::new(),
         last_assigned: None,
-        last_beat: Instant::now(),
-        reason: "",
         shared: Arc::clone(&shared),
     };
     tokio::select! {
         biased;
         () = shared.closed() => {}
-        () = group.work() => {}
+        () = group.work(&mut consumer) => {}
     }
     group.leave("the consumer is being closed").await;
 }
 
-impl Group {
-    async fn work(&mut self) {
-        let mut failures = 0;
-        let mut next = Next::Wait;
-        loop {
-            match next {
-                Next::End => return,
-                Next::Wait => {
-                    while self.shared.wait_outside().await == Woken::Leave {
-                        self.leave("the consumer unsubscribed from all topics").await;
-                        self.forget_member();
-                    }
-                }
-                Next::Join => {}
+impl GroupProtocol for ConsumerProtocol {
+    fn protocol_type(&self) -> &'static str {
+        "consumer"
+    }
+
+    fn wait_outside(&mut self) -> BoxFuture<'_, Next> {
+        Box::pin(async {
+            match self.shared.wait_outside().await {
+                Woken::Join => Next::Join,
+                Woken::Leave => Next::Leave("the consumer unsubscribed from all topics"),
             }
-            next = match self.join().await {
-                Ok(next) => {
-                    failures = 0;
-                    match next {
-                        Some(next) => next,
-                        None => self.stay().await,
-                    }
-                }
-                Err(error) => {
-                    let fenced = error.is(ErrorCode::FencedInstanceId);
-                    self.recover(&error);
-                    if fenced {
-                        self.lose();
-                        self.shared.fail(error.into());
-                        Next::End
-                    } else {
-                        let fatal = !error.recovery().is_retriable();
-                        tracing::debug!(%error, "joining the group failed");
-                        if fatal {
-                            self.shared.state().require_poll();
-                            self.shared.fail(error.into());
-                        }
-                        sleep(self.shared.cluster.backoff().pause(failures)).await;
-                        failures = failures.saturating_add(1);
-                        if fatal { Next::Wait } else { Next::Join }
-                    }
-                }
+        })
+    }
+
+    fn on_join_prepare<'a>(&'a mut self, group: &'a mut Group) -> BoxFuture<'a, Result<(), Next>> {
+        Box::pin(async move {
+            self.topics = self.shared.subscribed_topics().ok_or(Next::Wait)?;
+            self.revoke_before_join(group).await
+        })
+    }
+
+    fn metadata(&self, group: &Group) -> Result<Vec<(String, Bytes)>, ClientError> {
+        let settings = &self.shared.settings;
+        let assigned: Vec<TopicPartition> = self.shared.state().assigned().keys().cloned().collect();
+        let (last, generation) = match &self.last_assigned {
+            Some((partitions, generation)) => (Some(partitions.as_slice()), *generation),
+            None => (None, -1),
+        };
+        let mut protocols = Vec::new();
+        for assignor in &settings.assignors {
+            let subscription = Member {
+                topics: self.topics.iter().cloned().collect(),
+                user_data: assignor.user_data(last, generation),
+                owned_partitions: assigned.clone(),
+                generation: (group.generation() >= 0).then_some(group.generation()),
+                rack: Some(settings.client_rack.clone()).filter(|rack| !rack.is_empty()),
+                ..Member::default()
             };
+            // This only fails if a topic's name is longer than any valid one.
+            let metadata = protocol::write_subscription(&subscription).map_err(|_| ClientError::from(ErrorCode::InvalidTopicException))?;
+            protocols.push((assignor.name().to_owned(), metadata));
         }
+        Ok(protocols)
     }
 
-    fn recover(&self, error: &ClientError) {
-        if matches!(error.recovery(), Recovery::RefreshMetadata | Recovery::FindCoordinator) {
-            self.shared.cluster.forget_coordinator(CoordinatorKind::Group, &self.id);
+    fn on_joined(&mut self) {
+        self.watch(BTreeMap::new());
+    }
+
+    fn on_leader_elected<'a>(
+        &'a mut self,
+        group: &'a mut Group,
+        response: &'a JoinGroupResponse,
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, Interruption>> {
+        Box::pin(self.assign(group, response))
+    }
+
+    fn on_join_complete<'a>(&'a mut self, group: &'a mut Group, _: &'a str, assignment: Bytes) -> BoxFuture<'a, Result<(), Interruption>> {
+        Box::pin(self.take_assignment(group, assignment))
+    }
+
+    fn check(&mut self, group: &mut Group) -> Option<Next> {
+        let Some(topics) = self.shared.subscribed_topics() else { return Some(Next::Wait) };
+        if topics != self.topics {
+            group.set_reason("the subscription has changed");
+            return Some(Next::Join);
         }
+        let metadata = self.shared.cluster.metadata();
+        if self.counted.iter().any(|(name, count)| partition_count(&metadata, name) != *count) {
+            group.set_reason("the topics' partitions have changed");
+            return Some(Next::Join);
+        }
+        self.shared.is_idle().then(leave_as_idle)
     }
 
-    async fn connection(&self, use_: Use) -> Result<Connection, ClientError> {
-        self.connection_in(&self.shared.cluster, use_).await
+    fn wake(&self) -> &Notify {
+        &self.shared.group_wake
     }
 
-    async fn connection_in(&self, cluster: &Cluster, use_: Use) -> Result<Connection, ClientError> {
-        let coordinator = cluster.coordinator(CoordinatorKind::Group, &self.id).await?;
-        cluster.connection(coordinator, use_).await
-    }
-
-    fn member(&self) -> state::Member {
-        self.shared.state().member.clone()
-    }
-
-    /// Drops all partitions at once, because the group has given them away, and leaves the
-    /// generation. The member id stays valid, so the next generation does not have to wait for a
-    /// member that never returns.
-    fn lose(&mut self) {
+    fn on_lost(&mut self) {
         self.watch(BTreeMap::new());
         self.shared.lose_partitions();
     }
 
-    /// As [`Group::lose`], but the next join is that of a new member.
-    fn forget_member(&mut self) {
-        self.lose();
-        self.shared.state().member.id.clear();
+    fn on_member_changed(&mut self, member_id: &str, generation: i32) {
+        self.shared.state().member = state::Member { id: member_id.to_owned(), generation };
     }
 
-    async fn leave_as_idle(&mut self) -> Next {
-        tracing::warn!(
-            "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the records: \
-             leaving the group until the next poll"
-        );
-        self.leave("consumer poll timeout has expired.").await;
-        self.forget_member();
-        Next::Wait
+    fn on_error(&mut self, error: ClientError) {
+        self.shared.fail(error.into());
     }
 
+    fn on_join_failed(&mut self, error: ClientError) {
+        self.shared.state().require_poll();
+        self.shared.fail(error.into());
+    }
+}
+
+impl ConsumerProtocol {
     /// Waits until a poll permits to revoke partitions, and returns all positions at that moment.
     /// Returns `Err` if the task has to do something else instead.
-    async fn permission(&mut self, taken: BTreeSet<TopicPartition>) -> Result<Positions, Next> {
+    async fn permission(&mut self, group: &mut Group, taken: BTreeSet<TopicPartition>) -> Result<Positions, Next> {
         self.shared.request_permission(taken);
         loop {
             {
@@ -204,22 +185,15 @@ impl Group {
                 }
             }
             if self.shared.is_idle() {
-                return Err(self.leave_as_idle().await);
+                return Err(leave_as_idle());
             }
-            tokio::select! {
-                () = self.shared.group_wake.notified() => {}
-                () = sleep_until(self.last_beat + self.shared.settings.heartbeat_interval) => match self.beat(Use::Coordinator).await {
-                    Beat::Fine | Beat::Rebalancing => {}
-                    Beat::Lost => return Err(Next::Wait),
-                    Beat::Fenced => return Err(Next::End),
-                },
-            }
+            group.wake_or_beat(self).await?;
         }
     }
 
     /// Commits `positions` if commits are automatic, and sends heartbeats meanwhile. Returns `Err`
-    /// as [`Group::permission`].
-    async fn commit(&mut self, positions: Positions) -> Result<(), Next> {
+    /// as [`ConsumerProtocol::permission`].
+    async fn commit(&mut self, group: &mut Group, positions: Positions) -> Result<(), Next> {
         if self.shared.settings.auto_commit_interval.is_none() {
             return Ok(());
         }
@@ -230,22 +204,22 @@ impl Group {
                 tracing::warn!(%error, "the commit before a rebalance failed");
             }
         };
-        self.beating_until(Use::Coordinator, committing).await
+        group.beating_until(self, committing).await
     }
 
     /// Revokes partitions before a join: all of them, or in a cooperative group those of topics
     /// that are no longer subscribed.
-    async fn revoke_before(&mut self, topics: &BTreeSet<String>) -> Result<(), Next> {
+    async fn revoke_before_join(&mut self, group: &mut Group) -> Result<(), Next> {
         let taken: BTreeSet<TopicPartition> = {
             let state = self.shared.state();
             if state.assigned().is_empty() {
                 return Ok(());
             }
             let assigned = state.assigned().keys();
-            assigned.filter(|partition| !self.cooperative || !topics.contains(&partition.topic)).cloned().collect()
+            assigned.filter(|partition| !self.cooperative || !self.topics.contains(&partition.topic)).cloned().collect()
         };
-        let positions = self.permission(taken.clone()).await?;
-        self.commit(positions).await?;
+        let positions = self.permission(group, taken.clone()).await?;
+        self.commit(group, positions).await?;
         {
             let mut state = self.shared.state();
             let kept: Vec<_> = state.assigned().keys().filter(|partition| !taken.contains(partition)).cloned().collect();
@@ -255,156 +229,15 @@ impl Group {
         Ok(())
     }
 
-    /// Joins and syncs once. Returns `Ok(None)` if this consumer is now a member with an
-    /// assignment.
-    async fn join(&mut self) -> Result<Option<Next>, ClientError> {
-        let Some(topics) = self.shared.subscribed_topics() else { return Ok(Some(Next::Wait)) };
-        if let Err(next) = self.revoke_before(&topics).await {
-            return Ok(Some(next));
-        }
-        let response = match self.send_join(&topics).await? {
-            Ok(response) => response,
-            Err(next) => return Ok(Some(next)),
-        };
-        {
-            let mut state = self.shared.state();
-            state.member = state::Member { id: response.member_id.clone(), generation: response.generation_id };
-        }
-        self.joined = topics;
-        self.watch(BTreeMap::new());
-        let name = response.protocol_name.clone().unwrap_or_default();
-        let assignments = match response.leader == response.member_id {
-            true => match self.assign(&name, &response).await? {
-                Ok(assignments) => assignments,
-                Err(next) => return Ok(Some(next)),
-            },
-            false => Vec::new(),
-        };
-        let request = SyncGroupRequest {
-            group_id: self.id.clone(),
-            generation_id: response.generation_id,
-            member_id: response.member_id.clone(),
-            group_instance_id: self.shared.settings.group_instance_id.clone(),
-            protocol_type: Some(PROTOCOL_TYPE.to_owned()),
-            protocol_name: Some(name),
-            assignments,
-            ..Default::default()
-        };
-        let answer = self.connection(Use::Coordinator).await?.start(&request)?.answer();
-        let synced = match self.beating_until(Use::General, answer).await {
-            Ok(answer) => answer?,
-            Err(next) => return Ok(Some(next)),
-        };
-        match ErrorCode::from_code(synced.error_code) {
-            ErrorCode::None => Ok(self.take_assignment(synced, response.generation_id).await?),
-            ErrorCode::RebalanceInProgress => Ok(Some(Next::Join)),
-            ErrorCode::UnknownMemberId => {
-                self.forget_member();
-                Ok(Some(Next::Wait))
-            }
-            ErrorCode::IllegalGeneration => {
-                self.lose();
-                Ok(Some(Next::Wait))
-            }
-            code => Err(code.into()),
-        }
-    }
-
-    /// Waits for a response and sends heartbeats meanwhile. They have to use another connection
-    /// than the response, because a broker handles the requests of one connection one after
-    /// another. Returns `Err` as [`Group::permission`].
-    async fn beating_until<T>(&mut self, beats: Use, answer: impl Future<Output = T>) -> Result<T, Next> {
-        let mut answer = std::pin::pin!(answer);
-        self.last_beat = Instant::now();
-        loop {
-            tokio::select! {
-                biased;
-                answer = &mut answer => {
-                    self.last_beat = Instant::now();
-                    return Ok(answer);
-                }
-                () = sleep_until(self.last_beat + self.shared.settings.heartbeat_interval) => match self.beat(beats).await {
-                    // The response also tells this, if it is still true.
-                    Beat::Fine | Beat::Rebalancing => {}
-                    Beat::Lost => return Err(Next::Wait),
-                    Beat::Fenced => return Err(Next::End),
-                },
-            }
-        }
-    }
-
-    async fn send_join(&mut self, topics: &BTreeSet<String>) -> Result<Result<JoinGroupResponse, Next>, ClientError> {
-        let member = self.member();
-        let settings = &self.shared.settings;
-        let assigned: Vec<TopicPartition> = self.shared.state().assigned().keys().cloned().collect();
-        let (last, generation) = match &self.last_assigned {
-            Some((partitions, generation)) => (Some(partitions.as_slice()), *generation),
-            None => (None, -1),
-        };
-        let mut protocols = Vec::new();
-        for assignor in &settings.assignors {
-            let subscription = Member {
-                topics: topics.iter().cloned().collect(),
-                user_data: assignor.user_data(last, generation),
-                owned_partitions: assigned.clone(),
-                generation: (member.generation >= 0).then_some(member.generation),
-                rack: Some(settings.client_rack.clone()).filter(|rack| !rack.is_empty()),
-                ..Member::default()
-            };
-            // This only fails if a topic's name is longer than any valid one.
-            let metadata = protocol::write_subscription(&subscription).map_err(|_| ClientError::from(ErrorCode::InvalidTopicException))?;
-            protocols.push(JoinGroupRequestProtocol { name: assignor.name().to_owned(), metadata, ..Default::default() });
-        }
-        let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
-        let request = JoinGroupRequest {
-            group_id: self.id.clone(),
-            session_timeout_ms: millis(settings.session_timeout),
-            rebalance_timeout_ms: millis(settings.max_poll_interval),
-            member_id: member.id,
-            group_instance_id: settings.group_instance_id.clone(),
-            protocol_type: PROTOCOL_TYPE.to_owned(),
-            protocols,
-            reason: Some(self.reason.to_owned()),
-            ..Default::default()
-        };
-        let limit = (settings.max_poll_interval + JOIN_GRACE).max(self.shared.cluster.request_timeout());
-        let response = self.connection(Use::Coordinator).await?.send_within(&request, limit).await?;
-        match ErrorCode::from_code(response.error_code) {
-            ErrorCode::None => Ok(Ok(response)),
-            ErrorCode::MemberIdRequired => {
-                self.shared.state().member.id = response.member_id;
-                self.reason = "need to re-join with the given member-id";
-                Ok(Err(Next::Join))
-            }
-            ErrorCode::UnknownMemberId => {
-                self.forget_member();
-                Ok(Err(Next::Wait))
-            }
-            ErrorCode::IllegalGeneration => {
-                self.lose();
-                Ok(Err(Next::Wait))
-            }
-            ErrorCode::RebalanceInProgress => {
-                sleep(self.shared.cluster.backoff().pause(0)).await;
-                Ok(Err(Next::Join))
-            }
-            code => Err(code.into()),
-        }
-    }
-
     /// Assigns the partitions to the members, and watches their topics from now on. Only the leader
     /// does this.
-    async fn assign(
-        &mut self,
-        name: &str,
-        response: &JoinGroupResponse,
-    ) -> Result<Result<Vec<SyncGroupRequestAssignment>, Next>, ClientError> {
-        let refuse = |what: String| ClientError::Api(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(what)));
-        let assignor = Assignor::parse(name).ok_or_else(|| refuse(format!("the coordinator chose the unknown protocol {name}")))?;
+    async fn assign(&mut self, group: &mut Group, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, Interruption> {
+        let name = response.protocol_name.as_deref().unwrap_or_default();
+        let assignor = Assignor::parse(name).ok_or_else(|| inconsistent(format!("the coordinator chose the unknown protocol {name}")))?;
         let mut members = Vec::new();
         for member in &response.members {
             let read = protocol::read_subscription(member.member_id.clone(), member.group_instance_id.clone(), member.metadata.clone());
-            members.push(read.map_err(|error| refuse(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
+            members.push(read.map_err(|error| inconsistent(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
         }
         let mut wanted: Vec<String> = members.iter().flat_map(|member| member.topics.iter().cloned()).collect();
         wanted.sort();
@@ -412,10 +245,7 @@ impl Group {
         if !wanted.is_empty() {
             let cluster = self.shared.cluster.clone();
             let refreshing = cluster.refresh(Topics::Named(&wanted), self.shared.auto_create());
-            match self.beating_until(Use::Coordinator, refreshing).await {
-                Ok(refreshed) => drop(refreshed?),
-                Err(next) => return Ok(Err(next)),
-            }
+            group.beating_until(self, refreshing).await??;
         }
         let metadata = self.shared.cluster.metadata();
         let mut topics = TopicRacks::new();
@@ -426,14 +256,14 @@ impl Group {
         }
         self.watch(wanted.iter().map(|name| (name.clone(), partition_count(&metadata, name))).collect());
         if response.skip_assignment {
-            return Ok(Ok(Vec::new()));
+            return Ok(Vec::new());
         }
         let assignment = assignor.assign(&topics, &members);
         let written = assignment.into_iter().map(|(member_id, partitions)| {
-            let assignment = protocol::write_assignment(&partitions).map_err(|error| refuse(error.to_string()))?;
-            Ok(SyncGroupRequestAssignment { member_id, assignment, ..Default::default() })
+            let assignment = protocol::write_assignment(&partitions).map_err(|error| inconsistent(error.to_string()))?;
+            Ok((member_id, assignment))
         });
-        written.collect::<Result<_, _>>().map(Ok)
+        written.collect()
     }
 
     /// Makes the driver keep the metadata of these topics up to date.
@@ -443,39 +273,32 @@ impl Group {
         self.counted = counted;
     }
 
-    /// Applies the assignment from the leader. Returns `Ok(Some)` if a cooperative member has given
-    /// up partitions and has to join again to report it.
-    async fn take_assignment(&mut self, synced: SyncGroupResponse, generation: i32) -> Result<Option<Next>, ClientError> {
-        let partitions = protocol::read_assignment(synced.assignment).map_err(|error| {
-            let message = format!("the assignment cannot be read: {error}");
-            ClientError::Api(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(message)))
-        })?;
-        self.last_assigned = Some((partitions.clone(), generation));
+    /// Applies the assignment from the leader. A cooperative member that has given up partitions
+    /// joins again to report it.
+    async fn take_assignment(&mut self, group: &mut Group, assignment: Bytes) -> Result<(), Interruption> {
+        let partitions =
+            protocol::read_assignment(assignment).map_err(|error| inconsistent(format!("the assignment cannot be read: {error}")))?;
+        self.last_assigned = Some((partitions.clone(), group.generation()));
         let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect();
         {
             let mut state = self.shared.state();
             state.last_member = state.member.clone();
             if state.subscription.is_by_group() && !assigned.iter().all(|partition| state.subscription.covers(&partition.topic)) {
-                self.reason = "the subscription has changed since the member joined";
-                return Ok(Some(Next::Join));
+                group.set_reason("the subscription has changed since the member joined");
+                return Err(Next::Join.into());
             }
         }
         let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect();
         let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect();
         if !taken.is_empty() {
-            let mut positions = match self.permission(taken.clone()).await {
-                Ok(positions) => positions,
-                Err(next) => return Ok(Some(next)),
-            };
+            let mut positions = self.permission(group, taken.clone()).await?;
             positions.retain(|partition, _| taken.contains(partition));
-            if let Err(next) = self.commit(positions).await {
-                return Ok(Some(next));
-            }
+            self.commit(group, positions).await?;
         }
         {
             let mut state = self.shared.state();
             if !state.is_subscribed() {
-                return Ok(Some(Next::Wait));
+                return Err(Next::Wait.into());
             }
             state.assign(assigned.iter().cloned());
         }
@@ -484,120 +307,21 @@ impl Group {
         let rejoin = !taken.is_empty();
         self.shared.tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
         self.shared.tell(RebalanceEvent::Assigned(assigned.difference(&owned).cloned().collect()));
-        self.reason = "need to revoke partitions and re-join";
-        Ok(rejoin.then_some(Next::Join))
+        group.set_reason("need to revoke partitions and re-join");
+        if rejoin { Err(Next::Join.into()) } else { Ok(()) }
     }
+}
 
-    /// Stays a member until there is a reason to join again.
-    async fn stay(&mut self) -> Next {
-        loop {
-            let Some(topics) = self.shared.subscribed_topics() else { return Next::Wait };
-            if topics != self.joined {
-                self.reason = "the subscription has changed";
-                return Next::Join;
-            }
-            let metadata = self.shared.cluster.metadata();
-            if self.counted.iter().any(|(name, count)| partition_count(&metadata, name) != *count) {
-                self.reason = "the topics' partitions have changed";
-                return Next::Join;
-            }
-            if self.shared.is_idle() {
-                return self.leave_as_idle().await;
-            }
-            tokio::select! {
-                () = self.shared.group_wake.notified() => {}
-                () = sleep_until(self.last_beat + self.shared.settings.heartbeat_interval) => match self.beat(Use::Coordinator).await {
-                    Beat::Fine => {}
-                    Beat::Rebalancing => {
-                        self.reason = "group is already rebalancing";
-                        return Next::Join;
-                    }
-                    Beat::Lost => return Next::Wait,
-                    Beat::Fenced => return Next::End,
-                },
-            }
-        }
-    }
+fn leave_as_idle() -> Next {
+    tracing::warn!(
+        "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the records: \
+         leaving the group until the next poll"
+    );
+    Next::Leave("consumer poll timeout has expired.")
+}
 
-    /// Sends one heartbeat. If it fails, the next one will show why.
-    async fn beat(&mut self, use_: Use) -> Beat {
-        let member = self.member();
-        self.last_beat = Instant::now();
-        if member.generation < 0 {
-            return Beat::Lost;
-        }
-        let request = HeartbeatRequest {
-            group_id: self.id.clone(),
-            generation_id: member.generation,
-            member_id: member.id,
-            group_instance_id: self.shared.settings.group_instance_id.clone(),
-            ..Default::default()
-        };
-        // A coordinator that is silent until the session ends is given up. Its successor began a new
-        // session when it took over, and the member has to find it within that one.
-        let session = self.shared.settings.session_timeout;
-        let rest_of_session = session.saturating_sub(self.shared.settings.heartbeat_interval).max(session / 2);
-        let cluster = self.shared.cluster.until(self.last_beat + rest_of_session);
-        let sent = async { Ok::<_, ClientError>(self.connection_in(&cluster, use_).await?.send(&request).await?) };
-        let error = match sent.await {
-            Ok(response) => match ErrorCode::from_code(response.error_code) {
-                ErrorCode::None => return Beat::Fine,
-                ErrorCode::RebalanceInProgress => return Beat::Rebalancing,
-                ErrorCode::UnknownMemberId => {
-                    self.forget_member();
-                    return Beat::Lost;
-                }
-                ErrorCode::IllegalGeneration => {
-                    self.lose();
-                    return Beat::Lost;
-                }
-                ErrorCode::FencedInstanceId => {
-                    self.lose();
-                    self.shared.fail(ClientError::from(ErrorCode::FencedInstanceId).into());
-                    return Beat::Fenced;
-                }
-                code => ClientError::from(code),
-            },
-            Err(ClientError::TimedOut { .. }) => ErrorCode::CoordinatorNotAvailable.into(),
-            Err(error) => error,
-        };
-        tracing::debug!(%error, "a heartbeat failed");
-        self.recover(&error);
-        if !error.recovery().is_retriable() {
-            self.shared.fail(error.into());
-            return Beat::Fine;
-        }
-        // This is earlier than the interval, because a new coordinator measures the session from
-        // the first request of the member.
-        let pause = self.shared.cluster.backoff().pause(0);
-        self.last_beat = (Instant::now() + pause).checked_sub(self.shared.settings.heartbeat_interval).unwrap_or(self.last_beat);
-        Beat::Fine
-    }
-
-    /// Leaves the group, unless this is a static member, whose place is kept for its return.
-    async fn leave(&self, reason: &str) {
-        let member = self.member();
-        if member.id.is_empty() || self.shared.settings.group_instance_id.is_some() {
-            return;
-        }
-        let sent = async {
-            let connection = self.connection(Use::General).await?;
-            let version = connection.version_of::<LeaveGroupRequest>()?;
-            let mut request = LeaveGroupRequest { group_id: self.id.clone(), ..Default::default() };
-            if version >= LEAVE_BY_MEMBER {
-                let reason = Some(reason.to_owned());
-                request.members = vec![MemberIdentity { member_id: member.id.clone(), reason, ..Default::default() }];
-            } else {
-                request.member_id = member.id.clone();
-            }
-            Ok::<_, ClientError>(connection.send_at(&request, version).await?)
-        };
-        match timeout(JOIN_GRACE, sent).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::warn!(%error, group = self.id, "leaving the group failed: it waits until the session times out"),
-            Err(_) => tracing::warn!(group = self.id, "leaving the group took too long: it may wait until the session times out"),
-        }
-    }
+fn inconsistent(message: String) -> ClientError {
+    ClientError::Api(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(message)))
 }
 
 fn partition_count(metadata: &Metadata, topic: &str) -> usize {

@@ -24,7 +24,7 @@ mod fetch_session;
 pub(crate) mod fetched;
 mod group;
 mod hook;
-pub(crate) mod membership;
+mod membership;
 mod offsets;
 mod places;
 mod positions;

@@ -17,13 +17,7 @@ use tokio::time::Instant;
 use super::state::{Handover, Permission, State, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::common::topic_partition::TopicPartition;
-
-/// Why the group's task stops waiting outside the group.
-#[derive(PartialEq, Eq)]
-pub(super) enum Woken {
-    Join,
-    Leave,
-}
+use crate::group::Woken;
 
 impl State {
     pub(super) fn begin_poll(&mut self, has_hook: bool) {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use crate::common::uuid::Uuid;
 use crate::error::{ApiError, ClientError};
+use crate::group::heartbeat::{Heard, refused};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -57,20 +58,6 @@ enum MemberState {
     Reconciling,
     Acknowledging,
     Stable,
-}
-
-/// The meaning of a response to a heartbeat.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
-    /// The next heartbeat is due after this time.
-    Fine(Duration),
-    /// The group has assigned this member's partitions to others; it may join again.
-    Fenced,
-    FindCoordinator,
-    Retry,
-    /// The user should see the error, and the member continues.
-    Trouble(ClientError),
-    Fatal(ClientError),
 }
 
 /// Settings that never change.
@@ -265,23 +252,6 @@ impl Member {
             true => ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into(),
             false => error,
         }
-    }
-}
-
-/// Returns what to do after a coordinator refused a heartbeat. `not_supported` is the message for a
-/// cluster that does not serve the group's protocol.
-pub(crate) fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> Heard {
-    match code {
-        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => Heard::FindCoordinator,
-        ErrorCode::CoordinatorLoadInProgress => Heard::Retry,
-        ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => Heard::Fenced,
-        // It may be allowed any time.
-        ErrorCode::TopicAuthorizationFailed => Heard::Trouble(ApiError::new(code, message).into()),
-        ErrorCode::UnsupportedVersion => Heard::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into()),
-        ErrorCode::GroupAuthorizationFailed => {
-            Heard::Fatal(ApiError::new(code, Some(format!("Not authorized to access group: {group_id}"))).into())
-        }
-        code => Heard::Fatal(ApiError::new(code, message).into()),
     }
 }
 

@@ -3,48 +3,35 @@
 //!
 //! Heartbeats carry all information: the subscription and the current partitions in the request,
 //! and the assignment in the response. [`member`] fills the requests and interprets the responses;
-//! this file decides when to send them, and applies an assignment.
+//! [`Heartbeats`] decides when to send them, and this file applies an assignment.
 //!
 //! Invariants: partitions are only revoked with the [`Permission`] of a poll, after their positions
 //! were committed (if commits are automatic) and before the coordinator is told. If the coordinator
 //! no longer knows the member, they are lost without any of these steps, and the next join waits
 //! for a poll. Heartbeats continue while the consumer is a member.
 //!
-//! Source: `ConsumerMembershipManager`, `AbstractHeartbeatRequestManager`; KIP-848, KIP-345.
+//! Source: `ConsumerMembershipManager`; KIP-848, KIP-345.
 
-pub(crate) mod member;
+mod member;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::Instant;
 
-use self::member::{Assignment, Heard, Member, Partitions, Profile, Wanted};
+use self::member::{Assignment, Member, Partitions, Profile, Wanted};
 use super::commits::Positions;
-use super::rebalance::Woken;
 use super::state::{self, Permission, Subscription};
 use super::{RebalanceEvent, Shared};
-use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
+use crate::cluster::{AutoCreate, Topics};
 use crate::common::random::Random;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::error::ClientError;
-use crate::pool::Use;
+use crate::group::Woken;
+use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn};
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use crate::retry::Recovery;
-
-/// The time limit for leaving the group.
-pub(crate) const LEAVE_WITHIN: Duration = Duration::from_secs(5);
-
-/// What the task does next.
-enum Next {
-    /// Wait for a poll or a subscription.
-    Wait,
-    /// Stop, because the consumer cannot be a member.
-    End,
-}
 
 /// An assignment that is being applied.
 struct Reconciliation {
@@ -65,18 +52,12 @@ enum Stage {
 
 struct Membership {
     shared: Arc<Shared>,
-    group: String,
     member: Member,
-    /// Whether a heartbeat was sent since the member last left.
-    known: bool,
-    beats: JoinSet<Result<ConsumerGroupHeartbeatResponse, ClientError>>,
     commits: JoinSet<()>,
     lookups: JoinSet<()>,
     /// The names of the assigned topics, in case the metadata loses them.
     names: BTreeMap<Uuid, String>,
-    next_beat: Instant,
     next_lookup: Instant,
-    failures: u32,
     reconciliation: Option<Reconciliation>,
 }
 
@@ -90,46 +71,126 @@ pub(super) async fn run(shared: Arc<Shared>) {
         rebalance_timeout_ms: i32::try_from(settings.max_poll_interval.as_millis()).unwrap_or(i32::MAX),
         server_assignor: settings.group_remote_assignor.clone(),
     };
-    let now = Instant::now();
-    let mut membership = Membership {
-        group: profile.group_id.clone(),
+    let group_id = profile.group_id.clone();
+    let membership = Membership {
         member: Member::new(profile, Uuid::random(&mut Random::from_entropy()).to_string()),
-        known: false,
-        beats: JoinSet::new(),
         commits: JoinSet::new(),
         lookups: JoinSet::new(),
         names: BTreeMap::new(),
-        next_beat: now,
-        next_lookup: now,
-        failures: 0,
+        next_lookup: Instant::now(),
         reconciliation: None,
         shared: Arc::clone(&shared),
     };
+    let mut heartbeats = Heartbeats::new(shared.cluster.clone(), group_id, membership);
     tokio::select! {
         biased;
         () = shared.closed() => {}
-        () = membership.work() => {}
+        () = heartbeats.work() => {}
     }
-    membership.leave().await;
+    heartbeats.leave().await;
 }
 
-impl Membership {
-    async fn work(&mut self) {
-        loop {
-            while self.shared.wait_outside().await == Woken::Leave {
-                self.leave().await;
-                self.lose();
-            }
+impl HeartbeatProtocol for Membership {
+    type Request = ConsumerGroupHeartbeatRequest;
+    type Response = ConsumerGroupHeartbeatResponse;
+    type Subscription = Wanted;
+
+    const WORKS_DURING_HEARTBEAT: bool = true;
+    const REJOINS_AT_ONCE: bool = false;
+
+    async fn wait_outside(&mut self) -> Woken {
+        let woken = self.shared.wait_outside().await;
+        if woken == Woken::Join {
             self.member.join();
             self.publish();
-            self.next_beat = Instant::now();
-            match self.stay().await {
-                Next::Wait => {}
-                Next::End => return,
+        }
+        woken
+    }
+
+    fn turn(&mut self) -> Turn<Wanted> {
+        let Some(wanted) = self.wanted() else { return Turn::Wait };
+        if self.shared.is_idle() {
+            tracing::warn!(
+                "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the \
+                 records: leaving the group until the next poll"
+            );
+            return Turn::Leave;
+        }
+        self.reconcile();
+        // Differs: Kafka's consumer reports a changed subscription after the heartbeat interval,
+        // not at once.
+        let news = self.member.epoch().is_some() && self.member.has_news(&wanted);
+        Turn::Stay { subscription: wanted, has_news: self.member.is_urgent() || news }
+    }
+
+    fn next_turn(&self, now: Instant) -> Option<Instant> {
+        self.needs_lookup().then(|| self.next_lookup.max(now))
+    }
+
+    async fn changed(&mut self) {
+        tokio::select! {
+            biased;
+            Some(_) = self.commits.join_next() => {
+                if let Some(reconciliation) = &mut self.reconciliation {
+                    reconciliation.stage = Stage::Done;
+                }
             }
+            Some(_) = self.lookups.join_next() => {}
+            () = self.shared.group_wake.notified() => {}
         }
     }
 
+    fn heartbeat(&mut self, wanted: Wanted) -> ConsumerGroupHeartbeatRequest {
+        self.member.heartbeat(&wanted)
+    }
+
+    fn farewell(&self) -> ConsumerGroupHeartbeatRequest {
+        self.member.farewell()
+    }
+
+    fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> Heard {
+        let heard = self.member.answered(response);
+        if matches!(heard, Heard::Fine(_)) {
+            self.publish();
+        }
+        heard
+    }
+
+    fn unanswered(&mut self, error: ClientError) -> ClientError {
+        let error = self.member.unsupported(error);
+        self.member.unanswered();
+        error
+    }
+
+    fn on_lost(&mut self) {
+        self.commits = JoinSet::new();
+        self.reconciliation = None;
+        self.names.clear();
+        self.member.join();
+        self.shared.lose_partitions();
+    }
+
+    fn on_fenced(&mut self) {
+        tracing::info!("the group no longer knows this member: it joins again with the next poll");
+        self.on_lost();
+    }
+
+    fn on_error(&mut self, error: ClientError) {
+        self.shared.fail(error.into());
+    }
+
+    fn on_fatal(&mut self, error: ClientError) {
+        tracing::error!(%error, "this consumer cannot be a member of the group");
+        self.on_lost();
+        self.on_error(error);
+    }
+
+    fn debug(message: &str, error: Option<&ClientError>) {
+        tracing::debug!(error = error.map(tracing::field::display), "{message}");
+    }
+}
+
+impl Membership {
     /// Copies the member's id and epoch to the shared state, for commits and callers.
     fn publish(&self) {
         let member = state::Member { id: self.member.id().to_owned(), generation: self.member.epoch().unwrap_or(-1) };
@@ -148,126 +209,6 @@ impl Membership {
             }
         }
         Some(Wanted { topics: self.shared.subscribed_topics()?, regex: None })
-    }
-
-    /// Drops all partitions at once, because the group has given them away.
-    fn lose(&mut self) {
-        self.beats.abort_all();
-        self.beats = JoinSet::new();
-        self.commits = JoinSet::new();
-        self.reconciliation = None;
-        self.names.clear();
-        self.member.join();
-        self.shared.lose_partitions();
-    }
-
-    /// Leaves the group, if the coordinator may know the member. Does this once.
-    async fn leave(&mut self) {
-        if !std::mem::take(&mut self.known) {
-            return;
-        }
-        let request = self.member.farewell();
-        let sent = send(&self.shared, &self.group, &request);
-        match timeout(LEAVE_WITHIN, sent).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "leaving the group failed"),
-            Err(_) => tracing::debug!("leaving the group took too long"),
-        }
-    }
-
-    /// Joins, and stays a member until there is a reason to leave.
-    async fn stay(&mut self) -> Next {
-        loop {
-            let Some(wanted) = self.wanted() else { return Next::Wait };
-            if self.shared.is_idle() {
-                tracing::warn!(
-                    "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the \
-                     records: leaving the group until the next poll"
-                );
-                self.leave().await;
-                self.lose();
-                return Next::Wait;
-            }
-            self.reconcile();
-            // Differs: Kafka's consumer reports a changed subscription after the heartbeat
-            // interval, not at once.
-            let news = self.member.epoch().is_some() && self.member.has_news(&wanted);
-            let now = Instant::now();
-            if self.beats.is_empty() && (self.next_beat <= now || (self.failures == 0 && (self.member.is_urgent() || news))) {
-                self.beat(&wanted);
-            }
-            let next_beat = if self.beats.is_empty() { self.next_beat } else { now + self.shared.cluster.request_timeout() };
-            let next = if self.needs_lookup() { next_beat.min(self.next_lookup.max(now)) } else { next_beat };
-            tokio::select! {
-                biased;
-                Some(answer) = self.beats.join_next() => {
-                    let Ok(answer) = answer else { continue };
-                    if let Some(next) = self.heard(answer).await {
-                        return next;
-                    }
-                }
-                Some(_) = self.commits.join_next() => {
-                    if let Some(reconciliation) = &mut self.reconciliation {
-                        reconciliation.stage = Stage::Done;
-                    }
-                }
-                Some(_) = self.lookups.join_next() => {}
-                () = self.shared.group_wake.notified() => {}
-                () = sleep_until(next) => {}
-            }
-        }
-    }
-
-    fn beat(&mut self, wanted: &Wanted) {
-        let request = self.member.heartbeat(wanted);
-        self.known = true;
-        let (shared, group) = (Arc::clone(&self.shared), self.group.clone());
-        self.beats.spawn(async move { send(&shared, &group, &request).await });
-    }
-
-    async fn heard(&mut self, answer: Result<ConsumerGroupHeartbeatResponse, ClientError>) -> Option<Next> {
-        let heard = match answer {
-            Ok(response) => self.member.answered(response),
-            Err(error) => {
-                let error = self.member.unsupported(error);
-                self.member.unanswered();
-                match error.recovery() {
-                    Recovery::Fatal => Heard::Fatal(error),
-                    Recovery::Retry => Heard::Retry,
-                    Recovery::RefreshMetadata | Recovery::FindCoordinator => {
-                        tracing::debug!(%error, "a heartbeat failed");
-                        Heard::FindCoordinator
-                    }
-                }
-            }
-        };
-        match heard {
-            Heard::Fine(interval) => {
-                self.failures = 0;
-                self.next_beat = Instant::now() + interval;
-                self.publish();
-                return None;
-            }
-            Heard::Fenced => {
-                tracing::info!("the group no longer knows this member: it joins again with the next poll");
-                self.failures = 0;
-                self.lose();
-                return Some(Next::Wait);
-            }
-            Heard::Fatal(error) => {
-                tracing::error!(%error, "this consumer cannot be a member of the group");
-                self.known = false;
-                self.lose();
-                self.shared.fail(error.into());
-                return Some(Next::End);
-            }
-            Heard::FindCoordinator => self.shared.cluster.forget_coordinator(CoordinatorKind::Group, &self.group),
-            Heard::Trouble(error) => self.shared.fail(error.into()),
-            Heard::Retry => {}
-        }
-        self.next_beat = Instant::now() + self.shared.cluster.backoff().pause(self.failures);
-        self.failures = self.failures.saturating_add(1);
-        None
     }
 
     /// Returns the topics of an assignment whose names are known, and whether these are all.
@@ -395,14 +336,4 @@ impl Membership {
         self.shared.tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
         self.shared.tell(RebalanceEvent::Assigned(added));
     }
-}
-
-async fn send(
-    shared: &Shared,
-    group: &str,
-    request: &ConsumerGroupHeartbeatRequest,
-) -> Result<ConsumerGroupHeartbeatResponse, ClientError> {
-    let coordinator = shared.cluster.coordinator(CoordinatorKind::Group, group).await?;
-    let connection = shared.cluster.connection(coordinator, Use::Coordinator).await?;
-    Ok(connection.send(request).await?)
 }

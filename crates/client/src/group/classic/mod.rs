@@ -1,0 +1,396 @@
+//! A member of a classic group of any protocol type. It finds the coordinator, joins, syncs, sends
+//! heartbeats and leaves. A [`GroupProtocol`] supplies the metadata and the assignments as bytes.
+//!
+//! Invariant: the protocol hears that its assignment is lost before the member sends another
+//! request.
+//!
+//! Source: `AbstractCoordinator`; KIP-62, KIP-345, KIP-394.
+
+mod protocol;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+pub use self::protocol::{BoxFuture, GroupProtocol, Interruption, Next};
+use super::connection;
+use crate::cluster::{Cluster, CoordinatorKind};
+use crate::conn::Connection;
+use crate::error::ClientError;
+use crate::pool::Use;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use crate::protocol::messages::leave_group_request::MemberIdentity;
+use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use crate::protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest};
+use crate::retry::Recovery;
+
+/// Users set levels for the consumer's logger, so all kinds of members write to it. In Kafka, too,
+/// this code belongs to the consumer's package.
+const LOGGER: &str = "ottla_client::consumer::group";
+/// A join takes as long as the slowest member needs. This is the additional time for the
+/// coordinator's response.
+const JOIN_GRACE: Duration = Duration::from_secs(5);
+/// The first version of LeaveGroup that contains a list of members.
+const LEAVE_BY_MEMBER: i16 = 3;
+
+/// The group of a member, and its time limits.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GroupSettings {
+    pub group_id: String,
+    /// Makes the member static: it does not leave, and its place is kept for its return.
+    pub group_instance_id: Option<String>,
+    pub heartbeat_interval: Duration,
+    pub session_timeout: Duration,
+    /// How long the coordinator waits for this member to join again.
+    pub rebalance_timeout: Duration,
+}
+
+impl GroupSettings {
+    /// Returns the settings of a member that is not static.
+    pub fn new(group_id: String, heartbeat_interval: Duration, session_timeout: Duration, rebalance_timeout: Duration) -> GroupSettings {
+        GroupSettings { group_id, group_instance_id: None, heartbeat_interval, session_timeout, rebalance_timeout }
+    }
+}
+
+/// What a heartbeat says about a group that still has this member.
+pub(crate) enum Beat {
+    Fine,
+    Rebalancing,
+}
+
+/// One member's view of its group. Its owner runs [`Group::work`] until it shuts down, and then
+/// calls [`Group::leave`].
+pub struct Group {
+    cluster: Cluster,
+    settings: GroupSettings,
+    /// Empty until the coordinator has assigned one.
+    member_id: String,
+    generation: i32,
+    last_beat: Instant,
+    reason: &'static str,
+}
+
+impl Group {
+    /// Returns a member that has not joined yet.
+    pub fn new(cluster: Cluster, settings: GroupSettings) -> Group {
+        Group { cluster, settings, member_id: String::new(), generation: -1, last_beat: Instant::now(), reason: "" }
+    }
+
+    /// Returns the member's generation; -1 outside a generation.
+    pub fn generation(&self) -> i32 {
+        self.generation
+    }
+
+    /// Sets the reason that the following joins give, which the coordinator logs.
+    pub fn set_reason(&mut self, reason: &'static str) {
+        self.reason = reason;
+    }
+
+    /// Joins, stays a member and joins again, until the future is dropped or the member has to end.
+    pub fn work<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut failures = 0;
+            let mut next = Next::Wait;
+            loop {
+                next = match next {
+                    Next::End => return,
+                    Next::Wait => protocol.wait_outside().await,
+                    Next::Leave(reason) => {
+                        self.leave(reason).await;
+                        self.forget_member(protocol);
+                        Next::Wait
+                    }
+                    Next::Join => match self.join(protocol).await {
+                        Ok(()) => {
+                            failures = 0;
+                            self.stay(protocol).await
+                        }
+                        Err(Interruption::Next(next)) => {
+                            failures = 0;
+                            next
+                        }
+                        Err(Interruption::Failed(error)) => {
+                            let next = self.join_failed(protocol, error, failures).await;
+                            failures = failures.saturating_add(1);
+                            next
+                        }
+                    },
+                };
+            }
+        })
+    }
+
+    /// Waits for `work` and sends heartbeats meanwhile. Drops it and returns `Err` if the group no
+    /// longer has this member. `work` must not send on the connection for [`Use::Coordinator`].
+    pub async fn beating_until<T>(&mut self, protocol: &mut dyn GroupProtocol, work: impl Future<Output = T>) -> Result<T, Next> {
+        self.beating_on(protocol, Use::Coordinator, work).await
+    }
+
+    /// Leaves the group, unless this is a static member, whose place is kept for its return.
+    pub fn leave<'a>(&'a self, reason: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if self.member_id.is_empty() || self.settings.group_instance_id.is_some() {
+                return;
+            }
+            let group = &self.settings.group_id;
+            match timeout(JOIN_GRACE, self.send_leave(reason)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
+                    tracing::warn!(target: LOGGER, %error, group, "leaving the group failed: it waits until the session times out");
+                }
+                Err(_) => tracing::warn!(target: LOGGER, group, "leaving the group took too long: it may wait until the session times out"),
+            }
+        })
+    }
+
+    /// Waits until the protocol is woken, or until a heartbeat is due and sends it. Returns `Err`
+    /// as [`Group::beating_until`].
+    pub(crate) async fn wake_or_beat(&mut self, protocol: &mut dyn GroupProtocol) -> Result<Beat, Next> {
+        tokio::select! {
+            () = protocol.wake().notified() => Ok(Beat::Fine),
+            () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, Use::Coordinator).await,
+        }
+    }
+
+    async fn connection(&self, use_: Use) -> Result<Connection, ClientError> {
+        connection(&self.cluster, &self.settings.group_id, use_).await
+    }
+
+    fn recover(&self, error: &ClientError) {
+        if matches!(error.recovery(), Recovery::RefreshMetadata | Recovery::FindCoordinator) {
+            self.cluster.forget_coordinator(CoordinatorKind::Group, &self.settings.group_id);
+        }
+    }
+
+    fn set_member(&mut self, protocol: &mut dyn GroupProtocol, member_id: String, generation: i32) {
+        self.member_id = member_id;
+        self.generation = generation;
+        protocol.on_member_changed(&self.member_id, generation);
+    }
+
+    /// Drops the assignment at once, because the group has given it away, and leaves the
+    /// generation. The member id stays valid, so the next generation does not have to wait for a
+    /// member that never returns.
+    fn lose(&mut self, protocol: &mut dyn GroupProtocol) {
+        self.generation = -1;
+        protocol.on_lost();
+    }
+
+    /// As [`Group::lose`], but the next join is that of a new member.
+    fn forget_member(&mut self, protocol: &mut dyn GroupProtocol) {
+        self.lose(protocol);
+        self.set_member(protocol, String::new(), -1);
+    }
+
+    /// Joins and syncs once. Returns `Ok` if this is now a member with an assignment.
+    async fn join(&mut self, protocol: &mut dyn GroupProtocol) -> Result<(), Interruption> {
+        protocol.on_join_prepare(self).await?;
+        let response = self.send_join(protocol).await?;
+        self.set_member(protocol, response.member_id.clone(), response.generation_id);
+        protocol.on_joined();
+        let name = response.protocol_name.clone().unwrap_or_default();
+        let assignments = match response.leader == response.member_id {
+            true => protocol.on_leader_elected(self, &response).await?,
+            false => Vec::new(),
+        };
+        let assignment = self.sync(protocol, &name, assignments).await?;
+        protocol.on_join_complete(self, &name, assignment).await
+    }
+
+    async fn send_join(&mut self, protocol: &mut dyn GroupProtocol) -> Result<JoinGroupResponse, Interruption> {
+        let supported = |(name, metadata)| JoinGroupRequestProtocol { name, metadata, ..Default::default() };
+        let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
+        let request = JoinGroupRequest {
+            group_id: self.settings.group_id.clone(),
+            session_timeout_ms: millis(self.settings.session_timeout),
+            rebalance_timeout_ms: millis(self.settings.rebalance_timeout),
+            member_id: self.member_id.clone(),
+            group_instance_id: self.settings.group_instance_id.clone(),
+            protocol_type: protocol.protocol_type().to_owned(),
+            protocols: protocol.metadata(self)?.into_iter().map(supported).collect(),
+            reason: Some(self.reason.to_owned()),
+            ..Default::default()
+        };
+        let limit = (self.settings.rebalance_timeout + JOIN_GRACE).max(self.cluster.request_timeout());
+        let response = self.connection(Use::Coordinator).await?.send_within(&request, limit).await.map_err(ClientError::from)?;
+        match ErrorCode::from_code(response.error_code) {
+            ErrorCode::None => Ok(response),
+            ErrorCode::MemberIdRequired => {
+                self.set_member(protocol, response.member_id, self.generation);
+                self.reason = "need to re-join with the given member-id";
+                Err(Next::Join.into())
+            }
+            ErrorCode::RebalanceInProgress => {
+                sleep(self.cluster.backoff().pause(0)).await;
+                Err(Next::Join.into())
+            }
+            code => Err(self.refused(protocol, code)),
+        }
+    }
+
+    /// Sends the leader's assignments, and returns the one for this member.
+    async fn sync(
+        &mut self,
+        protocol: &mut dyn GroupProtocol,
+        name: &str,
+        assignments: Vec<(String, Bytes)>,
+    ) -> Result<Bytes, Interruption> {
+        let assigned = |(member_id, assignment)| SyncGroupRequestAssignment { member_id, assignment, ..Default::default() };
+        let request = SyncGroupRequest {
+            group_id: self.settings.group_id.clone(),
+            generation_id: self.generation,
+            member_id: self.member_id.clone(),
+            group_instance_id: self.settings.group_instance_id.clone(),
+            protocol_type: Some(protocol.protocol_type().to_owned()),
+            protocol_name: Some(name.to_owned()),
+            assignments: assignments.into_iter().map(assigned).collect(),
+            ..Default::default()
+        };
+        let answer = self.connection(Use::Coordinator).await?.start(&request).map_err(ClientError::from)?.answer();
+        let synced = self.beating_on(protocol, Use::General, answer).await?.map_err(ClientError::from)?;
+        match ErrorCode::from_code(synced.error_code) {
+            ErrorCode::None => Ok(synced.assignment),
+            ErrorCode::RebalanceInProgress => Err(Next::Join.into()),
+            code => Err(self.refused(protocol, code)),
+        }
+    }
+
+    /// Handles the error codes that mean the same for JoinGroup and SyncGroup.
+    fn refused(&mut self, protocol: &mut dyn GroupProtocol, code: ErrorCode) -> Interruption {
+        match code {
+            ErrorCode::UnknownMemberId => self.forget_member(protocol),
+            ErrorCode::IllegalGeneration => self.lose(protocol),
+            code => return Interruption::Failed(code.into()),
+        }
+        Next::Wait.into()
+    }
+
+    /// Backs off, unless the member has to end. `failures` joins in a row have failed before this.
+    async fn join_failed(&mut self, protocol: &mut dyn GroupProtocol, error: ClientError, failures: u32) -> Next {
+        self.recover(&error);
+        if error.is(ErrorCode::FencedInstanceId) {
+            self.lose(protocol);
+            protocol.on_error(error);
+            return Next::End;
+        }
+        let fatal = !error.recovery().is_retriable();
+        tracing::debug!(target: LOGGER, %error, "joining the group failed");
+        if fatal {
+            protocol.on_join_failed(error);
+        }
+        sleep(self.cluster.backoff().pause(failures)).await;
+        if fatal { Next::Wait } else { Next::Join }
+    }
+
+    /// Stays a member until there is a reason to join again or to leave.
+    async fn stay(&mut self, protocol: &mut dyn GroupProtocol) -> Next {
+        loop {
+            if let Some(next) = protocol.check(self) {
+                return next;
+            }
+            match self.wake_or_beat(protocol).await {
+                Ok(Beat::Fine) => {}
+                Ok(Beat::Rebalancing) => {
+                    self.reason = "group is already rebalancing";
+                    return Next::Join;
+                }
+                Err(next) => return next,
+            }
+        }
+    }
+
+    /// As [`Group::beating_until`], with the heartbeats on the connection for `beats`. They have to
+    /// use another connection than `work`, because a broker handles the requests of one connection
+    /// one after another.
+    async fn beating_on<T>(&mut self, protocol: &mut dyn GroupProtocol, beats: Use, work: impl Future<Output = T>) -> Result<T, Next> {
+        let mut work = std::pin::pin!(work);
+        self.last_beat = Instant::now();
+        loop {
+            tokio::select! {
+                biased;
+                done = &mut work => {
+                    self.last_beat = Instant::now();
+                    return Ok(done);
+                }
+                // If the group is rebalancing, a later response also tells this.
+                () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, beats).await?,
+            };
+        }
+    }
+
+    /// Sends one heartbeat. If it fails, the next one will show why. Returns `Err` as
+    /// [`Group::beating_until`]. The future is boxed, because generic code calls this.
+    fn beat<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol, use_: Use) -> BoxFuture<'a, Result<Beat, Next>> {
+        Box::pin(async move {
+            self.last_beat = Instant::now();
+            if self.generation < 0 {
+                return Err(Next::Wait);
+            }
+            let error = match self.send_heartbeat(use_).await {
+                Ok(ErrorCode::None) => return Ok(Beat::Fine),
+                Ok(ErrorCode::RebalanceInProgress) => return Ok(Beat::Rebalancing),
+                Ok(ErrorCode::UnknownMemberId) => {
+                    self.forget_member(protocol);
+                    return Err(Next::Wait);
+                }
+                Ok(ErrorCode::IllegalGeneration) => {
+                    self.lose(protocol);
+                    return Err(Next::Wait);
+                }
+                Ok(ErrorCode::FencedInstanceId) => {
+                    self.lose(protocol);
+                    protocol.on_error(ErrorCode::FencedInstanceId.into());
+                    return Err(Next::End);
+                }
+                Ok(code) => ClientError::from(code),
+                Err(ClientError::TimedOut { .. }) => ErrorCode::CoordinatorNotAvailable.into(),
+                Err(error) => error,
+            };
+            tracing::debug!(target: LOGGER, %error, "a heartbeat failed");
+            self.recover(&error);
+            if !error.recovery().is_retriable() {
+                protocol.on_error(error);
+                return Ok(Beat::Fine);
+            }
+            // This is earlier than the interval, because a new coordinator measures the session
+            // from the first request of the member.
+            let pause = self.cluster.backoff().pause(0);
+            self.last_beat = (Instant::now() + pause).checked_sub(self.settings.heartbeat_interval).unwrap_or(self.last_beat);
+            Ok(Beat::Fine)
+        })
+    }
+
+    async fn send_heartbeat(&self, use_: Use) -> Result<ErrorCode, ClientError> {
+        let request = HeartbeatRequest {
+            group_id: self.settings.group_id.clone(),
+            generation_id: self.generation,
+            member_id: self.member_id.clone(),
+            group_instance_id: self.settings.group_instance_id.clone(),
+            ..Default::default()
+        };
+        // A coordinator that is silent until the session ends is given up. Its successor began a
+        // new session when it took over, and the member has to find it within that one.
+        let session = self.settings.session_timeout;
+        let rest_of_session = session.saturating_sub(self.settings.heartbeat_interval).max(session / 2);
+        let cluster = self.cluster.until(self.last_beat + rest_of_session);
+        let response = connection(&cluster, &self.settings.group_id, use_).await?.send(&request).await?;
+        Ok(ErrorCode::from_code(response.error_code))
+    }
+
+    async fn send_leave(&self, reason: &str) -> Result<(), ClientError> {
+        let connection = self.connection(Use::General).await?;
+        let version = connection.version_of::<LeaveGroupRequest>()?;
+        let mut request = LeaveGroupRequest { group_id: self.settings.group_id.clone(), ..Default::default() };
+        if version >= LEAVE_BY_MEMBER {
+            let reason = Some(reason.to_owned());
+            request.members = vec![MemberIdentity { member_id: self.member_id.clone(), reason, ..Default::default() }];
+        } else {
+            request.member_id = self.member_id.clone();
+        }
+        connection.send_at(&request, version).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,119 @@
+//! What a kind of member adds to a classic group: what it says when it joins, how its leader
+//! assigns, and what it does with an assignment.
+//!
+//! Source: the abstract methods of `AbstractCoordinator`.
+
+use std::pin::Pin;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::Group;
+use crate::error::ClientError;
+use crate::protocol::messages::JoinGroupResponse;
+
+/// A future that a trait object can return, and that only the crate which creates it compiles.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// What a member does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Next {
+    Join,
+    /// Send nothing until [`GroupProtocol::wait_outside`] returns.
+    Wait,
+    /// Leave for this reason, forget the member id, and then wait.
+    Leave(&'static str),
+    /// Stop, because another process has taken over this member's instance id.
+    End,
+}
+
+/// Why a join ends without an assignment.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Interruption {
+    /// The member has to do something else.
+    Next(Next),
+    /// The member backs off. Then it joins again, or waits if the error is not retriable.
+    Failed(ClientError),
+}
+
+impl From<Next> for Interruption {
+    fn from(next: Next) -> Interruption {
+        Interruption::Next(next)
+    }
+}
+
+impl From<ClientError> for Interruption {
+    fn from(error: ClientError) -> Interruption {
+        Interruption::Failed(error)
+    }
+}
+
+/// One kind of member, such as a consumer. The methods up to [`GroupProtocol::check`] are in the
+/// order in which a join calls them.
+///
+/// No heartbeat is sent while a method runs, so a method passes slow work to
+/// [`Group::beating_until`]. Its future is dropped when that of [`Group::work`] is.
+pub trait GroupProtocol: Send {
+    /// Returns what all members of the group have in common, such as `consumer` or `connect`.
+    fn protocol_type(&self) -> &'static str;
+
+    /// Waits until the member may join, or has to leave. By default it joins at once.
+    fn wait_outside(&mut self) -> BoxFuture<'_, Next> {
+        Box::pin(async { Next::Join })
+    }
+
+    /// Gives up what the member must not hold during a rebalance. This is called before each
+    /// JoinGroup, also before one that is repeated.
+    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), Next>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the name of each protocol that the member supports, with its metadata for the
+    /// leader. The preferred protocol comes first.
+    fn metadata(&self, group: &Group) -> Result<Vec<(String, Bytes)>, ClientError>;
+
+    /// Called when the member is in a new generation, before there are assignments.
+    fn on_joined(&mut self) {}
+
+    /// Returns the assignment for each member id. This is only called in the leader, which returns
+    /// none if the response says to skip the assignment.
+    fn on_leader_elected<'a>(
+        &'a mut self,
+        group: &'a mut Group,
+        response: &'a JoinGroupResponse,
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, Interruption>>;
+
+    /// Applies this member's assignment, which is in the format of the protocol `protocol_name`.
+    fn on_join_complete<'a>(
+        &'a mut self,
+        group: &'a mut Group,
+        protocol_name: &'a str,
+        assignment: Bytes,
+    ) -> BoxFuture<'a, Result<(), Interruption>>;
+
+    /// Returns what a member with an assignment has to do; `None` if it stays. This is called after
+    /// the join, after each heartbeat, and when [`GroupProtocol::wake`] is notified.
+    fn check(&mut self, _group: &mut Group) -> Option<Next> {
+        None
+    }
+
+    /// Returns what is notified when [`GroupProtocol::check`] may have a new result.
+    fn wake(&self) -> &Notify;
+
+    /// Drops the assignment at once, because the group may have given it to others. The member is
+    /// now outside any generation.
+    fn on_lost(&mut self);
+
+    /// Called when the member gets or forgets an id, and when it enters a generation.
+    fn on_member_changed(&mut self, _member_id: &str, _generation: i32) {}
+
+    /// Reports an error that is not retriable.
+    fn on_error(&mut self, error: ClientError);
+
+    /// As [`GroupProtocol::on_error`], for an error after which the member waits outside.
+    fn on_join_failed(&mut self, error: ClientError) {
+        self.on_error(error);
+    }
+}

@@ -1,0 +1,269 @@
+//! The heartbeat loop of a group whose coordinator computes the assignments: a consumer group of
+//! KIP-848 or a share group.
+//!
+//! One request joins, reports the subscription, fetches the assignment and leaves. This file
+//! decides when to send it and what follows from an error. A [`HeartbeatProtocol`] fills the
+//! request and applies the response.
+//!
+//! Invariants: at most one heartbeat is in flight, apart from the one that leaves. After a failure
+//! the next one waits for the backoff, even if the member has news.
+//!
+//! Source: `AbstractHeartbeatRequestManager`, `HeartbeatRequestState`; KIP-848, KIP-932.
+
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{Woken, connection};
+use crate::cluster::{Cluster, CoordinatorKind};
+use crate::error::{ApiError, ClientError};
+use crate::pool::Use;
+use crate::protocol::codec::Request;
+use crate::protocol::error_code::ErrorCode;
+use crate::retry::Recovery;
+
+/// The time limit for leaving the group.
+const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+
+/// One kind of member, with its own heartbeat request.
+pub(crate) trait HeartbeatProtocol {
+    type Request: Request<Response = Self::Response> + Send + Sync + 'static;
+    type Response: Send + 'static;
+    /// What the member wants to read.
+    type Subscription;
+
+    /// Whether the member takes turns while a heartbeat is in flight.
+    const WORKS_DURING_HEARTBEAT: bool;
+    /// Whether a fenced member joins again at once, instead of waiting outside first.
+    const REJOINS_AT_ONCE: bool;
+
+    /// Waits until the member may join, or has to leave.
+    async fn wait_outside(&mut self) -> Woken;
+
+    /// Does the member's own work that is due, and returns whether it stays.
+    fn turn(&mut self) -> Turn<Self::Subscription>;
+
+    /// Returns the time of the next turn, if the member needs one that no event announces.
+    fn next_turn(&self, now: Instant) -> Option<Instant>;
+
+    /// Waits for an event that needs a turn. The future may be dropped without losing one.
+    async fn changed(&mut self);
+
+    /// Returns the next heartbeat, and counts it as sent.
+    fn heartbeat(&mut self, subscription: Self::Subscription) -> Self::Request;
+
+    /// Returns the heartbeat with which the member leaves.
+    fn farewell(&self) -> Self::Request;
+
+    /// Handles the response to a heartbeat. [`refused`] knows the common error codes.
+    fn answered(&mut self, response: Self::Response) -> Heard;
+
+    /// Notes that a heartbeat got no response, and returns the error as the user should see it.
+    fn unanswered(&mut self, error: ClientError) -> ClientError;
+
+    /// Drops the assignment at once. The next heartbeat joins.
+    fn on_lost(&mut self);
+
+    /// As [`HeartbeatProtocol::on_lost`], because the group no longer knows the member.
+    fn on_fenced(&mut self);
+
+    /// Reports an error after which the member continues.
+    fn on_error(&mut self, error: ClientError);
+
+    /// Drops the assignment and reports an error after which there are no more heartbeats.
+    fn on_fatal(&mut self, error: ClientError);
+
+    /// Writes a debug line. Each kind of member has its own logger, which `tracing` has to know
+    /// where the line is written.
+    fn debug(message: &str, error: Option<&ClientError>);
+}
+
+/// The result of a member's turn.
+pub(crate) enum Turn<S> {
+    /// With news the next heartbeat does not wait for the interval.
+    Stay { subscription: S, has_news: bool },
+    /// Send nothing until [`HeartbeatProtocol::wait_outside`] returns.
+    Wait,
+    /// Leave the group, and then wait.
+    Leave,
+}
+
+/// The meaning of a response to a heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Heard {
+    /// The next heartbeat is due after this time.
+    Fine(Duration),
+    /// The group has given this member's assignment to others; it may join again.
+    Fenced,
+    FindCoordinator,
+    Retry,
+    /// The user should see the error, and the member continues.
+    Trouble(ClientError),
+    Fatal(ClientError),
+}
+
+/// What the loop does after the member has dropped out.
+enum Next {
+    Wait,
+    /// Stop, because the group does not take this member.
+    End,
+}
+
+/// The heartbeats of one member. Their owner runs [`Heartbeats::work`] until it shuts down, and
+/// then calls [`Heartbeats::leave`].
+pub(crate) struct Heartbeats<P: HeartbeatProtocol> {
+    cluster: Cluster,
+    group_id: String,
+    protocol: P,
+    /// Whether a heartbeat was sent since the member last left.
+    known: bool,
+    in_flight: JoinSet<Result<P::Response, ClientError>>,
+    next_beat: Instant,
+    failures: u32,
+}
+
+impl<P: HeartbeatProtocol> Heartbeats<P> {
+    pub(crate) fn new(cluster: Cluster, group_id: String, protocol: P) -> Heartbeats<P> {
+        Heartbeats { cluster, group_id, protocol, known: false, in_flight: JoinSet::new(), next_beat: Instant::now(), failures: 0 }
+    }
+
+    /// Joins, stays a member and joins again. Returns when the group does not take this member.
+    pub(crate) async fn work(&mut self) {
+        loop {
+            while self.protocol.wait_outside().await == Woken::Leave {
+                self.leave_and_lose().await;
+            }
+            self.next_beat = Instant::now();
+            match self.stay().await {
+                Next::Wait => {}
+                Next::End => return,
+            }
+        }
+    }
+
+    /// Leaves the group, if the coordinator may know the member. Does this once.
+    pub(crate) async fn leave(&mut self) {
+        if !std::mem::take(&mut self.known) {
+            return;
+        }
+        let sent = send(self.cluster.clone(), self.group_id.clone(), self.protocol.farewell());
+        match timeout(LEAVE_WITHIN, sent).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => P::debug("leaving the group failed", Some(&error)),
+            Err(_) => P::debug("leaving the group took too long", None),
+        }
+    }
+
+    async fn leave_and_lose(&mut self) {
+        self.leave().await;
+        // This aborts a heartbeat in flight, whose response would be about the old membership.
+        self.in_flight = JoinSet::new();
+        self.protocol.on_lost();
+    }
+
+    /// Joins, and stays a member until there is a reason to leave.
+    async fn stay(&mut self) -> Next {
+        loop {
+            let (subscription, has_news) = match self.protocol.turn() {
+                Turn::Stay { subscription, has_news } => (subscription, has_news),
+                Turn::Wait => return Next::Wait,
+                Turn::Leave => {
+                    self.leave_and_lose().await;
+                    return Next::Wait;
+                }
+            };
+            let now = Instant::now();
+            if self.in_flight.is_empty() && (self.next_beat <= now || (self.failures == 0 && has_news)) {
+                let request = self.protocol.heartbeat(subscription);
+                self.known = true;
+                let sent = send(self.cluster.clone(), self.group_id.clone(), request);
+                if !P::WORKS_DURING_HEARTBEAT {
+                    let answer = sent.await;
+                    match self.heard(answer) {
+                        Some(next) => return next,
+                        None => continue,
+                    }
+                }
+                self.in_flight.spawn(sent);
+            }
+            let next_beat = if self.in_flight.is_empty() { self.next_beat } else { now + self.cluster.request_timeout() };
+            let next_turn = self.protocol.next_turn(now).map_or(next_beat, |at| at.min(next_beat));
+            tokio::select! {
+                biased;
+                Some(answer) = self.in_flight.join_next() => {
+                    let Ok(answer) = answer else { continue };
+                    if let Some(next) = self.heard(answer) {
+                        return next;
+                    }
+                }
+                () = self.protocol.changed() => {}
+                () = sleep_until(next_turn) => {}
+            }
+        }
+    }
+
+    /// Handles the outcome of a heartbeat. Returns `None` if the member goes on with the next one.
+    fn heard(&mut self, answer: Result<P::Response, ClientError>) -> Option<Next> {
+        let heard = match answer {
+            Ok(response) => self.protocol.answered(response),
+            Err(error) => {
+                let error = self.protocol.unanswered(error);
+                match error.recovery() {
+                    Recovery::Fatal => Heard::Fatal(error),
+                    Recovery::Retry => Heard::Retry,
+                    Recovery::RefreshMetadata | Recovery::FindCoordinator => {
+                        P::debug("a heartbeat failed", Some(&error));
+                        Heard::FindCoordinator
+                    }
+                }
+            }
+        };
+        match heard {
+            Heard::Fine(interval) => {
+                self.failures = 0;
+                self.next_beat = Instant::now() + interval;
+                return None;
+            }
+            Heard::Fenced => {
+                self.protocol.on_fenced();
+                self.failures = 0;
+                self.next_beat = Instant::now();
+                return if P::REJOINS_AT_ONCE { None } else { Some(Next::Wait) };
+            }
+            Heard::Fatal(error) => {
+                self.known = false;
+                self.protocol.on_fatal(error);
+                return Some(Next::End);
+            }
+            Heard::FindCoordinator => self.cluster.forget_coordinator(CoordinatorKind::Group, &self.group_id),
+            Heard::Trouble(error) => self.protocol.on_error(error),
+            Heard::Retry => {}
+        }
+        self.next_beat = Instant::now() + self.cluster.backoff().pause(self.failures);
+        self.failures = self.failures.saturating_add(1);
+        None
+    }
+}
+
+async fn send<R: Request>(cluster: Cluster, group_id: String, request: R) -> Result<R::Response, ClientError> {
+    let connection = connection(&cluster, &group_id, Use::Coordinator).await?;
+    Ok(connection.send(&request).await?)
+}
+
+/// Returns what to do after a coordinator refused a heartbeat. `not_supported` is the message for a
+/// cluster that does not serve the group's protocol.
+pub(crate) fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> Heard {
+    match code {
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => Heard::FindCoordinator,
+        ErrorCode::CoordinatorLoadInProgress => Heard::Retry,
+        ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => Heard::Fenced,
+        // It may be allowed any time.
+        ErrorCode::TopicAuthorizationFailed => Heard::Trouble(ApiError::new(code, message).into()),
+        ErrorCode::UnsupportedVersion => Heard::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into()),
+        ErrorCode::GroupAuthorizationFailed => {
+            Heard::Fatal(ApiError::new(code, Some(format!("Not authorized to access group: {group_id}"))).into())
+        }
+        code => Heard::Fatal(ApiError::new(code, message).into()),
+    }
+}
