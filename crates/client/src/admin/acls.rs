@@ -10,7 +10,7 @@ use crate::protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
 };
 
-/// The resources that an entry is about.
+/// The resources to which an [`AccessControlEntry`] applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ResourcePattern {
     pub resource_type: ResourceType,
@@ -18,37 +18,37 @@ pub struct ResourcePattern {
     pub pattern_type: PatternType,
 }
 
-/// Who may do what, or may not.
+/// Allows or denies an operation to a principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccessControlEntry {
-    /// `User:alice`
+    /// For example `User:alice`.
     pub principal: String,
-    /// The address that the principal comes from, or `*`.
+    /// The address from which the principal connects, or `*` for any.
     pub host: String,
     pub operation: AclOperation,
     pub permission_type: AclPermissionType,
 }
 
-/// An entry and its resources.
+/// An ACL: an entry, and the resources to which it applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclBinding {
     pub pattern: ResourcePattern,
     pub entry: AccessControlEntry,
 }
 
-/// Selects bindings.
+/// Selects ACLs to describe or delete.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclBindingFilter {
     pub resource_type: ResourceType,
-    /// `None` for all names.
+    /// `None` matches all names.
     pub name: Option<String>,
     pub pattern_type: PatternType,
-    /// `None` for all entries.
+    /// `None` matches all entries.
     pub entry: Option<AccessControlEntry>,
 }
 
 impl AclBindingFilter {
-    /// Every binding there is.
+    /// Matches every ACL.
     pub const ANY: AclBindingFilter =
         AclBindingFilter { resource_type: ResourceType::Any, name: None, pattern_type: PatternType::Any, entry: None };
 
@@ -61,7 +61,7 @@ impl AclBindingFilter {
     }
 }
 
-/// One item, in the shape that requests and answers have in common.
+/// Builds an ACL from the fields that all responses have in common.
 fn binding(resource: (i8, String, i8), principal: String, host: String, operation: i8, permission_type: i8) -> AclBinding {
     let (resource_type, name, pattern_type) = resource;
     AclBinding {
@@ -80,7 +80,7 @@ fn binding(resource: (i8, String, i8), principal: String, host: String, operatio
 }
 
 impl Admin {
-    /// Lists the bindings that a filter selects.
+    /// Returns the ACLs that match a filter.
     pub async fn describe_acls(&self, filter: &AclBindingFilter) -> Result<Vec<AclBinding>, ClientError> {
         let call = &self.call();
         let build = |_, _| {
@@ -105,7 +105,7 @@ impl Admin {
         Ok(bindings.collect())
     }
 
-    /// Creates bindings, each for itself.
+    /// Creates ACLs. Each one succeeds or fails on its own.
     pub async fn create_acls(&self, bindings: &[AclBinding]) -> Results<AclBinding, ()> {
         let call = &self.call();
         let creations = bindings.iter().map(|it| AclCreation {
@@ -128,7 +128,7 @@ impl Admin {
         in_order(bindings, results)
     }
 
-    /// Deletes what the filters select, and returns for each what it deleted.
+    /// Deletes the ACLs that match the filters, and returns the deleted ones for each filter.
     pub async fn delete_acls(&self, filters: &[AclBindingFilter]) -> Results<AclBindingFilter, Vec<AclBinding>> {
         let call = &self.call();
         let wanted = filters.iter().map(|filter| DeleteAclsFilter {
@@ -163,12 +163,12 @@ impl Admin {
     }
 }
 
-/// The error that a controller gives to all items when another one leads now.
+/// Returns the first item's error. A controller that no longer leads gives all items the same one.
 fn first_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
     ErrorCode::from_code(codes.next().unwrap_or_default())
 }
 
-/// These answers name no items: the first result is the first item's.
+/// Pairs items with their results by position, because these responses do not name the items.
 fn in_order<K: Ord + Clone, T>(items: &[K], results: Vec<Result<T, ClientError>>) -> Results<K, T> {
     let missing = || Err(ApiError::new(ErrorCode::UnknownServerError, Some(NOT_ANSWERED.to_owned())).into());
     let mut results = results.into_iter();

@@ -1,4 +1,4 @@
-//! What each broker serves. Source: `BrokerApiVersionsCommand.AdminClient`.
+//! The API versions that each broker supports. Source: `BrokerApiVersionsCommand.AdminClient`.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,15 @@ use crate::pool::Use;
 use crate::protocol::codec::VersionRange;
 
 impl Admin {
-    /// The versions that each broker serves, by API key; keys that this client does not know are among them. Each broker is asked once.
+    /// Returns the versions that each broker supports, by broker id and API key. This includes APIs
+    /// that this client does not know. A broker that cannot be reached is not tried again.
     pub async fn describe_api_versions(&self) -> Results<i32, BTreeMap<i16, VersionRange>> {
         let call = self.call();
         let mut asking = JoinSet::new();
         for broker in call.cluster.metadata().brokers.keys().copied() {
             let cluster = call.cluster.clone();
             asking.spawn(async move {
-                // A connection begins with the question.
+                // Every connection asks for the versions when it opens, so no request is needed.
                 let connection = cluster.connection(broker, Use::General).await;
                 (broker, connection.map(|connection| connection.served().ranges().collect()))
             });

@@ -1,4 +1,4 @@
-//! The cluster itself: its brokers and their log directories.
+//! Describes the cluster: its brokers and their log directories.
 
 use std::collections::BTreeMap;
 
@@ -11,34 +11,34 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use crate::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
-/// A cluster's identity and members.
+/// A cluster's id, brokers and controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterDescription {
     pub cluster_id: Option<String>,
     pub controller_id: Option<i32>,
-    /// By id.
+    /// Sorted by id.
     pub brokers: Vec<DescribedBroker>,
     pub authorized_operations: Option<i32>,
 }
 
-/// One broker.
+/// A broker of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedBroker {
     pub id: i32,
     pub host: String,
     pub port: i32,
     pub rack: Option<String>,
-    /// Registered but not serving.
+    /// Whether the broker is registered but does not serve clients.
     pub is_fenced: bool,
 }
 
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
-    /// What is wrong with it, if anything.
+    /// Why the directory cannot be used, if it cannot.
     pub error: Option<ApiError>,
     pub replicas: BTreeMap<TopicPartition, ReplicaInfo>,
-    /// Of the volume it is on, in bytes; `None` where the broker does not tell.
+    /// The size of the directory's volume; `None` if the broker does not report it.
     pub total_bytes: Option<i64>,
     pub usable_bytes: Option<i64>,
     pub is_cordoned: bool,
@@ -47,15 +47,16 @@ pub struct LogDirDescription {
 /// A replica in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaInfo {
-    /// Bytes of its segments.
+    /// The size of its segments, in bytes.
     pub size: i64,
     pub offset_lag: i64,
-    /// It will take the place of the replica in another directory.
+    /// Whether this is a copy that will replace the replica in another directory.
     pub is_future: bool,
 }
 
 impl Admin {
-    /// Brokers and controller. Fenced brokers are listed on request, by brokers that can (Kafka 4.0).
+    /// Returns the cluster's id, brokers and controller. Brokers can list the fenced ones from
+    /// Kafka 4.0 on.
     pub async fn describe_cluster(&self, include_fenced_brokers: bool) -> Result<ClusterDescription, ClientError> {
         let call = &self.call();
         call.retried("describeCluster", || async {
@@ -101,7 +102,8 @@ impl Admin {
         .await
     }
 
-    /// The log directories of brokers, by path; of all replicas, or of those of `partitions`.
+    /// Returns the log directories of brokers, by broker id and path. Each lists its replicas of
+    /// `partitions`, or all its replicas if that is `None`.
     pub async fn describe_log_dirs(
         &self,
         brokers: &[i32],

@@ -1,14 +1,17 @@
-//! Which resources have configurations. Source: `KafkaAdminClient.listConfigResources`; KIP-714, KIP-1142.
+//! Lists the resources that have configs. Source: `KafkaAdminClient.listConfigResources`; KIP-714,
+//! KIP-1142.
 
 use super::{Admin, ConfigResource, ConfigResourceType};
 use crate::error::{ApiError, ClientError};
 use crate::protocol::messages::ListConfigResourcesRequest;
 
-/// The first version that lists others than client metrics subscriptions, and takes their types.
+/// The first version that takes resource types. Earlier ones list only client metrics
+/// subscriptions.
 const TYPES_VERSION: i16 = 1;
 
 impl Admin {
-    /// Returns the resources of one type: groups and client metrics subscriptions once they have a configuration, others always.
+    /// Returns the resources of one type. Groups and client metrics subscriptions are listed only
+    /// if they have a config.
     pub async fn list_config_resources(&self, type_: ConfigResourceType) -> Result<Vec<ConfigResource>, ClientError> {
         let call = &self.call();
         let response = call

@@ -1,4 +1,4 @@
-//! Configurations of topics, brokers, groups and the rest: describe and alter.
+//! Describes and changes the configs of topics, brokers, groups and other resources.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::protocol::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request,
 };
 
-/// What can have a configuration. The numbers are the wire's.
+/// The kinds of resources that have configs. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ConfigResourceType {
     Unknown = 0,
@@ -37,7 +37,8 @@ impl ConfigResourceType {
     }
 }
 
-/// A thing with a configuration. A broker's name is its id; the empty name means the default of all brokers.
+/// A resource that has configs. A broker's name is its id, and the empty name stands for the
+/// defaults of all brokers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConfigResource {
     pub type_: ConfigResourceType,
@@ -53,7 +54,7 @@ impl ConfigResource {
         ConfigResource::new(ConfigResourceType::Topic, name)
     }
 
-    /// The one broker that must be asked, as its own configuration is nobody else's.
+    /// Returns the broker that must get the request, because only a broker knows its own configs.
     fn broker(&self) -> Option<i32> {
         match self.type_ {
             ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => self.name.parse().ok(),
@@ -62,7 +63,7 @@ impl ConfigResource {
     }
 }
 
-/// Where a value comes from, under Kafka's names.
+/// Where a config's value comes from. The names are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigSource {
     Unknown,
@@ -91,7 +92,7 @@ impl ConfigSource {
         }
     }
 
-    /// As Kafka's tools print it, for example `DYNAMIC_TOPIC_CONFIG`.
+    /// Returns the name that Kafka's tools print, for example `DYNAMIC_TOPIC_CONFIG`.
     pub fn name(self) -> &'static str {
         match self {
             ConfigSource::Unknown => "UNKNOWN",
@@ -113,7 +114,7 @@ impl fmt::Display for ConfigSource {
     }
 }
 
-/// A value's type, under Kafka's names.
+/// The type of a config's value. The names are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigType {
     Unknown,
@@ -145,7 +146,8 @@ impl ConfigType {
     }
 }
 
-/// A value that would hold if a stronger one did not.
+/// The value that one source has for a config. It applies unless a source with higher precedence
+/// has one too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
     pub name: String,
@@ -153,11 +155,11 @@ pub struct ConfigSynonym {
     pub source: ConfigSource,
 }
 
-/// One configuration of a resource.
+/// One config of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
     pub name: String,
-    /// `None` when it has none or is sensitive.
+    /// `None` if the config has no value or is sensitive.
     pub value: Option<String>,
     pub source: ConfigSource,
     pub is_sensitive: bool,
@@ -208,7 +210,7 @@ impl From<CreatableTopicConfigs> for ConfigEntry {
     }
 }
 
-/// What to do with one key. The numbers are the wire's.
+/// How to change a config. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlterConfigOpType {
     Set = 0,
@@ -217,7 +219,7 @@ pub enum AlterConfigOpType {
     Subtract = 3,
 }
 
-/// A change of one key; `value` is `None` for deletions.
+/// A change to one config. `value` is `None` for a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterConfigOp {
     pub name: String,
@@ -226,7 +228,7 @@ pub struct AlterConfigOp {
 }
 
 impl Admin {
-    /// The configurations of resources; only `keys` if given. Synonyms and documentation on request.
+    /// Returns the configs of resources: those named in `keys`, or all if that is `None`.
     pub async fn describe_configs(
         &self,
         resources: &[ConfigResource],
@@ -268,7 +270,8 @@ impl Admin {
         results
     }
 
-    /// Changes single keys of resources, or with `validate_only` asks whether it would work.
+    /// Changes the given configs and keeps the others. With `validate_only` the brokers only check
+    /// the changes.
     pub async fn incremental_alter_configs(
         &self,
         changes: &BTreeMap<ConfigResource, Vec<AlterConfigOp>>,
@@ -312,7 +315,8 @@ impl Admin {
         results
     }
 
-    /// Replaces the whole dynamic configuration of resources: for brokers before Kafka 2.3, which cannot change single keys.
+    /// Replaces all dynamic configs of resources. This is for brokers before Kafka 2.3, which do
+    /// not support [`Admin::incremental_alter_configs`].
     pub async fn alter_configs(
         &self,
         configs: &BTreeMap<ConfigResource, BTreeMap<String, String>>,

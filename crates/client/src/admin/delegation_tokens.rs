@@ -1,4 +1,5 @@
-//! Delegation tokens. Source: `KafkaAdminClient.createDelegationToken` and its neighbours; KIP-48, KIP-373.
+//! Creates, lists, renews and expires delegation tokens. Source: `KafkaAdminClient`; KIP-48,
+//! KIP-373.
 
 use bytes::Bytes;
 
@@ -10,7 +11,7 @@ use crate::protocol::messages::{
     CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
 };
 
-/// Who somebody is: `User:alice`.
+/// The identity of a user, such as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KafkaPrincipal {
     pub principal_type: String,
@@ -23,7 +24,8 @@ impl std::fmt::Display for KafkaPrincipal {
     }
 }
 
-/// A token, with the secret that proves who has it. Times are milliseconds since the epoch.
+/// A token, with the secret that its holder logs in with. Times are in milliseconds since the
+/// epoch.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DelegationToken {
     pub token_id: String,
@@ -37,7 +39,8 @@ pub struct DelegationToken {
 }
 
 impl Admin {
-    /// Creates a token for `owner`, or for who asks. It lives for `max_lifetime_ms` at the most; -1 leaves that to the broker.
+    /// Creates a token for `owner`, or for the caller if that is `None`. It can be renewed until
+    /// `max_lifetime_ms` have passed; -1 means the broker's default.
     pub async fn create_delegation_token(
         &self,
         owner: Option<&KafkaPrincipal>,
@@ -51,7 +54,7 @@ impl Admin {
             ..Default::default()
         });
         let request = CreateDelegationTokenRequest {
-            // Empty is for who asks, as old brokers have it.
+            // An empty owner means the caller, which old brokers understand too.
             owner_principal_type: Some(owner.map_or_else(String::new, |owner| owner.principal_type.clone())),
             owner_principal_name: Some(owner.map_or_else(String::new, |owner| owner.name.clone())),
             renewers: creatable.collect(),
@@ -78,7 +81,7 @@ impl Admin {
         .await
     }
 
-    /// Lists the tokens of `owners`, or all that the caller may see.
+    /// Returns the tokens of `owners`, or all that the caller may see if that is `None`.
     pub async fn describe_delegation_tokens(&self, owners: Option<&[KafkaPrincipal]>) -> Result<Vec<DelegationToken>, ClientError> {
         let call = &self.call();
         let owner = |it: &KafkaPrincipal| DescribeDelegationTokenOwner {
@@ -110,7 +113,8 @@ impl Admin {
         .await
     }
 
-    /// Lets a token live on for `renew_period_ms`; -1 leaves that to the broker. Returns when it expires.
+    /// Keeps a token valid for `renew_period_ms` from now; -1 means the broker's default. Returns
+    /// the time at which it expires, in milliseconds since the epoch.
     pub async fn renew_delegation_token(&self, hmac: &Bytes, renew_period_ms: i64) -> Result<i64, ClientError> {
         let call = &self.call();
         let request = RenewDelegationTokenRequest { hmac: hmac.clone(), renew_period_ms, ..Default::default() };
@@ -122,7 +126,8 @@ impl Admin {
         .await
     }
 
-    /// Lets a token expire after `expiry_period_ms`, or at once if that is negative. Returns when it does.
+    /// Makes a token expire after `expiry_period_ms`, or at once if that is negative. Returns the
+    /// time at which it expires, in milliseconds since the epoch.
     pub async fn expire_delegation_token(&self, hmac: &Bytes, expiry_period_ms: i64) -> Result<i64, ClientError> {
         let call = &self.call();
         let request = ExpireDelegationTokenRequest { hmac: hmac.clone(), expiry_time_period_ms: expiry_period_ms, ..Default::default() };

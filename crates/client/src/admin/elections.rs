@@ -1,4 +1,4 @@
-//! Elections of leaders. Source: `KafkaAdminClient.electLeaders`; KIP-460.
+//! Elects the leaders of partitions. Source: `KafkaAdminClient.electLeaders`; KIP-460.
 
 use super::{Admin, Results};
 use crate::common::topic_partition::{TopicPartition, by_topic};
@@ -7,18 +7,19 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::elect_leaders_request::TopicPartitions;
 use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-/// Whom to elect. The numbers are the wire's.
+/// Which replica to elect. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionType {
     /// The first replica, if it is in sync.
     Preferred = 0,
-    /// The first replica alive, even where that loses records.
+    /// The first live replica, even if it is not in sync and records are lost.
     Unclean = 1,
 }
 
 impl Admin {
-    /// Elects leaders of the given partitions, or of all that need it. A partition whose leader is the right one already is
-    /// `ELECTION_NOT_NEEDED`; with `None` only those appear for which something was done or went wrong.
+    /// Elects the leaders of the given partitions. A partition that already has the right leader
+    /// fails with [`ErrorCode::ElectionNotNeeded`]. With `None` this elects wherever it is needed,
+    /// and returns only the partitions whose election took place or failed.
     pub async fn elect_leaders(
         &self,
         election_type: ElectionType,

@@ -1,4 +1,5 @@
-//! Feature levels of the cluster. Source: `KafkaAdminClient.describeFeatures`, `updateFeatures`; KIP-584, KIP-1022.
+//! Describes and changes the cluster's feature levels. Source: `KafkaAdminClient.describeFeatures`,
+//! `updateFeatures`; KIP-584, KIP-1022.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +11,26 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-/// The first version of UpdateFeatures that tells a safe downgrade from an unsafe one.
+/// The first version of UpdateFeatures that distinguishes safe and unsafe downgrades.
 const UPGRADE_TYPE_VERSION: i16 = 1;
 
-/// A range of levels, both ends included.
+/// A range of feature levels that includes both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureVersions {
     pub min: i16,
     pub max: i16,
 }
 
-/// What a broker says of features, by name.
+/// The supported and the finalized features that a broker reports, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeatureMetadata {
     pub finalized: BTreeMap<String, FeatureVersions>,
-    /// Of the finalized levels; grows with each change.
+    /// The epoch of the finalized levels, which increases with each change.
     pub finalized_epoch: Option<i64>,
     pub supported: BTreeMap<String, FeatureVersions>,
 }
 
-/// In which direction a level may change. The numbers are the wire's.
+/// The direction in which a level may change. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeType {
     Upgrade = 1,
@@ -37,7 +38,7 @@ pub enum UpgradeType {
     UnsafeDowngrade = 3,
 }
 
-/// A feature's new level; 0 takes it out of use.
+/// A feature's new level. Level 0 disables the feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureUpdate {
     pub max_version_level: i16,
@@ -45,7 +46,7 @@ pub struct FeatureUpdate {
 }
 
 impl Admin {
-    /// Features as a broker knows them: the given one, or any.
+    /// Returns the features that the given broker reports, or any broker if that is `None`.
     pub async fn describe_features(&self, broker: Option<i32>) -> Result<FeatureMetadata, ClientError> {
         let call = &self.call();
         let request = api_versions_request();
@@ -73,7 +74,7 @@ impl Admin {
         })
     }
 
-    /// Changes feature levels, or with `validate_only` says whether that would be possible.
+    /// Changes feature levels. With `validate_only` the controller only checks the changes.
     pub async fn update_features(&self, updates: &BTreeMap<String, FeatureUpdate>, validate_only: bool) -> Results<String, ()> {
         let call = &self.call();
         let build = |version, timeout_ms| {
@@ -93,7 +94,7 @@ impl Admin {
         let outcome = call.on_controller("updateFeatures", build, code).await;
         let outcome = outcome.and_then(|response| {
             ApiError::check(response.error_code, response.error_message)?;
-            // Since version 2 success has no results of its own.
+            // From version 2 on, a successful response has no results for single features.
             let mut results: Results<String, ()> = updates.keys().map(|feature| (feature.clone(), Ok(()))).collect();
             results.extend(response.results.into_iter().map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))));
             Ok(results)

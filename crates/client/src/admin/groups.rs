@@ -1,4 +1,5 @@
-//! Groups and their committed offsets. Asked of each group's coordinator; lists of every broker.
+//! Groups and their committed offsets. Requests go to each group's coordinator, except that every
+//! broker is asked for a list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -33,15 +34,15 @@ macro_rules! named {
         pub enum $type { $($variant),* }
 
         impl $type {
-            /// Every value but the unknown one.
+            /// All values except `Unknown`.
             pub const ALL: &[$type] = &[$($type::$variant),*];
 
-            /// As the wire and Kafka's tools write it.
+            /// Returns the name that the protocol and Kafka's tools use.
             pub fn name(self) -> &'static str {
                 match self { $($type::$variant => stringify!($variant)),* }
             }
 
-            /// By name, in any case; what is not known is `Unknown`.
+            /// Returns the value with this name, ignoring case, or else `Unknown`.
             pub fn parse(name: &str) -> $type {
                 $type::ALL.iter().copied().find(|it| it.name().eq_ignore_ascii_case(name)).unwrap_or($type::Unknown)
             }
@@ -57,35 +58,36 @@ macro_rules! named {
 pub(super) use named;
 
 named! {
-    /// A group's state.
+    /// The state of a group.
     GroupState { Unknown, PreparingRebalance, CompletingRebalance, Stable, Dead, Empty, Assigning, Reconciling, NotReady }
 }
 
 named! {
-    /// A group's kind.
+    /// The type of a group.
     GroupType { Unknown, Consumer, Classic, Share, Streams }
 }
 
-/// A group as brokers list it.
+/// A group in the result of [`Admin::list_groups`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
     pub group_id: String,
-    /// `None` from brokers that do not tell (before Kafka 3.8).
+    /// `None` if the broker does not report it (before Kafka 3.8).
     pub type_: Option<GroupType>,
-    /// `consumer`, `connect`, empty and so on.
+    /// The protocol type, such as `consumer` or `connect`. It may be empty.
     pub protocol: String,
-    /// `None` from brokers that do not tell (before Kafka 2.6).
+    /// `None` if the broker does not report it (before Kafka 2.6).
     pub state: Option<GroupState>,
 }
 
 impl GroupListing {
-    /// A group without members that only has committed offsets.
+    /// Returns whether the group has no members and only stores committed offsets.
     pub fn is_simple_consumer_group(&self) -> bool {
         self.type_.is_none_or(|type_| type_ == GroupType::Classic) && self.protocol.is_empty()
     }
 }
 
-/// Which groups to list; empty sets mean all. The brokers filter by state and type, this side by protocol.
+/// Selects groups to list. An empty list matches all groups. The brokers filter by state and type,
+/// and the client filters by protocol.
 #[derive(Clone, Debug, Default)]
 pub struct ListGroupsFilter {
     pub states: Vec<GroupState>,
@@ -93,14 +95,14 @@ pub struct ListGroupsFilter {
     pub protocols: Vec<String>,
 }
 
-/// What the brokers that answered listed, by group id, and the brokers that failed.
+/// The groups that the brokers listed, sorted by id, and the errors of the brokers that failed.
 #[derive(Clone, Debug, Default)]
 pub struct ListedGroups {
     pub groups: Vec<GroupListing>,
     pub errors: Vec<(i32, ClientError)>,
 }
 
-/// The first versions of ListGroups with a filter by state (Kafka 2.6) and by type (3.8).
+/// The first versions of ListGroups that filter by state (Kafka 2.6) and by type (3.8).
 const STATES_FILTER_VERSION: i16 = 4;
 const TYPES_FILTER_VERSION: i16 = 5;
 
@@ -116,7 +118,7 @@ fn list_groups_request(filter: &ListGroupsFilter, version: i16) -> Result<ListGr
     }
     let mut types: &[GroupType] = &filter.types;
     if !types.is_empty() && version < TYPES_FILTER_VERSION {
-        // Such brokers have classic groups only, so a filter that lets those pass can be left out.
+        // Such brokers have only classic groups, so a filter that matches those can be left out.
         let of_consumers = types.iter().all(|type_| matches!(type_, GroupType::Classic | GroupType::Consumer));
         if !of_consumers || !types.contains(&GroupType::Classic) {
             let names: Vec<&str> = types.iter().map(|type_| type_.name()).collect();
@@ -131,19 +133,19 @@ fn list_groups_request(filter: &ListGroupsFilter, version: i16) -> Result<ListGr
     })
 }
 
-/// A group of consumers, of the classic protocol or KIP-848's.
+/// A group of consumers that uses the classic protocol or that of KIP-848.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupDescription {
     pub group_id: String,
     pub is_simple_consumer_group: bool,
-    /// By member id.
+    /// Sorted by member id.
     pub members: Vec<MemberDescription>,
     pub partition_assignor: String,
     pub type_: GroupType,
     pub state: GroupState,
     pub coordinator: Broker,
     pub authorized_operations: Option<i32>,
-    /// Of KIP-848 groups.
+    /// `None` for a classic group.
     pub group_epoch: Option<i32>,
     pub target_assignment_epoch: Option<i32>,
 }
@@ -157,14 +159,14 @@ pub struct MemberDescription {
     pub client_id: String,
     pub host: String,
     pub assignment: BTreeSet<TopicPartition>,
-    /// Of KIP-848 members.
+    /// The partitions that the member is going to have; `None` in a classic group.
     pub target_assignment: Option<BTreeSet<TopicPartition>>,
     pub member_epoch: Option<i32>,
-    /// In a KIP-848 group: does it speak that protocol, not the classic one?
+    /// Whether a member of a KIP-848 group uses that protocol rather than the classic one.
     pub upgraded: Option<bool>,
 }
 
-/// Any group of the classic protocol, its members' data undecoded.
+/// A classic group of any protocol type. Its members' metadata and assignments are not decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicGroupDescription {
     pub group_id: String,
@@ -177,7 +179,8 @@ pub struct ClassicGroupDescription {
 }
 
 impl ClassicGroupDescription {
-    /// The group as one of consumers; `assignment` reads what a member has.
+    /// Converts this to the description of a consumer group. `assignment` returns a member's
+    /// partitions.
     pub fn into_consumer_group(
         self,
         assignment: impl Fn(&ClassicMemberDescription) -> Result<BTreeSet<TopicPartition>, ClientError>,
@@ -221,14 +224,14 @@ pub struct ClassicMemberDescription {
     pub assignment: Bytes,
 }
 
-/// A member to remove, by either of its names.
+/// A member to remove, identified by its member id or its group instance id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberToRemove {
     pub member_id: String,
     pub group_instance_id: Option<String>,
 }
 
-/// Groups that turned out not to be KIP-848's, and what the broker said to that.
+/// The groups that turned out not to use KIP-848, each with the broker's error message.
 #[derive(Default)]
 struct Refused(Mutex<BTreeMap<String, Option<String>>>);
 
@@ -247,10 +250,11 @@ impl Refused {
 }
 
 impl Admin {
-    /// Asks every broker for its groups, all at once. Brokers that fail are named beside what the others listed.
+    /// Asks all brokers for their groups at once. If some brokers fail, the result has their errors
+    /// and the groups of the others.
     pub async fn list_groups(&self, filter: &ListGroupsFilter) -> Result<ListedGroups, ClientError> {
         let call = &self.call();
-        // Which brokers there are must be news: a group is listed by its coordinator alone.
+        // The list of brokers must be current, because only its coordinator lists a group.
         call.retried("listGroups", || async { call.cluster.refresh(Topics::None, AutoCreate::Never).await }).await?;
         let metadata = call.cluster.metadata();
         let mut connecting = JoinSet::new();
@@ -290,8 +294,9 @@ impl Admin {
         Ok(listings.collect())
     }
 
-    /// Describes consumer groups of either protocol. A group that does not exist is `GROUP_ID_NOT_FOUND` on brokers since Kafka 4.0, and a
-    /// description in state `Dead` before.
+    /// Describes consumer groups of either protocol. From Kafka 4.0 on, a group that does not exist
+    /// fails with [`ErrorCode::GroupIdNotFound`]. Older brokers describe it as
+    /// [`GroupState::Dead`].
     pub async fn describe_consumer_groups(&self, groups: &[String]) -> Results<String, ConsumerGroupDescription> {
         let call = &self.call();
         let classic = &Refused::default();
@@ -302,7 +307,7 @@ impl Admin {
             for (broker, groups) in coordinators {
                 let serves = match call.cluster.connection(broker, Use::General).await {
                     Ok(connection) => connection.served().serves(ApiKey::ConsumerGroupDescribe),
-                    // The request below finds the reason again.
+                    // The request below reports the error.
                     Err(_) => true,
                 };
                 for group in groups {
@@ -337,7 +342,7 @@ impl Admin {
             for (id, outcome) in call.describe_classic_round(old).await {
                 let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
                 let outcome = outcome.map_err(|error| match (&error, classic.message(&id)) {
-                    // The first refusal says more than the second.
+                    // The first error message is more precise than the second.
                     (ClientError::Api(ApiError { code: ErrorCode::GroupIdNotFound, .. }), Some(message)) => {
                         ApiError::new(ErrorCode::GroupIdNotFound, Some(message)).into()
                     }
@@ -350,7 +355,7 @@ impl Admin {
         .await
     }
 
-    /// Describes groups of the classic protocol, whatever they are for.
+    /// Describes classic groups of any protocol type.
     pub async fn describe_classic_groups(&self, groups: &[String]) -> Results<String, ClassicGroupDescription> {
         let call = &self.call();
         call.rounds("describeClassicGroups", groups.iter().cloned(), |pending: Vec<String>| async move {
@@ -460,7 +465,7 @@ impl Admin {
         })
     }
 
-    /// Deletes groups without members, their offsets included.
+    /// Deletes groups and their committed offsets. A group that has members fails.
     pub async fn delete_groups(&self, groups: &[String]) -> Results<String, ()> {
         let call = &self.call();
         let request = |groups: &[String]| DeleteGroupsRequest { groups_names: groups.to_vec(), ..Default::default() };
@@ -470,8 +475,9 @@ impl Admin {
         call.ask_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
     }
 
-    /// The committed offsets of a group, of all its partitions or of those given; `Ok(None)` where nothing is committed.
-    /// With `require_stable` offsets of open transactions are waited for.
+    /// Returns a group's committed offsets for `partitions`, or all of them if that is `None`. A
+    /// partition without a committed offset has `Ok(None)`. With `require_stable` this waits for
+    /// open transactions that contain offsets.
     pub async fn list_group_offsets(
         &self,
         group: &str,
@@ -480,7 +486,7 @@ impl Admin {
     ) -> Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError> {
         let call = &self.call();
         let topics = partitions.map(|partitions| by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition))));
-        // Version 10 and later name topics by id, which a caller who asks by name does not know.
+        // From version 10 on, requests identify topics by id, but the caller gives only names.
         let build = |connection: &crate::conn::Connection| {
             let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
             let mut request = OffsetFetchRequest { require_stable: require_stable && version >= 7, ..Default::default() };
@@ -540,7 +546,7 @@ impl Admin {
         Ok(results)
     }
 
-    /// Commits offsets for a group without members.
+    /// Commits offsets for a group, which must have no members.
     pub async fn alter_group_offsets(
         &self,
         group: &str,
@@ -570,7 +576,7 @@ impl Admin {
         spread(offsets.keys().cloned(), outcome)
     }
 
-    /// Forgets committed offsets of partitions that no member of the group subscribes to.
+    /// Deletes a group's committed offsets. A partition fails if a member subscribes to its topic.
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -596,7 +602,7 @@ impl Admin {
         Ok(spread(partitions.iter().cloned(), Ok(results.collect())))
     }
 
-    /// Removes members from a group. One outcome for each, in their order.
+    /// Removes members from a group. Returns a result for each member, in the same order.
     pub async fn remove_members_from_group(
         &self,
         group: &str,
@@ -623,7 +629,7 @@ impl Admin {
     }
 }
 
-/// A coordinator that cannot serve the request says so at every item.
+/// Returns the error of a coordinator that cannot serve the request. It gives that to every item.
 fn coordinator_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
     let coordinators = [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress];
     match codes.next().map(ErrorCode::from_code) {
@@ -632,7 +638,8 @@ fn coordinator_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
     }
 }
 
-/// A classic consumer's assignment: a version, then `ConsumerProtocolAssignment`. Versions from the future read as the newest known.
+/// Decodes a classic consumer's assignment: a version, then a `ConsumerProtocolAssignment`. An
+/// unknown version is read as the newest known one.
 fn decode_assignment(bytes: &Bytes) -> Result<BTreeSet<TopicPartition>, DecodeError> {
     if bytes.is_empty() {
         return Ok(BTreeSet::new());

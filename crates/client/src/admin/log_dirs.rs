@@ -1,4 +1,5 @@
-//! Which directory of a broker holds a replica. Source: `KafkaAdminClient`; KIP-113.
+//! Finds replicas in a broker's log directories, and moves them. Source: `KafkaAdminClient`;
+//! KIP-113.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +10,17 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::AlterReplicaLogDirsRequest;
 use crate::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 
-/// A partition on one broker.
+/// The replica of a partition on one broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicPartitionReplica {
     pub topic_partition: TopicPartition,
     pub broker_id: i32,
 }
 
-/// Where a replica is, and where it is on its way to.
+/// The log directory that holds a replica, and the one to which it is being moved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaLogDirInfo {
-    /// `None`: the broker has no such replica.
+    /// `None` if the broker has no such replica.
     pub current_log_dir: Option<String>,
     pub current_offset_lag: i64,
     pub future_log_dir: Option<String>,
@@ -27,7 +28,8 @@ pub struct ReplicaLogDirInfo {
 }
 
 impl Admin {
-    /// Moves replicas to other directories of their brokers. Done means begun: the broker copies in the background.
+    /// Starts to move replicas to other log directories of their brokers. The brokers copy them in
+    /// the background; [`Admin::describe_replica_log_dirs`] shows the progress.
     pub async fn alter_replica_log_dirs(&self, assignment: &BTreeMap<TopicPartitionReplica, String>) -> Results<TopicPartitionReplica, ()> {
         let call = &self.call();
         let mut by_broker: BTreeMap<i32, BTreeMap<&str, Vec<TopicPartition>>> = BTreeMap::new();
@@ -66,7 +68,7 @@ impl Admin {
         results
     }
 
-    /// Where replicas are.
+    /// Returns the log directories of replicas.
     pub async fn describe_replica_log_dirs(&self, replicas: &[TopicPartitionReplica]) -> Results<TopicPartitionReplica, ReplicaLogDirInfo> {
         let call = &self.call();
         let mut by_broker: BTreeMap<i32, BTreeSet<TopicPartition>> = BTreeMap::new();

@@ -1,10 +1,13 @@
-//! Administrative calls, under the names of Kafka's `Admin`.
+//! The admin client, with the method names of Kafka's `Admin`.
 //!
-//! Every call retries what [`super::retry`] calls retriable until `default.api.timeout.ms` is over, whatever is under way then.
-//! Calls about several items return [`Results`]: one item's failure is a value and leaves the others alone; an error of the whole
-//! call stands at every item.
+//! Every call retries after [retriable errors](super::retry), and ends when
+//! `default.api.timeout.ms` is over, even if a request is in flight. A call about several items
+//! returns [`Results`], in which each item succeeds or fails on its own. If the whole call fails,
+//! every item has that error.
 //!
-//! Invariant: a public call works through [`Admin::call`], so that finding brokers counts towards its time too.
+//! Invariant: every public call begins with `Admin::call`, so that the search for brokers counts
+//! towards its time limit too.
+//!
 //! Source: `KafkaAdminClient` and the handlers in `admin/internals`.
 
 mod acls;
@@ -74,10 +77,10 @@ use crate::common::topic_partition::TopicPartition;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 
-/// One outcome for each item of a call.
+/// A result for each item of a call.
 pub type Results<K, T> = BTreeMap<K, Result<T, ClientError>>;
 
-/// An administrative client; clones share its connections.
+/// An admin client. Its clones share its connections.
 #[derive(Clone)]
 pub struct Admin {
     cluster: Cluster,
@@ -91,10 +94,11 @@ enum Target {
     Controller,
 }
 
-/// How often a partition, topic or broker that the metadata does not know is asked for again: enough for news to reach all brokers.
+/// How often a call asks again for a partition, topic or broker that is not in the metadata. This
+/// gives a recent change time to reach all brokers.
 const UNKNOWN_ITEM_ATTEMPTS: u32 = 2;
 
-/// An item of a call, as far as finding its broker again goes.
+/// An item of a call. It names what has to be looked up again when its broker has changed.
 trait Item: Ord + Clone {
     fn topic(&self) -> Option<&str> {
         None
@@ -124,12 +128,12 @@ impl Admin {
         Ok(Admin { cluster: Cluster::connect(config, "adminclient-1").await? })
     }
 
-    /// An administrative client over connections that exist.
+    /// Returns an admin client that uses a cluster's connections.
     pub fn new(cluster: Cluster) -> Admin {
         Admin { cluster }
     }
 
-    /// The cluster, for requests that have no call of their own here.
+    /// Returns the cluster, for requests that have no method here.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
@@ -139,14 +143,14 @@ impl Admin {
         self.cluster.close();
     }
 
-    /// This client for one call: everything that it does ends when the call's time is over.
+    /// Returns a client for one call. All its work ends when the call's time limit is over.
     fn call(&self) -> Admin {
         Admin { cluster: self.cluster.until(Instant::now() + self.cluster.call_timeout()) }
     }
 
-    /// One request for the controller, retried as a whole with the search for the controller. `build` makes it for the version that
-    /// the controller speaks, and with the milliseconds that it may take there. `code` finds in an answer the error that concerns all
-    /// of it.
+    /// Sends one request to the controller. A retry looks for the controller again. `build` gets
+    /// the version that the controller supports and the milliseconds that it may take. `code`
+    /// returns the error that concerns a whole response.
     async fn on_controller<R: Request>(
         &self,
         call: &'static str,
@@ -167,7 +171,7 @@ impl Admin {
         .await
     }
 
-    /// Calls `attempt` until it succeeds, fails for good, or the call's time is over.
+    /// Calls `attempt` until it succeeds, its error is not retriable, or the time limit is over.
     async fn retried<T, F>(&self, call: &'static str, mut attempt: impl FnMut() -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
@@ -185,7 +189,8 @@ impl Admin {
         }
     }
 
-    /// Calls `round` with the items that have no final outcome yet, until all have one. An item that a round leaves out is retried too.
+    /// Calls `round` with the items that have no final result yet, until all have one. An item that
+    /// a round leaves out is retried too.
     async fn rounds<K: Item, T, F>(
         &self,
         call: &'static str,
@@ -234,8 +239,8 @@ impl Admin {
         }
     }
 
-    /// Sends requests to different places at once, each retried by itself, so that one broker that is down holds up no other. `code`
-    /// finds in an answer the error that concerns all of it.
+    /// Sends requests to several targets at once. Each is retried on its own, so that a broker that
+    /// is down delays no other. `code` returns the error that concerns a whole response.
     async fn on_each<K: Send + 'static, R: Request>(
         &self,
         call: &'static str,
@@ -261,7 +266,8 @@ impl Admin {
         asking.join_all().await
     }
 
-    /// Sends to each broker the request for its items, all at once, and collects the answers with the version each was asked at.
+    /// Sends each broker the request for its items, all at once. Returns the responses, each with
+    /// the version of its request.
     async fn to_brokers<R: Request, K>(
         &self,
         mut items: BTreeMap<i32, Vec<K>>,
@@ -273,7 +279,7 @@ impl Admin {
             connecting.spawn(async move { (broker, cluster.connection(broker, Use::General).await) });
         }
         let mut started = Vec::new();
-        // In the order in which they can be reached, so that none waits for another.
+        // Each request starts as soon as its broker is connected, so that none waits for another.
         while let Some(connected) = connecting.join_next().await {
             let Ok((broker, connection)) = connected else { continue };
             let Some(items) = items.remove(&broker) else { continue };
@@ -297,7 +303,7 @@ impl Admin {
         answers
     }
 
-    /// Sorts partitions by their leaders; those without one come back with the reason.
+    /// Groups partitions by their leaders. Those without a leader are returned with the reason.
     async fn by_leader<T>(&self, partitions: &[TopicPartition]) -> (BTreeMap<i32, Vec<(TopicPartition, i32)>>, Results<TopicPartition, T>) {
         let mut leaders: BTreeMap<i32, Vec<(TopicPartition, i32)>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
@@ -313,7 +319,8 @@ impl Admin {
         (leaders, failed)
     }
 
-    /// Sorts groups, or transactional ids, by their coordinators; those without one come back with the reason.
+    /// Groups items by their coordinators. Those without a coordinator are returned with the
+    /// reason.
     async fn by_coordinator<K: Item, T>(&self, items: &[K]) -> (BTreeMap<i32, Vec<K>>, Results<K, T>) {
         let mut coordinators: BTreeMap<i32, Vec<K>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
@@ -330,7 +337,8 @@ impl Admin {
         (coordinators, failed)
     }
 
-    /// Asks the coordinators of all items, each for its own. `read` gives the outcomes that an answer of this broker brings.
+    /// Sends each coordinator the request for its items. `read` returns the results in one broker's
+    /// response.
     async fn ask_coordinators<K: Item, R: Request, T>(
         &self,
         call: &'static str,
@@ -353,7 +361,8 @@ impl Admin {
         self.rounds(call, items, round).await
     }
 
-    /// One request to a group's coordinator, retried. `code` finds in an answer the error that concerns all of it.
+    /// Sends one request to a group's coordinator, with retries. `code` returns the error that
+    /// concerns a whole response.
     async fn on_coordinator<R: Request>(
         &self,
         call: &'static str,
@@ -384,17 +393,18 @@ impl Admin {
     }
 }
 
-/// An error to pause for, where it was already decided that there is another attempt.
+/// Returns a retriable error, for a pause before an attempt that is already decided.
 fn retriable(error: ClientError) -> ClientError {
     if error.recovery().is_retriable() { error } else { ErrorCode::RequestTimedOut.into() }
 }
 
-/// The same failure for every item.
+/// Returns the same error for every item.
 fn all_failed<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientError) -> Results<K, T> {
     items.into_iter().map(|item| (item, Err(error.clone()))).collect()
 }
 
-/// Spreads the outcome of a whole call over its items: `Err` to each, or each item's own; an item without one was not answered.
+/// Returns a result for every item: the error of the whole call, or else the item's own result. An
+/// item that the response leaves out fails.
 fn spread<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results<K, T>, ClientError>) -> Results<K, T> {
     match outcome {
         Err(error) => all_failed(items, &error),
@@ -411,12 +421,12 @@ fn spread<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results
 
 const NOT_ANSWERED: &str = "The broker's answer does not mention this item.";
 
-/// `timeout.ms` fields are 32 bits wide.
+/// Returns the milliseconds for a `timeout_ms` field, which has 32 bits.
 fn wire_millis(duration: std::time::Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// Authorized operations as the wire has them; `None` when they were not asked for.
+/// Returns the bits of the authorized operations; `None` if they were not requested.
 fn authorized_operations(bits: i32) -> Option<i32> {
     (bits != i32::MIN).then_some(bits)
 }
@@ -425,7 +435,7 @@ fn authorized_operations(bits: i32) -> Option<i32> {
 mod tests {
     use super::*;
 
-    /// Compiles only if it is so.
+    /// The compiler checks this.
     #[test]
     fn calls_can_be_awaited_on_any_thread() {
         fn is_send<T: Send>(_: T) {}

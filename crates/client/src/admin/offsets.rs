@@ -1,4 +1,4 @@
-//! What lies in partitions: offsets by place or time, deletion of old records. Asked of each partition's leader.
+//! Looks up offsets, and deletes old records. Requests go to each partition's leader.
 
 use std::collections::BTreeMap;
 
@@ -11,20 +11,20 @@ use crate::protocol::messages::delete_records_request::{DeleteRecordsPartition, 
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 
-/// Which offset is wanted.
+/// Which offset of a partition to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
     Earliest,
     Latest,
-    /// Of the record with the largest timestamp.
+    /// The offset of the record with the largest timestamp.
     MaxTimestamp,
-    /// The first on the broker's own disk, where there is tiered storage.
+    /// With tiered storage, the first offset on the broker's own disk.
     EarliestLocal,
-    /// The last in tiered storage.
+    /// The last offset in tiered storage.
     LatestTiered,
-    /// The first that is not yet in tiered storage.
+    /// The first offset that is not in tiered storage yet.
     EarliestPendingUpload,
-    /// Of the first record with this timestamp (ms) or a later one.
+    /// The offset of the first record with this timestamp (in milliseconds) or a later one.
     Timestamp(i64),
 }
 
@@ -41,7 +41,7 @@ impl OffsetSpec {
         }
     }
 
-    /// The first version of ListOffsets that knows the question.
+    /// Returns the first version of ListOffsets that supports this lookup.
     fn first_version(self) -> i16 {
         match self {
             OffsetSpec::Latest | OffsetSpec::Earliest | OffsetSpec::Timestamp(_) => 0,
@@ -53,7 +53,8 @@ impl OffsetSpec {
     }
 }
 
-/// Whether records of open and aborted transactions count. The numbers are the wire's.
+/// Whether the records of open and aborted transactions count. The numbers are those of the
+/// protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
     #[default]
@@ -61,18 +62,18 @@ pub enum IsolationLevel {
     ReadCommitted = 1,
 }
 
-/// An offset that was asked for.
+/// An offset that was looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// -1 when there is no such record.
+    /// -1 if there is no such record.
     pub offset: i64,
-    /// Of the record found by time, or -1.
+    /// The record's timestamp if it was looked up by time, otherwise -1.
     pub timestamp: i64,
     pub leader_epoch: Option<i32>,
 }
 
 impl Admin {
-    /// Offsets of partitions.
+    /// Looks up one offset in each partition.
     pub async fn list_offsets(
         &self,
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
@@ -136,7 +137,8 @@ impl Admin {
         .await
     }
 
-    /// Deletes the records before an offset (-1: all so far). Gives each partition's new first offset.
+    /// Deletes each partition's records before an offset; -1 means all that it has now. Returns
+    /// each partition's new first offset.
     pub async fn delete_records(&self, before: &BTreeMap<TopicPartition, i64>) -> Results<TopicPartition, i64> {
         let call = &self.call();
         call.rounds("deleteRecords", before.keys().cloned(), |pending: Vec<TopicPartition>| async move {

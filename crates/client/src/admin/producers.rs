@@ -1,4 +1,4 @@
-//! The producers that write to partitions, as a replica remembers them.
+//! Describes the producers that write to partitions.
 //!
 //! Source: `DescribeProducersHandler`; KIP-664.
 
@@ -11,7 +11,7 @@ use crate::error::{ApiError, ClientError};
 use crate::protocol::messages::describe_producers_request::TopicRequest;
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
-/// A producer that writes to a partition.
+/// What a replica knows about a producer that writes to its partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerState {
     pub producer_id: i64,
@@ -23,7 +23,7 @@ pub struct ProducerState {
 }
 
 impl Admin {
-    /// Asks the leaders of partitions for the producers that they remember.
+    /// Returns the producers that the leaders of these partitions know.
     pub async fn describe_producers(&self, partitions: &[TopicPartition]) -> Results<TopicPartition, Vec<ProducerState>> {
         let call = &self.call();
         call.rounds("describeProducers", partitions.iter().cloned(), |pending: Vec<TopicPartition>| async move {
@@ -35,7 +35,8 @@ impl Admin {
         .await
     }
 
-    /// Asks one broker for the producers that its replicas of partitions remember. It need not lead them, but must have them.
+    /// As [`Admin::describe_producers`], but asks one broker. It must have replicas of the
+    /// partitions, and need not lead them.
     pub async fn describe_producers_on(&self, broker: i32, partitions: &[TopicPartition]) -> Results<TopicPartition, Vec<ProducerState>> {
         let call = &self.call();
         let attempt = || async { call.cluster.send_to(broker, &request(partitions)).await };

@@ -1,4 +1,5 @@
-//! The controllers' quorum, and brokers that are gone for good. Source: `KafkaAdminClient`; KIP-595, KIP-853, KIP-500 (UnregisterBroker).
+//! Describes the controllers' quorum, and unregisters brokers. Source: `KafkaAdminClient`; KIP-500,
+//! KIP-595, KIP-853.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +22,7 @@ pub struct QuorumInfo {
     pub high_watermark: i64,
     pub voters: Vec<QuorumReplica>,
     pub observers: Vec<QuorumReplica>,
-    /// Where voters listen, by node id.
+    /// The listeners of the voters, by node id.
     pub nodes: BTreeMap<i32, Vec<QuorumListener>>,
 }
 
@@ -29,7 +30,7 @@ pub struct QuorumInfo {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumReplica {
     pub replica_id: i32,
-    /// Zero where the broker does not tell.
+    /// Zero if the broker does not report it.
     pub replica_directory_id: Uuid,
     pub log_end_offset: i64,
     /// Milliseconds since the epoch.
@@ -38,7 +39,7 @@ pub struct QuorumReplica {
     pub last_caught_up_timestamp: Option<i64>,
 }
 
-/// An address of a voter.
+/// An address at which a voter listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumListener {
     pub name: String,
@@ -47,7 +48,7 @@ pub struct QuorumListener {
 }
 
 impl fmt::Display for QuorumListener {
-    /// `CONTROLLER://host:9093`
+    /// Writes the form `CONTROLLER://host:9093`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let QuorumListener { name, host, port } = self;
         if host.contains(':') { write!(f, "{name}://[{host}]:{port}") } else { write!(f, "{name}://{host}:{port}") }
@@ -97,7 +98,7 @@ impl Admin {
         .await
     }
 
-    /// Forgets a broker that will not come back.
+    /// Removes the registration of a broker that will not come back.
     pub async fn unregister_broker(&self, broker_id: i32) -> Result<(), ClientError> {
         let call = &self.call();
         let request = UnregisterBrokerRequest { broker_id, ..Default::default() };

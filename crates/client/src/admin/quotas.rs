@@ -1,4 +1,5 @@
-//! Client quotas. Source: `KafkaAdminClient.describeClientQuotas`, `alterClientQuotas`; KIP-546.
+//! Describes and changes client quotas. Source: `KafkaAdminClient.describeClientQuotas`,
+//! `alterClientQuotas`; KIP-546.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,11 @@ use crate::protocol::messages::alter_client_quotas_request::{EntityData, EntryDa
 use crate::protocol::messages::describe_client_quotas_request::ComponentData;
 use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest};
 
-/// Whom a quota is for: names by entity type (`user`, `client-id`, `ip`), `None` being the default of that type.
+/// The clients to which a quota applies: a name for each entity type (`user`, `client-id`, `ip`).
+/// `None` stands for the default of that type.
 pub type ClientQuotaEntity = BTreeMap<String, Option<String>>;
 
-/// What the name of an entity must be.
+/// Which names of an entity type match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientQuotaMatch {
     Exact(String),
@@ -20,16 +22,16 @@ pub enum ClientQuotaMatch {
     Any,
 }
 
-/// Which entities to describe.
+/// Selects entities to describe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientQuotaFilter {
-    /// By entity type; an entity that lacks one of them does not match.
+    /// A condition for each entity type. An entity that lacks one of these types does not match.
     pub components: Vec<(String, ClientQuotaMatch)>,
-    /// Entities with further types do not match either.
+    /// Whether to exclude entities that also have other types.
     pub strict: bool,
 }
 
-/// New quotas of an entity, `None` removing one.
+/// New quotas for an entity. The value `None` removes a quota.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientQuotaAlteration {
     pub entity: ClientQuotaEntity,
@@ -37,7 +39,7 @@ pub struct ClientQuotaAlteration {
 }
 
 impl Admin {
-    /// The quotas of entities, by their keys.
+    /// Returns the quotas of the entities that match a filter, by entity and quota name.
     pub async fn describe_client_quotas(
         &self,
         filter: &ClientQuotaFilter,
@@ -66,7 +68,7 @@ impl Admin {
         Ok(described.collect())
     }
 
-    /// Changes quotas, or with `validate_only` says whether that would be possible.
+    /// Changes quotas. With `validate_only` the controller only checks the changes.
     pub async fn alter_client_quotas(&self, alterations: &[ClientQuotaAlteration], validate_only: bool) -> Results<ClientQuotaEntity, ()> {
         let call = &self.call();
         let entries = alterations.iter().map(|alteration| {

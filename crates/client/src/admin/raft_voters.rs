@@ -1,4 +1,5 @@
-//! Voters of the controllers' quorum that come and go. Source: `KafkaAdminClient.addRaftVoter`, `removeRaftVoter`; KIP-853.
+//! Adds and removes voters of the controllers' quorum. Source: `KafkaAdminClient.addRaftVoter`,
+//! `removeRaftVoter`; KIP-853.
 
 use super::{Admin, QuorumListener};
 use crate::common::uuid::Uuid;
@@ -8,7 +9,7 @@ use crate::protocol::messages::add_raft_voter_request::Listener;
 use crate::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 impl Admin {
-    /// Makes a controller that follows the quorum a voter.
+    /// Adds a controller to the voters. It must already follow the quorum as an observer.
     pub async fn add_raft_voter(&self, voter_id: i32, directory_id: Uuid, listeners: &[QuorumListener]) -> Result<(), ClientError> {
         let call = &self.call();
         let build = |_, timeout_ms| {
@@ -28,7 +29,7 @@ impl Admin {
         ApiError::check(response.error_code, response.error_message)
     }
 
-    /// Takes a controller's vote away.
+    /// Removes a controller from the voters.
     pub async fn remove_raft_voter(&self, voter_id: i32, directory_id: Uuid) -> Result<(), ClientError> {
         let call = &self.call();
         let build =

@@ -1,4 +1,4 @@
-//! Moving replicas between brokers.
+//! Moves replicas between brokers.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,18 @@ use crate::protocol::messages::{
     ListPartitionReassignmentsResponse,
 };
 
-/// A reassignment under way.
+/// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReassignment {
-    /// The brokers now and until it is finished, added and removed ones included.
+    /// All brokers that have a replica until the reassignment ends, including those that are being
+    /// added or removed.
     pub replicas: Vec<i32>,
     pub adding_replicas: Vec<i32>,
     pub removing_replicas: Vec<i32>,
 }
 
 impl Admin {
-    /// Reassignments under way, of all partitions or of those given.
+    /// Returns the reassignments in progress for `partitions`, or all of them if that is `None`.
     pub async fn list_partition_reassignments(
         &self,
         partitions: Option<&[TopicPartition]>,
@@ -55,13 +56,14 @@ impl Admin {
         Ok(reassignments.collect())
     }
 
-    /// Starts reassignments to the given brokers; `None` cancels the one under way.
+    /// Starts to move each partition to the given brokers. `None` cancels the partition's
+    /// reassignment.
     pub async fn alter_partition_reassignments(&self, targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Results<TopicPartition, ()> {
         self.alter_partition_reassignments_with(targets, true).await
     }
 
-    /// As [`Admin::alter_partition_reassignments`]. Without `allow_replication_factor_change` the controller refuses a
-    /// partition that would get more or fewer replicas than it has.
+    /// As [`Admin::alter_partition_reassignments`]. Without `allow_replication_factor_change` the
+    /// controller refuses a partition that would get more or fewer replicas than it has.
     pub async fn alter_partition_reassignments_with(
         &self,
         targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,

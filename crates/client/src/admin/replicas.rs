@@ -1,4 +1,4 @@
-//! The records of a certain replica, leader or not: for those who compare replicas.
+//! Reads the records of one replica, even a follower, so that replicas can be compared.
 //!
 //! Source: `ReplicaVerificationTool.ReplicaFetcher`, `FetchRequest.DEBUGGING_CONSUMER_ID`.
 
@@ -17,31 +17,31 @@ use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::records::Records;
 
-/// Brokers show such a reader all that a replica has, whoever leads the partition.
+/// The replica id for which a broker returns all records of a replica, even if it does not lead.
 const DEBUGGING_CONSUMER: i32 = -2;
-/// From the next version on, topics are named by their ids.
+/// The last version that identifies topics by name.
 const LAST_BY_NAME: i16 = 12;
 
-/// What to read of the replicas of one broker.
+/// What to read from the replicas of one broker.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaFetch {
-    /// From which offset on, for each partition.
+    /// The first offset to read in each partition.
     pub offsets: BTreeMap<TopicPartition, i64>,
     pub max_partition_bytes: i32,
-    /// How long the broker may wait for records when there are none.
+    /// How long the broker may wait if there are no records.
     pub max_wait: Duration,
 }
 
-/// The next records of a replica.
+/// The records that were read from a replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaRecords {
     pub high_watermark: i64,
-    /// Record batches, the last of which may be cut off.
+    /// Record batches. The last one may be incomplete.
     pub records: Bytes,
 }
 
 impl Admin {
-    /// Reads from the replicas that a broker has, once.
+    /// Sends one fetch for the replicas of one broker.
     pub async fn fetch_replicas(&self, broker: i32, fetch: &ReplicaFetch) -> Results<TopicPartition, ReplicaRecords> {
         match self.call().try_fetch_replicas(broker, fetch).await {
             Ok(results) => spread(fetch.offsets.keys().cloned(), Ok(results)),

@@ -1,4 +1,5 @@
-//! SCRAM credentials of users. Source: `KafkaAdminClient.describeUserScramCredentials`, `alterUserScramCredentials`; KIP-554.
+//! Describes and changes the SCRAM credentials of users. Source:
+//! `KafkaAdminClient.describeUserScramCredentials`, `alterUserScramCredentials`; KIP-554.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::protocol::messages::alter_user_scram_credentials_request::{ScramCrede
 use crate::protocol::messages::describe_user_scram_credentials_request::UserName;
 use crate::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest};
 
-/// What can be told of a credential; its keys stay with the cluster.
+/// The public part of a credential. Brokers never return its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScramCredentialInfo {
     /// `None` for a mechanism that this client does not know.
@@ -21,7 +22,7 @@ pub struct ScramCredentialInfo {
     pub iterations: i32,
 }
 
-/// A change of a user's credential for one mechanism.
+/// A change to a user's credential for one mechanism.
 #[derive(Clone, PartialEq, Eq)]
 pub enum UserScramCredentialAlteration {
     Upsertion { mechanism: Mechanism, iterations: i32, password: String },
@@ -29,7 +30,8 @@ pub enum UserScramCredentialAlteration {
 }
 
 impl Admin {
-    /// Returns the credentials of these users, or of all when there are none; a user without any fails with `ResourceNotFound`.
+    /// Returns the credentials of these users, or of all users if the list is empty. A user without
+    /// credentials fails with [`ErrorCode::ResourceNotFound`].
     pub async fn describe_user_scram_credentials(
         &self,
         users: &[String],
@@ -54,7 +56,8 @@ impl Admin {
         Ok(results.collect())
     }
 
-    /// Sets and removes credentials. Passwords are salted and hashed here, so that none leaves this process.
+    /// Sets and removes credentials. The client salts and hashes the passwords, so it never sends
+    /// one.
     pub async fn alter_user_scram_credentials(
         &self,
         alterations: &BTreeMap<String, Vec<UserScramCredentialAlteration>>,

@@ -1,4 +1,5 @@
-//! Share groups. Source: `DescribeShareGroupsHandler`, `ListShareGroupOffsetsHandler` and their siblings; KIP-932.
+//! Share groups and their offsets. Source: `DescribeShareGroupsHandler`,
+//! `ListShareGroupOffsetsHandler` and the related handlers; KIP-932.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ use crate::protocol::messages::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroupDescription {
     pub group_id: String,
-    /// By member id.
+    /// Sorted by member id.
     pub members: Vec<ShareMemberDescription>,
     pub state: GroupState,
     pub coordinator: Broker,
@@ -48,10 +49,10 @@ pub struct ShareMemberDescription {
     pub assignment: BTreeSet<TopicPartition>,
 }
 
-/// Where a share group stands in a partition.
+/// The progress of a share group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharePartitionOffset {
-    /// The share-partition start offset.
+    /// The share-partition start offset: the group has finished with all records before it.
     pub start_offset: i64,
     pub leader_epoch: Option<i32>,
     pub lag: Option<i64>,
@@ -98,7 +99,8 @@ impl Admin {
         call.ask_coordinators("describeShareGroups", groups.iter().cloned(), request, read).await
     }
 
-    /// Where share groups stand, in all their partitions or in those given; `None` in a partition the group has not begun.
+    /// Returns each group's progress in the given partitions, or in all its partitions if the list
+    /// is `None`. A partition that the group has not started to read has `Ok(None)`.
     pub async fn list_share_group_offsets(
         &self,
         groups: &BTreeMap<String, Option<Vec<TopicPartition>>>,
@@ -142,7 +144,7 @@ impl Admin {
         call.ask_coordinators("listShareGroupOffsets", groups.keys().cloned(), request, read).await
     }
 
-    /// Moves a share group without members to other start offsets.
+    /// Sets the start offsets of a share group, which must have no members.
     pub async fn alter_share_group_offsets(&self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Results<TopicPartition, ()> {
         let call = &self.call();
         let build = |connection: &Connection| {
@@ -172,7 +174,7 @@ impl Admin {
         spread(offsets.keys().cloned(), outcome)
     }
 
-    /// Makes a share group without members forget topics.
+    /// Deletes a share group's offsets for these topics. The group must have no members.
     pub async fn delete_share_group_offsets(&self, group: &str, topics: &[String]) -> Results<String, ()> {
         let call = &self.call();
         let build = |connection: &Connection| {
@@ -190,7 +192,7 @@ impl Admin {
     }
 }
 
-/// What another attempt can heal; the rest comes back with the broker's words.
+/// Returns the error if it is retriable. The caller reports all others with the broker's message.
 fn coordinator_code(code: i16) -> ErrorCode {
     match ErrorCode::from_code(code) {
         code if ClientError::from(code).recovery().is_retriable() => code,

@@ -1,4 +1,5 @@
-//! Streams groups. Their offsets are those of any group: see `list_group_offsets` and its siblings.
+//! Describes streams groups. They commit offsets as consumer groups do, so
+//! [`Admin::list_group_offsets`] and the related methods work for them too.
 //!
 //! Source: `DescribeStreamsGroupsHandler`; KIP-1071.
 
@@ -18,22 +19,22 @@ pub struct StreamsGroupDescription {
     pub group_epoch: i32,
     pub target_assignment_epoch: i32,
     pub topology: Option<StreamsTopology>,
-    /// By member id.
+    /// Sorted by member id.
     pub members: Vec<StreamsMemberDescription>,
     pub state: GroupState,
     pub coordinator: Broker,
     pub authorized_operations: Option<i32>,
 }
 
-/// What a streams application reads and writes.
+/// The topics that a streams application reads and writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsTopology {
     pub epoch: i32,
-    /// `None` while the group has not agreed on one.
+    /// `None` until the group has agreed on a topology.
     pub subtopologies: Option<Vec<StreamsSubtopology>>,
 }
 
-/// A part of a topology whose tasks are one for each partition.
+/// A part of a topology. It runs as one task for each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsSubtopology {
     pub subtopology_id: String,
@@ -47,9 +48,9 @@ pub struct StreamsSubtopology {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsTopicInfo {
     pub name: String,
-    /// 0: as many as the subtopology's sources have.
+    /// 0 means as many as the subtopology's source topics have.
     pub partitions: i32,
-    /// 0: the broker's default.
+    /// 0 means the broker's default.
     pub replication_factor: i16,
     pub configs: BTreeMap<String, String>,
 }
@@ -65,19 +66,19 @@ pub struct StreamsMemberDescription {
     pub host: String,
     pub topology_epoch: i32,
     pub process_id: String,
-    /// Host and port.
+    /// The host and port at which the member answers interactive queries.
     pub user_endpoint: Option<(String, u16)>,
     pub client_tags: BTreeMap<String, String>,
-    /// By subtopology and partition.
+    /// The offset that each task's state has reached, by subtopology and partition.
     pub task_offsets: BTreeMap<(String, i32), i64>,
-    /// By subtopology and partition.
+    /// The end offset of each task's changelogs, by subtopology and partition.
     pub task_end_offsets: BTreeMap<(String, i32), i64>,
     pub assignment: StreamsTasks,
     pub target_assignment: StreamsTasks,
     pub is_classic: bool,
 }
 
-/// Partitions by subtopology.
+/// A member's tasks: the partitions of each subtopology.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsTasks {
     pub active: BTreeMap<String, Vec<i32>>,

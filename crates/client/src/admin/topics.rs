@@ -1,4 +1,4 @@
-//! Topics: list, describe, create, delete, grow.
+//! Lists, describes, creates and deletes topics, and adds partitions to them.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::protocol::messages::{
     DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest,
 };
 
-/// A topic's name and nature.
+/// A topic in the result of [`Admin::list_topics`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicListing {
     pub name: String,
@@ -29,18 +29,18 @@ pub struct TopicListing {
     pub is_internal: bool,
 }
 
-/// A topic to create. `None` leaves the choice to the broker.
+/// A topic to create. `None` means the broker's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
     pub name: String,
     pub num_partitions: Option<i32>,
     pub replication_factor: Option<i16>,
-    /// Brokers by partition; instead of the two numbers.
+    /// The brokers for each partition. Give either this or the two numbers above.
     pub replicas_assignments: BTreeMap<i32, Vec<i32>>,
     pub configs: BTreeMap<String, String>,
 }
 
-/// What a broker says of a topic it created; older brokers say nothing.
+/// A topic that was created. Older brokers do not report these details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
     pub topic_id: Uuid,
@@ -53,7 +53,7 @@ pub struct CreatedTopic {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewPartitions {
     pub total_count: i32,
-    /// Brokers for each added partition; `None` lets the broker choose.
+    /// The brokers for each new partition; `None` lets the controller choose.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
@@ -63,13 +63,14 @@ pub struct TopicDescription {
     pub name: String,
     pub topic_id: Uuid,
     pub is_internal: bool,
-    /// In order of their numbers.
+    /// Sorted by number.
     pub partitions: Vec<TopicPartitionInfo>,
-    /// Bits of Kafka's AclOperation codes, if asked for.
+    /// A bit for the code of each `AclOperation` that the caller may perform; `None` if the broker
+    /// did not report them.
     pub authorized_operations: Option<i32>,
 }
 
-/// One partition.
+/// A partition of a described topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicPartitionInfo {
     pub partition: i32,
@@ -78,16 +79,16 @@ pub struct TopicPartitionInfo {
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
     pub offline_replicas: Vec<i32>,
-    /// Eligible leader replicas; `None` where the broker does not tell.
+    /// The eligible leader replicas; `None` if the broker does not report them.
     pub elr: Option<Vec<i32>>,
     pub last_known_elr: Option<Vec<i32>>,
 }
 
-/// How many partitions one answer may describe.
+/// The most partitions that one response may describe.
 const PARTITIONS_A_PAGE: i32 = 2000;
 
 impl Admin {
-    /// All topics, by name, internal ones too.
+    /// Returns all topics, including internal ones, sorted by name.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, ClientError> {
         let call = &self.call();
         let response = call.retried("listTopics", || async { call.cluster.refresh(Topics::All, AutoCreate::Never).await }).await?;
@@ -100,12 +101,13 @@ impl Admin {
         Ok(listings)
     }
 
-    /// Describes topics by name, page by page where the broker can (Kafka 3.8), so that no answer is huge.
+    /// Describes topics by name. From Kafka 3.8 on this reads them in pages, so that no response is
+    /// very large.
     pub async fn describe_topics(&self, names: &[String]) -> Results<String, TopicDescription> {
         self.describe_topics_by_pages_of(PARTITIONS_A_PAGE, names).await
     }
 
-    /// The same with at most so many partitions in an answer.
+    /// As [`Admin::describe_topics`], with at most this many partitions in each response.
     pub async fn describe_topics_by_pages_of(&self, partitions: i32, names: &[String]) -> Results<String, TopicDescription> {
         let call = &self.call();
         let outcome = call
@@ -162,7 +164,7 @@ impl Admin {
                 }
                 let partitions = topic.partitions.into_iter().map(TopicPartitionInfo::from);
                 match found.get_mut(&name) {
-                    // A topic larger than a page goes on in the next.
+                    // A topic that does not fit into one page continues in the next.
                     Some(Ok(description)) => description.partitions.extend(partitions),
                     _ => {
                         let description = TopicDescription {
@@ -181,7 +183,7 @@ impl Admin {
                 partition_index: next.partition_index,
                 ..Default::default()
             });
-            // A cursor that does not move on would never end.
+            // If the cursor does not advance, this loop would never end.
             match (next, &cursor) {
                 (None, _) => break,
                 (Some(next), Some(old)) if (&next.topic_name, next.partition_index) <= (&old.topic_name, old.partition_index) => break,
@@ -222,7 +224,7 @@ impl Admin {
         Ok(described.collect())
     }
 
-    /// Creates topics, or with `validate_only` asks whether it would work.
+    /// Creates topics. With `validate_only` the controller only checks whether it could.
     pub async fn create_topics(&self, topics: &[NewTopic], validate_only: bool) -> Results<String, CreatedTopic> {
         let call = &self.call();
         let build = |version, timeout_ms| {
@@ -249,7 +251,7 @@ impl Admin {
     /// Deletes topics by name.
     pub async fn delete_topics(&self, names: &[String]) -> Results<String, ()> {
         let call = &self.call();
-        // Names stand in one of two places, and putting them where a version has no such place is an error.
+        // The field for the names depends on the version, and filling the wrong one is an error.
         let build = |version, timeout_ms| {
             let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
             Ok(match version >= DELETE_BY_STATE_VERSION {
@@ -269,7 +271,7 @@ impl Admin {
         spread(names.iter().cloned(), results)
     }
 
-    /// Gives topics more partitions, or with `validate_only` asks whether it would work.
+    /// Adds partitions to topics. With `validate_only` the controller only checks whether it could.
     pub async fn create_partitions(&self, topics: &BTreeMap<String, NewPartitions>, validate_only: bool) -> Results<String, ()> {
         let call = &self.call();
         let assignment = |brokers: &Vec<i32>| CreatePartitionsAssignment { broker_ids: brokers.clone(), ..Default::default() };
@@ -292,10 +294,11 @@ impl Admin {
     }
 }
 
-/// Since this version of DeleteTopics topics are named by id or by name.
+/// The first version of DeleteTopics that identifies topics by id or by name.
 const DELETE_BY_STATE_VERSION: i16 = 6;
 
-/// The first version of CreateTopics in which the broker may choose the number of partitions and replicas (Kafka 2.4).
+/// The first version of CreateTopics in which the broker may choose the number of partitions and
+/// replicas (Kafka 2.4).
 const DEFAULTS_VERSION: i16 = 4;
 
 fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> {
@@ -313,7 +316,8 @@ fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> 
     Err(ApiError::new(ErrorCode::UnsupportedVersion, Some(message)).into())
 }
 
-/// A broker that is not the controller says so at every item.
+/// Returns the first item's error. A broker that is not the controller gives all items the same
+/// one.
 fn first_code(codes: impl Iterator<Item = i16>) -> ErrorCode {
     codes.map(ErrorCode::from_code).next().unwrap_or(ErrorCode::None)
 }

@@ -1,6 +1,7 @@
-//! Transactions as their coordinators know them, and what an operator can do about one that hangs.
+//! Lists and describes transactions, and ends those that hang.
 //!
-//! Source: `ListTransactionsHandler`, `DescribeTransactionsHandler`, `AbortTransactionHandler`, `FenceProducersHandler`; KIP-664, KIP-939.
+//! Source: `ListTransactionsHandler`, `DescribeTransactionsHandler`, `AbortTransactionHandler`,
+//! `FenceProducersHandler`; KIP-664, KIP-939.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,22 +18,22 @@ use crate::protocol::messages::{
 };
 
 named! {
-    /// Where a transaction stands.
+    /// The state of a transaction.
     TransactionState { Unknown, Ongoing, PrepareAbort, PrepareCommit, CompleteAbort, CompleteCommit, Empty, PrepareEpochFence }
 }
 
-/// Which transactions to list; what is empty or `None` lets all pass.
+/// Selects transactions to list. An empty list or `None` matches all.
 #[derive(Clone, Debug, Default)]
 pub struct ListTransactionsFilter {
     pub states: Vec<TransactionState>,
     pub producer_ids: Vec<i64>,
-    /// Only those that have been running for longer than this, in milliseconds.
+    /// Matches only transactions that have been open for more than this many milliseconds.
     pub longer_than_ms: Option<i64>,
-    /// A regular expression (RE2) that the transactional id matches as a whole.
+    /// A regular expression in RE2's syntax that must match the whole transactional id.
     pub transactional_id_pattern: Option<String>,
 }
 
-/// A transactional id as its coordinator lists it.
+/// A transactional id in the result of [`Admin::list_transactions`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionListing {
     pub transactional_id: String,
@@ -48,12 +49,13 @@ pub struct TransactionDescription {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub transaction_timeout_ms: i64,
-    /// `None` when no transaction is open.
+    /// `None` if no transaction is open.
     pub transaction_start_time_ms: Option<i64>,
     pub topic_partitions: BTreeSet<TopicPartition>,
 }
 
-/// A transaction in one partition, as `describe_producers` shows it.
+/// Identifies an open transaction in one partition. [`Admin::describe_producers`] returns these
+/// values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AbortTransactionSpec {
     pub topic_partition: TopicPartition,
@@ -62,7 +64,7 @@ pub struct AbortTransactionSpec {
     pub coordinator_epoch: i32,
 }
 
-/// A transactional id, as an item whose coordinator is to be found.
+/// A transactional id, as an item that has a coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TransactionalId(String);
 
@@ -81,7 +83,8 @@ fn by_name<T>(results: Results<TransactionalId, T>) -> Results<String, T> {
 }
 
 impl Admin {
-    /// Asks every broker for the transactional ids it coordinates; one outcome for each broker.
+    /// Asks every broker for the transactional ids that it coordinates. Returns a result for each
+    /// broker.
     pub async fn list_transactions(&self, filter: &ListTransactionsFilter) -> Result<Results<i32, Vec<TransactionListing>>, ClientError> {
         let call = &self.call();
         call.describe_cluster(false).await?;
@@ -138,7 +141,8 @@ impl Admin {
         by_name(call.ask_coordinators("describeTransactions", ids(transactional_ids), request, read).await)
     }
 
-    /// Writes an abort marker into one partition, past the coordinator: the way out when a transaction hangs.
+    /// Aborts a transaction that hangs. This writes an abort marker into one partition without
+    /// involving the coordinator.
     pub async fn abort_transaction(&self, spec: &AbortTransactionSpec) -> Result<(), ClientError> {
         let call = &self.call();
         let partition = &spec.topic_partition;
@@ -179,7 +183,8 @@ impl Admin {
         results.remove(partition).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
     }
 
-    /// Ends what producers with these transactional ids have open, and shuts them out. Gives the producer id and epoch that newly hold each.
+    /// Fences the producers with these transactional ids, and ends their open transactions. Returns
+    /// the new producer id and epoch of each transactional id.
     pub async fn fence_producers(&self, transactional_ids: &[String]) -> Results<String, (i64, i16)> {
         let call = &self.call();
         let timeout = wire_millis(call.cluster.request_timeout());
@@ -204,7 +209,8 @@ impl Admin {
         by_name(results.await)
     }
 
-    /// Ends the open transaction of a producer that takes part in a two-phase commit, whatever it had prepared.
+    /// Ends the open transaction of a producer in a two-phase commit, even if the producer has
+    /// prepared it.
     pub async fn force_terminate_transaction(&self, transactional_id: &str) -> Result<(), ClientError> {
         let mut results = self.fence_producers(&[transactional_id.to_owned()]).await;
         results.remove(transactional_id).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into())).map(drop)
