@@ -66,4 +66,5 @@ mod tasks;
 
 #[doc(hidden)]
 pub use node::container;
+pub use node::temporary::TemporaryBroker;
 pub use node::{serve, server};
