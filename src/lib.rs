@@ -69,8 +69,10 @@
 //! | Crate | Modules |
 //! |---|---|
 //! | `crates/tools` | `tools` |
+//! | `crates/record-tools` | none: it holds the tools that do work for each record |
 //! | `crates/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |
-//! | `crates/node` | `broker`, `coordinator`, `controller`, `replication` |
+//! | `crates/node` | `broker`, `controller`, `replication` |
+//! | `crates/coordinator` | `coordinator` |
 //! | `crates/service` | not re-exported: the HTTP endpoint for metrics and health, the log, the signals that stop a server |
 //! | `crates/client` | `client` |
 //! | `crates/log` | `metadata`, `raft`, `storage` |
@@ -105,8 +107,10 @@
 
 #[doc(inline)]
 pub use ottla_client as client;
+#[doc(inline)]
+pub use ottla_coordinator as coordinator;
 pub use ottla_log::{metadata, raft, storage};
-pub use ottla_node::{broker, controller, coordinator, replication};
+pub use ottla_node::{broker, controller, replication};
 #[doc(inline)]
 pub use ottla_security as security;
 #[doc(inline)]

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use ottla::broker::dispatch::SERVED;
 use ottla::common::loggers;
 
-/// Each folder in `crates`, and the others on which it may depend. Only the tools, the node and the simulator use `log`, and only
+/// Each folder in `crates`, and the others on which it may depend. Only the tools, the node's crates and the simulator use `log`, and only
 /// the facade uses `node` and `tools`: a service reaches a cluster as a client, and builds without the broker.
 const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("wire", &[]),
@@ -17,8 +17,10 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("client", &["wire", "security"]),
     ("service", &["wire", "security"]),
     ("cli", &["wire", "security", "client"]),
-    ("node", &["wire", "security", "log", "client", "service"]),
-    ("tools", &["wire", "security", "log", "client", "cli"]),
+    ("coordinator", &["wire", "log"]),
+    ("node", &["wire", "security", "log", "client", "service", "coordinator"]),
+    ("record-tools", &["wire", "security", "log", "client", "cli"]),
+    ("tools", &["wire", "security", "log", "client", "cli", "record-tools"]),
     ("simulator", &["wire", "security", "log", "client"]),
 ];
 
@@ -31,8 +33,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("log/src/metadata", &["common", "protocol", "storage", "raft"]),
     ("node/src/replication", &["common", "protocol", "storage", "metadata", "client"]),
     ("node/src/controller", &["common", "protocol", "metadata"]),
-    ("node/src/coordinator", &["common", "protocol", "metadata"]),
-    ("node/src/broker", &["common", "protocol", "storage", "raft", "metadata", "client", "replication", "controller", "coordinator"]),
+    ("node/src/broker", &["common", "protocol", "storage", "raft", "metadata", "client", "replication", "controller"]),
 ];
 
 /// Folders in `crates` whose comments are not checked for plain English. Remove a folder once its comments are rewritten.
@@ -147,7 +148,8 @@ fn clocks_and_files_have_one_door() {
     const CLOCKS: [&str; 4] = ["SystemTime::now", "Instant::now", "Timestamp::now", "Zoned::now"];
     const FILES: [&str; 4] = ["std::fs::", "File::open", "File::create", "OpenOptions"];
     let mut wrong = Vec::new();
-    for (module, _) in MAY_USE.iter().filter(|(module, _)| !["common", "protocol", "broker"].contains(&name(module))) {
+    let modules = MAY_USE.iter().map(|(module, _)| *module).filter(|module| !["common", "protocol", "broker"].contains(&name(module)));
+    for module in modules.chain(["coordinator/src"]) {
         for file in files_below(&crates().join(module), "rs") {
             let path = file.strip_prefix(root()).expect("below the root").display().to_string();
             let is_test = ["test", "sim.rs", "/model/", "golden"].iter().any(|part| path.contains(part));
@@ -246,8 +248,8 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
     ),
     ("log", &["raft/election", "raft/engine", "raft/fetching"], "the methods of one engine are in files by their subject"),
     ("node", &["broker/dispatch", "broker/handlers/envelope"], "an Envelope carries a request of another API"),
-    ("node", &["coordinator/group"], "one state machine: each kind of group can become another"),
-    ("tools", &["console_consumer"], "formatters name each other's errors"),
+    ("coordinator", &["group"], "one state machine: each kind of group can become another"),
+    ("record-tools", &["console_consumer"], "formatters name each other's errors"),
     ("tools", &["topics/change", "topics/configs"], "a change of configs is a change of a topic"),
     ("wire", &["protocol/api_key", "protocol/codec"], "the versions of an API are a range that the codec defines"),
     ("wire", &["protocol/batch"], "a batch is its header, and its records, and the view of both"),

@@ -8,6 +8,7 @@
 //! group of modules below uses only itself and the groups after it.
 
 // What a command does in its session.
+pub mod brokers;
 pub mod connect;
 pub mod examples;
 pub mod help;
@@ -18,6 +19,7 @@ pub mod output;
 pub mod profile;
 pub mod secret;
 pub mod signals;
+pub mod tool;
 
 // One call of one command.
 pub mod args;
@@ -30,10 +32,13 @@ mod consent;
 mod denied;
 pub mod exit;
 mod format;
+pub mod java_json;
 pub mod json_fields;
 mod progress;
 pub mod secret_text;
+pub mod select;
 pub mod terminal;
+pub mod time;
 
 use ottla_client as client;
 use ottla_wire::common::suggest;

@@ -6,8 +6,9 @@
 
 pub mod broker;
 pub mod controller;
-pub mod coordinator;
 pub mod replication;
+
+pub use ottla_coordinator as coordinator;
 
 use ottla_client as client;
 use ottla_log::{metadata, raft, storage};

@@ -5,7 +5,8 @@
 //! [`ottla`] finds the tool in `TOOLS` by the name of the executable, or by the first argument
 //! after `ottla`. `tool` parses the arguments and runs the tool in a `Session`, which has the
 //! streams, the terminal and the environment. The tool prints its result with `output` and returns
-//! an [`Exit`]. Arguments, sessions, connections and output are in the crate `ottla-cli`.
+//! an [`Exit`]. Arguments, sessions, connections and output are in the crate `ottla-cli`, and the
+//! tools that handle single records in `ottla-record-tools`.
 //!
 //! Invariant: flags, plain results and their order are Kafka's. Beyond Kafka, errors are one line
 //! on standard error with a non-zero exit code, a dry run changes nothing, names take precedence
@@ -22,15 +23,9 @@ mod client_compatibility;
 mod client_metrics;
 mod cluster;
 mod configs;
-mod console_consumer;
-mod console_producer;
-mod console_share_consumer;
 mod consumer_groups;
-mod consumer_perf_test;
 mod delegation_tokens;
 mod delete_records;
-mod dump_log;
-mod e2e_latency;
 mod features;
 mod get_offsets;
 mod groups;
@@ -38,19 +33,15 @@ mod leader_election;
 mod log_dirs;
 mod metadata_quorum;
 mod metadata_shell;
-mod producer_perf_test;
 mod reassign_partitions;
-mod replica_verification;
 mod run_class;
 mod server;
-mod share_consumer_perf_test;
 mod share_groups;
 mod storage;
 mod streams_application_reset;
 mod streams_groups;
 mod topics;
 mod transactions;
-mod verifiable;
 
 // The commands that only `ottla` has.
 mod certificates;
@@ -64,19 +55,9 @@ mod profile;
 mod quickstart;
 
 // Code that several tools share.
-mod brokers;
-mod coordinator_records;
 mod feature_levels;
 mod group_tools;
-mod java_json;
 mod json_file;
-mod latencies;
-mod metrics;
-mod payload;
-mod record_json;
-mod select;
-mod template;
-mod time;
 mod tool;
 mod topic_partitions;
 mod units;
@@ -89,17 +70,22 @@ use clap::Command;
 
 // The tools reach these modules of other crates as `crate::args`, `crate::client` and so on.
 use ottla_cli::help::{help, operands, version};
+use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{
-    args, connect, examples, exit, java_exception, lost_brokers, outcome, output, secret, secret_text, session, signals, terminal,
+    args, brokers, connect, examples, exit, java_exception, java_json, lost_brokers, outcome, output, secret, secret_text, select, session,
+    signals, terminal, time,
 };
 use ottla_client as client;
 use ottla_log::{metadata, raft};
+use ottla_record_tools::{
+    console_consumer, console_producer, console_share_consumer, consumer_perf_test, dump_log, e2e_latency, producer_perf_test,
+    replica_verification, share_consumer_perf_test, verifiable,
+};
 use ottla_wire::common::suggest;
 use ottla_wire::internal::java::{date_format, number as java_number};
 use ottla_wire::{common, protocol};
 
 use session::Session;
-use tool::{Parser, Tool};
 
 pub use ottla_cli::exit::Exit;
 pub use ottla_cli::help::KAFKA_VERSION;

@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn every_client_of_a_tool_begins_with_the_profile() {
         let mut found = Vec::new();
-        for folder in ["src", "../cli/src"] {
+        for folder in ["src", "../cli/src", "../record-tools/src"] {
             without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);
         }
         // This file builds a configuration only to check a new profile.

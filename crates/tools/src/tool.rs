@@ -1,48 +1,14 @@
-//! What each of Kafka's tools defines, and the steps from its arguments to its work.
+//! The steps from a tool's arguments to its work.
 
 use std::ffi::OsString;
 use std::io::Write;
 
-use clap::Command;
+use ottla_cli::tool::{Parser, Tool};
 
 use crate::args::{self, Options};
 use crate::exit::{Exit, Usage};
 use crate::session::Session;
 use crate::{KAFKA_COMMIT, KAFKA_VERSION, help, other_tools, version};
-
-/// The parser that Kafka's own tool uses, which decides how help and errors appear.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Parser {
-    /// Help is printed on standard error and counts as a failure.
-    Jopt,
-    /// Works like `Jopt`, but a call without arguments prints which arguments are missing, and no
-    /// help.
-    JoptWithRequired,
-    /// Help is printed on standard output and counts as a success. There is no `--version`, and
-    /// users may shorten the names of flags.
-    Argparse4j,
-    /// Works like `Argparse4j`, but help counts as a failure, because the tool parses with
-    /// `parseArgsOrFail`.
-    Argparse4jOrFail,
-}
-
-pub(crate) struct Tool {
-    /// Kafka's name for the tool, such as `kafka-topics`.
-    pub(crate) name: &'static str,
-    pub(crate) parser: Parser,
-    /// Defines the arguments. Help, completions and man pages are generated from this definition
-    /// too.
-    pub(crate) command: fn() -> Command,
-    /// Runs the tool. If it returns an error, that is printed on one line.
-    pub(crate) run: fn(&mut Session, &Options) -> anyhow::Result<Exit>,
-}
-
-impl Tool {
-    /// Returns the word after `ottla` that selects this tool.
-    pub(crate) fn noun(&self) -> &'static str {
-        self.name.trim_start_matches("kafka-")
-    }
-}
 
 /// Parses the words after the name of a tool, answers `--help` and `--version`, and otherwise runs
 /// the tool.

@@ -16,12 +16,14 @@ use tracing_subscriber::registry::LookupSpan;
 use super::inert;
 
 /// The crates of the workspace, and the names that programs use for them. The modules of
-/// `ottla_cli` keep the names that they had among the tools.
+/// `ottla_cli` and `ottla_record_tools` count among the tools.
 const CRATES: &[(&str, &str)] = &[
     ("ottla_cli", "ottla::tools"),
     ("ottla_client", "ottla::client"),
+    ("ottla_coordinator", "ottla::coordinator"),
     ("ottla_log", "ottla"),
     ("ottla_node", "ottla"),
+    ("ottla_record_tools", "ottla::tools"),
     ("ottla_security", "ottla::security"),
     ("ottla_service", "ottla::service"),
     ("ottla_tools", "ottla::tools"),
@@ -29,11 +31,10 @@ const CRATES: &[(&str, &str)] = &[
 ];
 
 /// The top-level modules, and their crates.
-const MODULES: [(&str, &str); 9] = [
+const MODULES: [(&str, &str); 8] = [
     ("broker", "ottla_node"),
     ("common", "ottla_wire"),
     ("controller", "ottla_node"),
-    ("coordinator", "ottla_node"),
     ("metadata", "ottla_log"),
     ("protocol", "ottla_wire"),
     ("raft", "ottla_log"),
@@ -88,7 +89,7 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
+        "client" | "coordinator" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {
                 let place = MOVED.iter().find_map(|(name, place)| moved(path, name, place));
@@ -100,12 +101,12 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
 }
 
 /// Replaces the logger names in a filter such as `warn,ottla::broker=debug` by module paths. The
-/// loggers of the tools are in two crates, so each of their names becomes two paths.
+/// loggers of the tools are in three crates, so each of their names becomes three paths.
 pub fn with_module_paths(filter: &str) -> String {
     let directives = filter.split(',').flat_map(|directive| {
         let (name, level) = directive.split_at(directive.find('=').unwrap_or(directive.len()));
-        let in_cli = moved(name.trim(), "ottla::tools", "ottla_cli");
-        [module_path(name.trim()).into_owned()].into_iter().chain(in_cli).map(move |path| format!("{path}{level}"))
+        let of_tools = ["ottla_cli", "ottla_record_tools"].into_iter().filter_map(|owner| moved(name.trim(), "ottla::tools", owner));
+        [module_path(name.trim()).into_owned()].into_iter().chain(of_tools).map(move |path| format!("{path}{level}"))
     });
     directives.collect::<Vec<_>>().join(",")
 }
@@ -186,6 +187,7 @@ mod tests {
             ("ottla::broker::share", "ottla_node::broker::share"),
             ("ottla::broker::share_groups", "ottla_node::broker::share::groups"),
             ("ottla::storage::log", "ottla_log::storage::log"),
+            ("ottla::coordinator::group", "ottla_coordinator::group"),
             ("ottla::client::conn", "ottla_client::conn"),
             ("ottla::security::tls", "ottla_security::tls"),
             ("ottla::tools", "ottla_tools"),
@@ -202,6 +204,9 @@ mod tests {
     #[test]
     fn what_the_commands_share_logs_as_part_of_the_tools() {
         assert_eq!(logger_name("ottla_cli::connect"), "ottla::tools::connect");
-        assert_eq!(with_module_paths("ottla::tools::connect=debug"), "ottla_tools::connect=debug,ottla_cli::connect=debug");
+        assert_eq!(
+            with_module_paths("ottla::tools::connect=debug"),
+            "ottla_tools::connect=debug,ottla_cli::connect=debug,ottla_record_tools::connect=debug"
+        );
     }
 }

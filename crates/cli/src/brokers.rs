@@ -1,0 +1,75 @@
+//! Tells brokers that are down from brokers that do not exist, for every tool that addresses single
+//! brokers. Metadata responses leave out both kinds; DescribeCluster also lists fenced brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_wire::internal::Collect;
+
+use crate::client::ClientError;
+use crate::client::admin::{Admin, DescribedBroker};
+use crate::exit::Failure;
+use crate::session::Session;
+
+/// The brokers that are registered with the controller. Before Kafka 4.0 a cluster names only those
+/// that run.
+pub struct Registered(BTreeMap<i32, DescribedBroker>);
+
+impl Registered {
+    pub async fn of(admin: &Admin) -> Result<Registered, ClientError> {
+        // Controllers describe each other, and none of them is ever fenced.
+        let cluster = admin.describe_cluster(!admin.cluster().is_of_controllers()).await?;
+        Ok(Registered(cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect_map()))
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &DescribedBroker> {
+        self.0.values()
+    }
+
+    pub fn running(&self) -> BTreeSet<i32> {
+        self.all().filter(|broker| !broker.is_fenced).map(|broker| broker.id).collect_set()
+    }
+
+    pub fn down(&self) -> BTreeSet<i32> {
+        self.all().filter(|broker| broker.is_fenced).map(|broker| broker.id).collect_set()
+    }
+
+    pub fn is_down(&self, id: i32) -> bool {
+        self.0.get(&id).is_some_and(|broker| broker.is_fenced)
+    }
+
+    /// Returns an error if the broker is down or does not exist.
+    pub fn check(&self, id: i32) -> Result<(), Failure> {
+        match self.0.get(&id) {
+            Some(broker) if broker.is_fenced => Err(down(id).advise(format!("start it at {}:{} and try again", broker.host, broker.port))),
+            Some(_) => Ok(()),
+            None => {
+                let known: Vec<String> = self.0.keys().map(ToString::to_string).collect();
+                Err(Failure::new(format!("the cluster has no broker {id}")).advise(format!("it has {}", known.join(","))))
+            }
+        }
+    }
+
+    /// Warns that a result about all brokers lacks those that are down.
+    pub fn warn_of_left_out(&self, session: &mut Session) {
+        for id in self.down() {
+            session.warn(down(id).advise("it is left out"));
+        }
+    }
+}
+
+/// Returns the words for a broker that is registered and does not serve.
+pub fn down(id: i32) -> Failure {
+    Failure::new(format!("broker {id} is down"))
+}
+
+/// Returns an error if one of these brokers is down or does not exist. Checks nothing in the
+/// compatible mode, and nothing through controllers, which do not list brokers.
+pub async fn require(session: &Session, admin: &Admin, ids: impl IntoIterator<Item = i32>) -> anyhow::Result<()> {
+    let running = admin.cluster().metadata();
+    let missing: Vec<i32> = ids.into_iter().filter(|id| !running.brokers.contains_key(id)).collect();
+    if missing.is_empty() || session.compat() || admin.cluster().is_of_controllers() {
+        return Ok(());
+    }
+    let registered = Registered::of(admin).await?;
+    Ok(missing.into_iter().try_for_each(|id| registered.check(id))?)
+}

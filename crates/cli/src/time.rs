@@ -1,0 +1,353 @@
+//! Parses and formats times and durations, both as people write them and as Kafka does.
+//!
+//! Kafka's own forms are `2026-01-31T08:30:00.000` with or without an offset (`Utils.getDateTime`),
+//! and ISO 8601 durations (`java.time.Duration.parse`). Beyond Kafka: shorter forms of RFC 3339, a
+//! date alone, `now`, `-2h`, `2h ago`, and milliseconds since 1970.
+//!
+//! Invariant: a text that could mean two things is refused, and the error says what was probably
+//! meant. Every option that deletes or moves by time reads its value with [`past`] or [`ago`].
+
+use jiff::civil::{Date, DateTime};
+use jiff::tz::{Offset, TimeZone};
+use jiff::{SignedDuration, Timestamp, Zoned};
+
+/// How far a time may be ahead and still count as the present, because clocks differ.
+const CLOCK_SKEW_MS: i64 = 2000;
+
+/// Parses a time as Kafka's tools do, and returns milliseconds since 1970. The error is the text of
+/// Java's exception.
+pub fn kafka_datetime(text: &str) -> Result<i64, String> {
+    let Some((_, time)) = text.split_once('T') else {
+        return Err("java.text.ParseException: Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned());
+    };
+    let zoned = if time.contains(['+', '-', 'Z']) { text.to_owned() } else { format!("{text}Z") };
+    let unparseable = || format!("java.text.ParseException: Unparseable date: \"{zoned}\"");
+    // Java requires a fraction of the second, because otherwise its pattern does not match.
+    if !time.contains('.') {
+        return Err(unparseable());
+    }
+    rfc3339(&zoned).ok_or_else(unparseable)
+}
+
+/// Parses a time as people write it, and returns milliseconds since 1970. `now_ms` is the time to
+/// which "now" and "-2h" refer.
+pub fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
+    let text = text.trim();
+    if text == "now" {
+        return Ok(now_ms);
+    }
+    if let Some(length) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"))
+        && let Ok(ms) = duration_ms(length)
+    {
+        return Ok(now_ms.saturating_sub(ms));
+    }
+    // A number of milliseconds since 1970 has more digits than a date.
+    if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return other_unit(text).map_or_else(|| text.parse().map_err(|_| format!("{text} is out of range")), Err);
+    }
+    rfc3339(text).ok_or_else(|| match unsigned(text) {
+        length if duration_ms(length).is_err() => {
+            format!("'{text}' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z or +02:00, or now")
+        }
+        length if length == text => format!("'{text}' is a duration, not a time; did you mean -{text}, that long ago?"),
+        length => format!("'{text}' is not a time; did you mean -{length}, that long ago?"),
+    })
+}
+
+/// Does the same as [`moment`] for a time up to which records are deleted or skipped. A time in the
+/// future would take all of them, so it is refused. `everything` is the flag that asks for that.
+pub fn past(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
+    let ms = moment(text, now_ms)?;
+    if ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
+        let (then, now) = (utc_text(ms), utc_text(now_ms));
+        return Err(format!(
+            "{then} is in the future (it is {now}, and a time without an offset is UTC); to pass every record, use {everything}"
+        ));
+    }
+    // In a request, negative times are codes: -1 means the end of a partition.
+    Ok(ms.max(0))
+}
+
+/// Parses a duration, with or without `ago`, and returns the time that long before `now_ms`.
+pub fn ago(text: &str, now_ms: i64) -> Result<i64, String> {
+    let length = duration_ms(text.trim().strip_suffix(" ago").unwrap_or(text))?;
+    Ok(now_ms.saturating_sub(length).max(0))
+}
+
+/// Returns a duration without the signs before it and the `ago` after it.
+fn unsigned(text: &str) -> &str {
+    text.trim().trim_start_matches(['-', '+']).trim_end_matches("ago").trim()
+}
+
+/// Returns what a number probably is, if it cannot be the milliseconds since 1970 of our time.
+pub fn other_unit(number: &str) -> Option<String> {
+    if !number.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let as_date = matches!(number.len(), 12 | 14) && (number.starts_with("19") || number.starts_with("20"));
+    if as_date && let Ok(time) = format!("{}T{}", &number[..8], &number[8..]).parse::<DateTime>() {
+        return Some(format!("{number} looks like a date, but a number counts milliseconds since 1970; did you mean {time}?"));
+    }
+    let (unit, meant) = match number.len() {
+        9..=11 => ("seconds", format!("{number}000")),
+        14..=17 => ("microseconds", number[..number.len() - 3].to_owned()),
+        18.. => ("nanoseconds", number[..number.len() - 6].to_owned()),
+        _ => return None,
+    };
+    let time = meant.parse().map_or_else(|_| "out of range".to_owned(), utc_text);
+    Some(format!("{number} looks like {unit}, but a number counts milliseconds since 1970; did you mean {meant} ({time})?"))
+}
+
+/// Parses a date with or without a time of day. Without an offset it is in UTC.
+fn rfc3339(text: &str) -> Option<i64> {
+    if let Ok(timestamp) = text.parse::<Timestamp>() {
+        return Some(timestamp.as_millisecond());
+    }
+    // The parsers below would ignore a time zone in brackets.
+    if text.contains('[') {
+        return text.parse::<Zoned>().ok().map(|zoned| zoned.timestamp().as_millisecond());
+    }
+    // Java also accepts an offset that consists only of hours, such as +02.
+    if let Some((rest, hours)) = text.rsplit_once(['+', '-'])
+        && rest.contains('T')
+        && hours.len() <= 2
+        && let (Ok(datetime), Ok(hours)) = (rest.parse::<DateTime>(), hours.parse::<i8>())
+    {
+        let hours = if text[rest.len()..].starts_with('-') { -hours } else { hours };
+        let offset = Offset::from_hours(hours).ok()?;
+        return datetime.to_zoned(offset.to_time_zone()).ok().map(|zoned| zoned.timestamp().as_millisecond());
+    }
+    let datetime = match text.parse::<DateTime>() {
+        Ok(datetime) => datetime,
+        Err(_) => text.parse::<Date>().ok()?.to_datetime(jiff::civil::Time::midnight()),
+    };
+    datetime.to_zoned(TimeZone::UTC).ok().map(|zoned| zoned.timestamp().as_millisecond())
+}
+
+/// Parses a duration as `java.time.Duration` does, and returns milliseconds.
+pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
+    let unparseable = || "Text cannot be parsed to a Duration".to_owned();
+    let upper = text.to_ascii_uppercase();
+    let (sign, rest) = match upper.strip_prefix('-') {
+        Some(rest) => (-1, rest),
+        None => (1, upper.strip_prefix('+').unwrap_or(&upper)),
+    };
+    let rest = rest.strip_prefix('P').ok_or_else(unparseable)?;
+    let (days, time) = match rest.split_once('T') {
+        Some((_, "")) => return Err(unparseable()),
+        Some((days, time)) => (days, time),
+        None => (rest, ""),
+    };
+    let mut total_ms: i64 = 0;
+    let mut parts = 0;
+    let mut read = |text: &str, units: &[(char, i64)]| -> Option<()> {
+        let mut rest = text;
+        let mut units = units.iter();
+        while !rest.is_empty() {
+            let end = rest.find(|c: char| c.is_ascii_alphabetic())?;
+            let unit = rest[end..].chars().next()?;
+            let (_, unit_ms) = units.find(|(name, _)| *name == unit)?;
+            let number = &rest[..end];
+            // Only seconds can have a fraction.
+            let amount_ms = match number.split_once(['.', ',']) {
+                Some((whole, fraction)) if unit == 'S' && fraction.len() <= 9 && fraction.bytes().all(|b| b.is_ascii_digit()) => {
+                    let whole_ms = whole.parse::<i64>().ok()?.checked_mul(1000)?;
+                    let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
+                    if whole.starts_with('-') { whole_ms - millis } else { whole_ms + millis }
+                }
+                Some(_) => return None,
+                None => number.parse::<i64>().ok()?.checked_mul(*unit_ms)?,
+            };
+            total_ms = total_ms.checked_add(amount_ms)?;
+            parts += 1;
+            rest = &rest[end + 1..];
+        }
+        Some(())
+    };
+    read(days, &[('D', 86_400_000)]).ok_or_else(unparseable)?;
+    read(time, &[('H', 3_600_000), ('M', 60_000), ('S', 1000)]).ok_or_else(unparseable)?;
+    if parts == 0 { Err(unparseable()) } else { Ok(sign * total_ms) }
+}
+
+/// Parses a duration in Kafka's form or as people write it (`90s`, `2h 30m`, `1d`), and returns
+/// milliseconds. A duration is never negative.
+pub fn duration_ms(text: &str) -> Result<i64, String> {
+    let Some(length) = signed_duration(text) else {
+        return Err(format!("'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"));
+    };
+    if length.is_negative() {
+        return Err(format!("'{text}' is a negative duration; did you mean {}?", unsigned(text).replace('-', "")));
+    }
+    let has_thousands = text.split(',').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    if has_thousands && !text.starts_with(['P', 'p']) {
+        return Err(format!("'{text}' can mean {} or {}; write one of these", text.replace(',', ""), text.replace(',', ".")));
+    }
+    if length.subsec_nanos() % 1_000_000 != 0 {
+        return Err(format!("'{text}' is not a whole number of milliseconds"));
+    }
+    i64::try_from(length.as_millis()).map_err(|_| format!("'{text}' is out of range"))
+}
+
+/// Returns whether the text has the form of a duration, even if [`duration_ms`] refuses it.
+pub fn is_duration(text: &str) -> bool {
+    signed_duration(text).is_some()
+}
+
+fn signed_duration(text: &str) -> Option<SignedDuration> {
+    if let Ok(ms) = kafka_duration_ms(text) {
+        return Some(SignedDuration::from_millis(ms));
+    }
+    // A day has 24 hours here, as in Java. This parser reads `ago` as a minus sign.
+    text.trim().parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
+}
+
+/// Formats a time so that users can see how the tool has understood theirs.
+pub fn utc_and_local_text(ms: i64) -> String {
+    format!("{}, local time {}", utc_text(ms), local_text(ms))
+}
+
+/// Formats milliseconds since 1970 as RFC 3339 in UTC, without fractions of a second.
+pub fn utc_text(ms: i64) -> String {
+    match Timestamp::from_millisecond(ms) {
+        Ok(timestamp) => timestamp.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
+        Err(_) => ms.to_string(),
+    }
+}
+
+/// Formats the time in the time zone of this machine, with its offset.
+pub fn local_text(ms: i64) -> String {
+    match Timestamp::from_millisecond(ms) {
+        Ok(timestamp) => timestamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string(),
+        Err(_) => ms.to_string(),
+    }
+}
+
+/// Formats the time in the time zone of this machine without seconds and offset, as Java's
+/// `yyyy-MM-dd'T'HH:mm` does.
+pub fn local_minute(ms: i64) -> String {
+    match Timestamp::from_millisecond(ms) {
+        Ok(timestamp) => timestamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string(),
+        Err(_) => ms.to_string(),
+    }
+}
+
+/// The format for the timestamps of records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum TimeFormat {
+    /// Milliseconds since 1970, as in Kafka.
+    #[default]
+    Millis,
+    /// RFC 3339 in UTC.
+    Utc,
+    /// RFC 3339 in the time zone of this machine.
+    Local,
+    /// A pattern of `strftime`, in the time zone of this machine.
+    Pattern(String),
+}
+
+impl TimeFormat {
+    /// Parses `ms`, `utc`, `local` or a pattern such as `%H:%M:%S`.
+    pub fn parse(text: &str) -> Result<TimeFormat, String> {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "ms" => return Ok(TimeFormat::Millis),
+            "utc" => return Ok(TimeFormat::Utc),
+            "local" => return Ok(TimeFormat::Local),
+            _ => {}
+        }
+        let invalid =
+            |reason: &str| format!("'{text}' is not a way to write times{reason}; try utc, local, ms, or a pattern such as %H:%M:%S");
+        if !text.contains('%') {
+            return Err(invalid(""));
+        }
+        match jiff::fmt::strtime::format(text, &Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC)) {
+            Ok(_) => Ok(TimeFormat::Pattern(text.to_owned())),
+            Err(error) => Err(invalid(&format!(" ({error})"))),
+        }
+    }
+
+    /// Formats a time in milliseconds since 1970. The value -1 means that there is none, and stays
+    /// a number.
+    pub fn text(&self, ms: i64) -> String {
+        let Some(timestamp) = Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0) else { return ms.to_string() };
+        let local = |pattern: &str| timestamp.to_zoned(TimeZone::system()).strftime(pattern).to_string();
+        match self {
+            TimeFormat::Millis => ms.to_string(),
+            TimeFormat::Utc => timestamp.strftime("%Y-%m-%dT%H:%M:%S.%3fZ").to_string(),
+            TimeFormat::Local => local("%Y-%m-%dT%H:%M:%S.%3f%:z"),
+            TimeFormat::Pattern(pattern) => local(pattern),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MOMENT: i64 = 1_769_848_200_000; // 2026-01-31T08:30:00Z
+
+    #[test]
+    fn kafka_wants_milliseconds() {
+        assert_eq!(kafka_datetime("2026-01-31T08:30:00.000"), Ok(MOMENT));
+        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02:00"), Ok(MOMENT));
+        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02"), Ok(MOMENT));
+        assert_eq!(kafka_datetime("2026-01-31T08:30:00.250Z"), Ok(MOMENT + 250));
+        assert_eq!(
+            kafka_datetime("2026-01-31T08:30:00"),
+            Err("java.text.ParseException: Unparseable date: \"2026-01-31T08:30:00Z\"".into())
+        );
+        assert!(kafka_datetime("2026-01-31").unwrap_err().contains("does not contain a 'T'"));
+        assert!(kafka_datetime("2026-13-31T08:30:00.000").is_err());
+    }
+
+    #[test]
+    fn people_may_be_brief() {
+        for text in ["2026-01-31T08:30:00", "2026-01-31T08:30", "2026-01-31 08:30", "2026-01-31T10:30+02:00", "1769848200000"] {
+            assert_eq!(moment(text, 0), Ok(MOMENT), "{text}");
+        }
+        assert_eq!(moment("2026-01-31", 0), Ok(MOMENT - 30_600_000));
+        assert_eq!(moment("-2h", MOMENT), Ok(MOMENT - 7_200_000));
+        assert_eq!(moment("now", MOMENT), Ok(MOMENT));
+        assert!(moment("yesterday", MOMENT).unwrap_err().starts_with("'yesterday' is not a time; try -2h"));
+        assert!(moment("2h", MOMENT).unwrap_err().ends_with("did you mean -2h, that long ago?"));
+    }
+
+    #[test]
+    fn durations_are_javas() {
+        for (text, ms) in [
+            ("P1D", 86_400_000),
+            ("pt1h", 3_600_000),
+            ("P1DT2H3M4S", 93_784_000),
+            ("PT0S", 0),
+            ("PT1.5S", 1500),
+            ("-PT1M", -60_000),
+            ("PT-1M", -60_000),
+        ] {
+            assert_eq!(kafka_duration_ms(text), Ok(ms), "{text}");
+        }
+        for text in ["1h", "P1M", "P", "PT", "P1DT", "PT1M1H", "", "P1.5D"] {
+            assert!(kafka_duration_ms(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn people_write_shorter_durations() {
+        for (text, ms) in [("90s", 90_000), ("2h30m", 9_000_000), ("1d", 86_400_000), ("2h 30m", 9_000_000)] {
+            assert_eq!(duration_ms(text), Ok(ms), "{text}");
+        }
+        assert!(duration_ms("soon").is_err());
+    }
+
+    #[test]
+    fn the_times_of_records_are_written_as_asked() {
+        let text = |format: &str| TimeFormat::parse(format).map(|format| format.text(MOMENT + 7));
+        assert_eq!(text("ms"), Ok("1769848200007".into()));
+        assert_eq!(text("UTC"), Ok("2026-01-31T08:30:00.007Z".into()));
+        assert_eq!(text("%Y").unwrap(), "2026");
+        assert_eq!(TimeFormat::Utc.text(-1), "-1");
+        assert!(text("iso").unwrap_err().starts_with("'iso' is not a way to write times; try utc"));
+        assert!(text("%!").unwrap_err().starts_with("'%!' is not a way to write times ("));
+        // The text depends on the time zone of the machine, so the test compares only the time that
+        // it means.
+        assert_eq!(text("local").unwrap().parse::<Timestamp>().unwrap().as_millisecond(), MOMENT + 7);
+    }
+}

@@ -1,0 +1,527 @@
+//! The data of one classic group: its state, its members, their protocols and their waiting
+//! requests. Source: `ClassicGroup`, `ClassicGroupMember`.
+//!
+//! Requests and deadlines are handled in [`super::join`], [`super::rebalance`], [`super::sync`] and
+//! [`super::leave`].
+//!
+//! Invariant: the leader, if there is one, is a member; `static_members` agrees with the members'
+//! instance ids; `awaiting_join` is the number of members that wait in JoinGroup;
+//! `supported_protocols` counts the protocols of all members.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
+
+use bytes::Bytes;
+
+use super::{Completed, Effects, ParkedResponse, WaiterId};
+use crate::common::random::Random;
+use crate::common::uuid::Uuid;
+use crate::java_hash;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
+use crate::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
+use crate::timers::Now;
+
+/// The protocol type of Kafka's consumers. Other types (Connect) have subscriptions that the
+/// coordinator cannot read.
+pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+
+/// The state of a group. Its name is the one in DescribeGroups and ListGroups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ClassicGroupState {
+    /// The group has no members, but may have offsets.
+    Empty,
+    /// The group waits for members to join the next generation.
+    PreparingRebalance,
+    /// The generation is complete and waits for the leader's assignment.
+    CompletingRebalance,
+    /// Every member of the generation can fetch its assignment.
+    Stable,
+    /// The group was removed, or moved to another coordinator.
+    Dead,
+}
+
+impl ClassicGroupState {
+    pub fn name(self) -> &'static str {
+        match self {
+            ClassicGroupState::Empty => "Empty",
+            ClassicGroupState::PreparingRebalance => "PreparingRebalance",
+            ClassicGroupState::CompletingRebalance => "CompletingRebalance",
+            ClassicGroupState::Stable => "Stable",
+            ClassicGroupState::Dead => "Dead",
+        }
+    }
+
+    fn may_follow(self, previous: ClassicGroupState) -> bool {
+        use ClassicGroupState::{CompletingRebalance, Dead, Empty, PreparingRebalance, Stable};
+        match self {
+            Empty => previous == PreparingRebalance,
+            PreparingRebalance => matches!(previous, Stable | CompletingRebalance | Empty),
+            CompletingRebalance => previous == PreparingRebalance,
+            Stable => previous == CompletingRebalance,
+            Dead => true,
+        }
+    }
+}
+
+impl fmt::Display for ClassicGroupState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// A protocol (assignor) that a member supports, with its metadata (for consumers, the
+/// subscription).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberProtocol {
+    pub name: String,
+    pub metadata: Bytes,
+}
+
+/// One member of a classic group.
+#[derive(Clone, Debug)]
+pub struct ClassicGroupMember {
+    pub member_id: String,
+    pub group_instance_id: Option<String>,
+    pub client_id: String,
+    /// The address in Java's format: `/127.0.0.1`.
+    pub client_host: String,
+    pub rebalance_timeout_ms: i32,
+    pub session_timeout_ms: i32,
+    pub protocol_type: String,
+    /// In the member's order of preference.
+    pub protocols: Vec<MemberProtocol>,
+    pub assignment: Bytes,
+    /// The member joined in this rebalance and has no response yet, so it has no session either.
+    pub is_new: bool,
+    pub(super) awaiting_join: Option<WaiterId>,
+    pub(super) awaiting_sync: Option<WaiterId>,
+}
+
+impl ClassicGroupMember {
+    pub fn is_awaiting_join(&self) -> bool {
+        self.awaiting_join.is_some()
+    }
+
+    pub fn is_awaiting_sync(&self) -> bool {
+        self.awaiting_sync.is_some()
+    }
+
+    pub fn is_static(&self) -> bool {
+        self.group_instance_id.is_some()
+    }
+
+    /// Returns the member's metadata for a protocol, or `None` if the member does not support it.
+    pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols.iter().find(|p| p.name == protocol).map(|p| &p.metadata)
+    }
+
+    /// Returns whether the member is exempt from heartbeats, because it waits for the coordinator.
+    /// A new member is not exempt, because it may have disappeared.
+    pub fn has_satisfied_heartbeat(&self) -> bool {
+        !self.is_new && (self.is_awaiting_join() || self.is_awaiting_sync())
+    }
+}
+
+/// A classic group.
+#[derive(Clone, Debug)]
+pub struct ClassicGroup {
+    pub(super) group_id: String,
+    pub(super) state: ClassicGroupState,
+    pub(super) previous_state: ClassicGroupState,
+    /// When the group entered its current state, in wall-clock milliseconds, or `None` if it was
+    /// loaded from a record that is too old to contain this.
+    pub(super) current_state_timestamp: Option<i64>,
+    pub(super) protocol_type: Option<String>,
+    pub(super) protocol_name: Option<String>,
+    pub(super) generation_id: i32,
+    pub(super) leader_id: Option<String>,
+    pub(super) members: BTreeMap<String, ClassicGroupMember>,
+    /// Member ids by instance id.
+    pub(super) static_members: HashMap<String, String>,
+    /// Member ids that were assigned (KIP-394) but not used yet.
+    pub(super) pending_join_members: BTreeSet<String>,
+    /// Members of this generation that have not sent a SyncGroup yet.
+    pub(super) pending_sync_members: BTreeSet<String>,
+    pub(super) awaiting_join: usize,
+    pub(super) supported_protocols: HashMap<String, usize>,
+    /// `None` if unknown; the group may then read any topic.
+    pub(super) subscribed_topics: Option<BTreeSet<String>>,
+    pub(super) new_member_added: bool,
+}
+
+impl ClassicGroup {
+    /// Returns a group without members or protocol, as created by the first JoinGroup or by the
+    /// commit of a simple consumer.
+    pub fn empty(group_id: &str, current_state_timestamp: Option<i64>) -> ClassicGroup {
+        ClassicGroup {
+            group_id: group_id.to_owned(),
+            state: ClassicGroupState::Empty,
+            previous_state: ClassicGroupState::Dead,
+            current_state_timestamp,
+            protocol_type: None,
+            protocol_name: None,
+            generation_id: 0,
+            leader_id: None,
+            members: BTreeMap::new(),
+            static_members: HashMap::new(),
+            pending_join_members: BTreeSet::new(),
+            pending_sync_members: BTreeSet::new(),
+            awaiting_join: 0,
+            supported_protocols: HashMap::new(),
+            subscribed_topics: None,
+            new_member_added: false,
+        }
+    }
+
+    pub fn group_id(&self) -> &str {
+        &self.group_id
+    }
+
+    pub fn state(&self) -> ClassicGroupState {
+        self.state
+    }
+
+    pub fn is_in(&self, state: ClassicGroupState) -> bool {
+        self.state == state
+    }
+
+    pub fn generation_id(&self) -> i32 {
+        self.generation_id
+    }
+
+    pub fn protocol_type(&self) -> Option<&str> {
+        self.protocol_type.as_deref()
+    }
+
+    pub fn protocol_name(&self) -> Option<&str> {
+        self.protocol_name.as_deref()
+    }
+
+    pub fn leader_id(&self) -> Option<&str> {
+        self.leader_id.as_deref()
+    }
+
+    pub fn is_leader(&self, member_id: &str) -> bool {
+        self.leader_id.as_deref() == Some(member_id)
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = &ClassicGroupMember> {
+        self.members.values()
+    }
+
+    pub fn member(&self, member_id: &str) -> Option<&ClassicGroupMember> {
+        self.members.get(member_id)
+    }
+
+    pub fn has_member(&self, member_id: &str) -> bool {
+        self.members.contains_key(member_id)
+    }
+
+    pub fn member_ids(&self) -> Vec<String> {
+        self.members.keys().cloned().collect()
+    }
+
+    /// Returns whether the group only holds offsets that were committed without membership.
+    pub fn is_simple(&self) -> bool {
+        self.is_in(ClassicGroupState::Empty) && self.protocol_type.is_none() && self.pending_join_members.is_empty()
+    }
+
+    pub fn uses_consumer_group_protocol(&self) -> bool {
+        self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
+    }
+
+    /// Returns a new member id: the client id (or instance id) and a random UUID in Java's format.
+    pub(super) fn generate_member_id(random: &mut Random, client_id: &str, group_instance_id: Option<&str>) -> String {
+        let uuid = Uuid::random(random).0;
+        let hex: String = uuid.iter().map(|byte| format!("{byte:02x}")).collect();
+        let prefix = group_instance_id.unwrap_or(client_id);
+        format!("{prefix}-{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+    }
+
+    /// Changes the state. Requests cannot cause an invalid transition, so one would be a bug here.
+    pub(super) fn transition_to(&mut self, now: Now, state: ClassicGroupState) {
+        debug_assert!(state.may_follow(self.state), "{} may not follow {}", state, self.state);
+        self.previous_state = self.state;
+        self.state = state;
+        self.current_state_timestamp = Some(now.wall_ms);
+    }
+
+    pub(super) fn can_rebalance(&self) -> bool {
+        ClassicGroupState::PreparingRebalance.may_follow(self.state)
+    }
+
+    /// Adds a member, which becomes the leader if there is none. The caller must have checked its
+    /// protocols.
+    pub(super) fn add(&mut self, member: ClassicGroupMember) {
+        if let Some(instance) = &member.group_instance_id {
+            self.static_members.insert(instance.clone(), member.member_id.clone());
+        }
+        if self.members.is_empty() {
+            self.protocol_type = Some(member.protocol_type.clone());
+        }
+        if self.leader_id.is_none() {
+            self.leader_id = Some(member.member_id.clone());
+        }
+        self.count_protocols(&member, true);
+        self.awaiting_join += usize::from(member.is_awaiting_join());
+        self.pending_join_members.remove(&member.member_id);
+        self.members.insert(member.member_id.clone(), member);
+    }
+
+    /// Removes a member, pending or not. If it was the leader, another member takes over. Its
+    /// parked request must already have a response.
+    pub(super) fn remove(&mut self, member_id: &str) {
+        if let Some(member) = self.members.remove(member_id) {
+            self.count_protocols(&member, false);
+            self.awaiting_join -= usize::from(member.is_awaiting_join());
+            if let Some(instance) = &member.group_instance_id {
+                self.static_members.remove(instance);
+            }
+        }
+        if self.is_leader(member_id) {
+            self.leader_id = self.members.keys().next().cloned();
+        }
+        self.pending_join_members.remove(member_id);
+        self.pending_sync_members.remove(member_id);
+    }
+
+    fn count_protocols(&mut self, member: &ClassicGroupMember, add: bool) {
+        for protocol in &member.protocols {
+            if add {
+                *self.supported_protocols.entry(protocol.name.clone()).or_default() += 1;
+            } else if let Some(count) = self.supported_protocols.get_mut(&protocol.name) {
+                *count -= 1;
+                if *count == 0 {
+                    self.supported_protocols.remove(&protocol.name);
+                }
+            }
+        }
+    }
+
+    /// Sets a member's protocols, timeouts and waiting request. Returns `None` if there is no such
+    /// member.
+    pub(super) fn update_member(
+        &mut self,
+        member_id: &str,
+        protocols: Vec<MemberProtocol>,
+        rebalance_timeout_ms: i32,
+        session_timeout_ms: i32,
+        awaiting_join: Option<WaiterId>,
+    ) -> Option<()> {
+        let mut member = self.members.remove(member_id)?;
+        self.count_protocols(&member, false);
+        self.awaiting_join -= usize::from(member.is_awaiting_join());
+        member.protocols = protocols;
+        member.rebalance_timeout_ms = rebalance_timeout_ms;
+        member.session_timeout_ms = session_timeout_ms;
+        member.awaiting_join = awaiting_join;
+        self.count_protocols(&member, true);
+        self.awaiting_join += usize::from(member.is_awaiting_join());
+        self.members.insert(member_id.to_owned(), member);
+        Some(())
+    }
+
+    /// Replaces a static member's id. Requests that wait under the old id are fenced. The member
+    /// keeps its assignment. Returns `None` if the old member is unknown.
+    pub(super) fn replace_static_member(&mut self, instance: &str, old_id: &str, new_id: &str, effects: &mut Effects) -> Option<()> {
+        let mut member = self.members.remove(old_id)?;
+        if let Some(waiter) = member.awaiting_join.take() {
+            self.awaiting_join -= 1;
+            effects.completed.push(Completed {
+                waiter,
+                response: ParkedResponse::Join(JoinGroupResponse {
+                    member_id: old_id.to_owned(),
+                    protocol_name: None,
+                    error_code: ErrorCode::FencedInstanceId.code(),
+                    ..JoinGroupResponse::default()
+                }),
+            });
+        }
+        if let Some(waiter) = member.awaiting_sync.take() {
+            effects.completed.push(Completed { waiter, response: sync_error(ErrorCode::FencedInstanceId) });
+        }
+        // The old id must not stay among the members whose SyncGroup is expected, because it would
+        // be removed when that wait ends.
+        if self.pending_sync_members.remove(old_id) {
+            self.pending_sync_members.insert(new_id.to_owned());
+        }
+        member.member_id = new_id.to_owned();
+        member.is_new = false;
+        self.members.insert(new_id.to_owned(), member);
+        if self.is_leader(old_id) {
+            self.leader_id = Some(new_id.to_owned());
+        }
+        self.static_members.insert(instance.to_owned(), new_id.to_owned());
+        Some(())
+    }
+
+    /// Responds to the member's parked JoinGroup, if it has one.
+    pub(super) fn complete_join(&mut self, member_id: &str, response: JoinGroupResponse, effects: &mut Effects) {
+        if let Some(waiter) = self.members.get_mut(member_id).and_then(|member| member.awaiting_join.take()) {
+            self.awaiting_join -= 1;
+            effects.completed.push(Completed { waiter, response: ParkedResponse::Join(response) });
+        }
+    }
+
+    /// Responds to the member's parked SyncGroup. Returns whether there was one.
+    pub(super) fn complete_sync(&mut self, member_id: &str, response: SyncGroupResponse, effects: &mut Effects) -> bool {
+        match self.members.get_mut(member_id).and_then(|member| member.awaiting_sync.take()) {
+            Some(waiter) => {
+                effects.completed.push(Completed { waiter, response: ParkedResponse::Sync(response) });
+                true
+            }
+            None => false,
+        }
+    }
+
+    /// Keeps the leader if it has joined the next generation, and otherwise elects a member that
+    /// has. Returns false if no member has joined.
+    pub(super) fn maybe_elect_new_joined_leader(&mut self) -> bool {
+        let Some(leader) = self.leader_id.as_deref().and_then(|id| self.members.get(id)) else { return false };
+        if leader.is_awaiting_join() {
+            return true;
+        }
+        match self.members.values().find(|member| member.is_awaiting_join()) {
+            Some(joined) => {
+                tracing::info!(group = self.group_id, old = leader.member_id, new = joined.member_id, "leader did not rejoin in time");
+                self.leader_id = Some(joined.member_id.clone());
+                true
+            }
+            None => false,
+        }
+    }
+
+    pub(super) fn has_all_members_joined(&self) -> bool {
+        self.members.len() == self.awaiting_join && self.pending_join_members.is_empty()
+    }
+
+    /// Returns the longest rebalance timeout of all members in milliseconds.
+    pub(super) fn rebalance_timeout_ms(&self) -> i32 {
+        self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
+    }
+
+    /// Checks that this is a member of the group, with this instance id. The checks have Kafka's
+    /// order.
+    pub(super) fn validate_member(&self, member_id: &str, group_instance_id: Option<&str>) -> Result<(), ErrorCode> {
+        if let Some(instance) = group_instance_id {
+            match self.static_members.get(instance) {
+                None => return Err(ErrorCode::UnknownMemberId),
+                Some(existing) if existing != member_id => return Err(ErrorCode::FencedInstanceId),
+                Some(_) => {}
+            }
+        }
+        if self.has_member(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
+    }
+
+    /// Returns whether a member with these protocols is compatible with the group.
+    pub(super) fn supports_protocols(&self, protocol_type: &str, protocols: &[MemberProtocol]) -> bool {
+        if self.is_in(ClassicGroupState::Empty) {
+            return !protocol_type.is_empty() && !protocols.is_empty();
+        }
+        self.protocol_type.as_deref() == Some(protocol_type)
+            && protocols.iter().any(|p| self.supported_protocols.get(&p.name).copied().unwrap_or(0) == self.members.len())
+    }
+
+    /// Returns the protocol that most members prefer among those that all support, or `None` if
+    /// they have none in common.
+    pub(super) fn select_protocol(&self) -> Option<String> {
+        let everyone = self.members.len();
+        let mut votes: HashMap<&str, usize> = HashMap::new();
+        for member in self.members.values() {
+            let vote = member.protocols.iter().find(|p| self.supported_protocols.get(&p.name) == Some(&everyone))?;
+            *votes.entry(&vote.name).or_default() += 1;
+        }
+        // Kafka breaks ties by the order of a Java hash map. Doing the same leads to the same
+        // choice.
+        votes
+            .into_iter()
+            .min_by_key(|&(name, count)| (std::cmp::Reverse(count), java_hash::bucket(name), name))
+            .map(|(name, _)| name.to_owned())
+    }
+
+    /// Starts the next generation with the members that have joined.
+    pub(super) fn init_next_generation(&mut self, now: Now) {
+        self.generation_id = self.generation_id.wrapping_add(1).max(0);
+        if self.members.is_empty() {
+            self.protocol_name = None;
+            self.compute_subscribed_topics();
+            self.transition_to(now, ClassicGroupState::Empty);
+        } else {
+            self.protocol_name = self.select_protocol();
+            self.compute_subscribed_topics();
+            self.transition_to(now, ClassicGroupState::CompletingRebalance);
+        }
+        self.pending_sync_members.clear();
+    }
+
+    /// Updates the subscribed topics from the members' subscriptions. They are unknown if the
+    /// members are not consumers, or if a subscription is unreadable.
+    pub(super) fn compute_subscribed_topics(&mut self) {
+        self.subscribed_topics = if !self.uses_consumer_group_protocol() {
+            None
+        } else if self.members.is_empty() {
+            Some(BTreeSet::new())
+        } else {
+            self.protocol_name.as_deref().and_then(|protocol| {
+                let mut all = BTreeSet::new();
+                for member in self.members.values() {
+                    match super::subscription::topics(member.metadata(protocol)?) {
+                        Some(topics) => all.extend(topics),
+                        None => {
+                            tracing::warn!(group = self.group_id, member = member.member_id, "cannot read the member's subscription");
+                            return None;
+                        }
+                    }
+                }
+                Some(all)
+            })
+        };
+    }
+
+    /// Returns whether a member reads this topic. If the subscriptions of a consumer group are
+    /// unknown, the answer is yes.
+    pub fn is_subscribed_to_topic(&self, topic: &str) -> bool {
+        match &self.subscribed_topics {
+            Some(topics) => topics.contains(topic),
+            None => self.uses_consumer_group_protocol(),
+        }
+    }
+
+    /// Returns the members for the leader's JoinGroup response.
+    pub(super) fn members_for_leader(&self) -> Vec<JoinGroupResponseMember> {
+        let protocol = self.protocol_name.as_deref().unwrap_or("");
+        self.members
+            .values()
+            .map(|member| JoinGroupResponseMember {
+                member_id: member.member_id.clone(),
+                group_instance_id: member.group_instance_id.clone(),
+                metadata: member.metadata(protocol).cloned().unwrap_or_default(),
+                ..JoinGroupResponseMember::default()
+            })
+            .collect()
+    }
+
+    /// Returns the group's state as a JoinGroup response.
+    pub(super) fn join_response(&self, member_id: &str, members: Vec<JoinGroupResponseMember>) -> JoinGroupResponse {
+        JoinGroupResponse {
+            member_id: member_id.to_owned(),
+            generation_id: self.generation_id,
+            protocol_type: self.protocol_type.clone(),
+            protocol_name: self.protocol_name.clone(),
+            leader: self.leader_id.clone().unwrap_or_default(),
+            members,
+            ..JoinGroupResponse::default()
+        }
+    }
+}
+
+/// Returns a JoinGroup response that only contains an error.
+pub(super) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
+    JoinGroupResponse { member_id: member_id.to_owned(), error_code: error.code(), ..JoinGroupResponse::default() }
+}
+
+/// Returns a SyncGroup response that only contains an error.
+pub(super) fn sync_error(error: ErrorCode) -> ParkedResponse {
+    ParkedResponse::Sync(SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() })
+}

@@ -1,0 +1,121 @@
+//! Computes one step of a member towards its target assignment. Source: `CurrentAssignmentBuilder`.
+//!
+//! A member first releases the partitions that it loses, still in its old epoch. When it no longer
+//! owns them, it moves to the new epoch and gets the free partitions. The others follow as their
+//! owners release them.
+//!
+//! Invariant: a partition is only assigned to a member when no other member has it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{ConsumerGroup, ConsumerGroupMember, PartitionEpochs};
+use crate::common::uuid::Uuid;
+use crate::group::GroupError;
+use crate::group::modern::{MemberState, TopicPartitions};
+use crate::protocol::error_code::ErrorCode;
+
+/// The facts that determine a member's next step.
+pub(super) struct Reconciliation<'a> {
+    pub(super) group: &'a ConsumerGroup,
+    pub(super) target_epoch: i32,
+    pub(super) target: &'a TopicPartitions,
+    /// The existing topics that the member reads.
+    pub(super) subscribed_topics: BTreeSet<Uuid>,
+    pub(super) has_subscription_changed: bool,
+    /// The partitions that the member reports to own, or `None` if it reports nothing.
+    pub(super) owned: Option<&'a TopicPartitions>,
+}
+
+impl Reconciliation<'_> {
+    /// Returns the member after this step, or unchanged if there is nothing to do.
+    pub(super) fn next(&self, member: &ConsumerGroupMember) -> Result<ConsumerGroupMember, GroupError> {
+        match member.state {
+            MemberState::Stable if member.member_epoch != self.target_epoch => Ok(self.advance(member, member.member_epoch)),
+            MemberState::Stable if self.has_subscription_changed => Ok(self.drop_unsubscribed(member)),
+            MemberState::Stable => Ok(member.clone()),
+            MemberState::UnrevokedPartitions if self.owns_any(&member.partitions_pending_revocation) => {
+                Ok(if self.has_subscription_changed { self.drop_unsubscribed(member) } else { member.clone() })
+            }
+            MemberState::UnrevokedPartitions | MemberState::UnreleasedPartitions => Ok(self.advance(member, member.member_epoch)),
+            // A member in an unknown state can only continue if it owns nothing.
+            MemberState::Unknown if self.owned.is_some_and(BTreeMap::is_empty) => Ok(self.advance(member, self.target_epoch)),
+            MemberState::Unknown => Err(GroupError::new(
+                ErrorCode::FencedMemberEpoch,
+                "The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.",
+            )),
+        }
+    }
+
+    /// Returns whether the member still owns any of these partitions. If it does not report them,
+    /// it counts as the owner.
+    fn owns_any(&self, partitions: &PartitionEpochs) -> bool {
+        let Some(owned) = self.owned else { return true };
+        owned.iter().any(|(topic, owned)| {
+            partitions.get(topic).is_some_and(|pending| owned.iter().any(|partition| pending.contains_key(partition)))
+        })
+    }
+
+    /// Removes topics that the member no longer reads, without waiting for a new target assignment.
+    fn drop_unsubscribed(&self, member: &ConsumerGroupMember) -> ConsumerGroupMember {
+        let mut next = member.clone();
+        next.assigned_partitions.retain(|topic, _| self.subscribed_topics.contains(topic));
+        if next.assigned_partitions.len() == member.assigned_partitions.len() {
+            return next;
+        }
+        let mut pending = member.partitions_pending_revocation.clone();
+        for (topic, epochs) in member.assigned_partitions.iter().filter(|(topic, _)| !self.subscribed_topics.contains(topic)) {
+            pending.entry(*topic).or_default().extend(epochs);
+        }
+        next.set_epoch(member.member_epoch);
+        if self.owns_any(&pending) {
+            next.state = MemberState::UnrevokedPartitions;
+            next.partitions_pending_revocation = pending;
+        }
+        next
+    }
+
+    /// Compares the member's partitions with its target.
+    fn advance(&self, member: &ConsumerGroupMember, member_epoch: i32) -> ConsumerGroupMember {
+        let mut assigned = PartitionEpochs::new();
+        let mut to_revoke = PartitionEpochs::new();
+        let mut to_assign = TopicPartitions::new();
+        let mut waits = false;
+        let topics: BTreeSet<Uuid> = self.target.keys().chain(member.assigned_partitions.keys()).copied().collect();
+        for topic in topics {
+            let target = self.target.get(&topic).filter(|_| self.subscribed_topics.contains(&topic));
+            let current = member.assigned_partitions.get(&topic);
+            for (&partition, &epoch) in current.into_iter().flatten() {
+                let kept = target.is_some_and(|target| target.contains(&partition));
+                let side = if kept { &mut assigned } else { &mut to_revoke };
+                side.entry(topic).or_default().insert(partition, epoch);
+            }
+            for &partition in target.into_iter().flatten() {
+                if current.is_some_and(|current| current.contains_key(&partition)) {
+                    continue;
+                }
+                let is_own = member.partitions_pending_revocation.get(&topic).is_some_and(|own| own.contains_key(&partition));
+                if is_own || self.group.partition_epoch(topic, partition).is_none() {
+                    to_assign.entry(topic).or_default().insert(partition);
+                } else {
+                    waits = true;
+                }
+            }
+        }
+        let mut next = member.clone();
+        if !to_revoke.is_empty() && self.owns_any(&to_revoke) {
+            next.state = MemberState::UnrevokedPartitions;
+            next.set_epoch(member_epoch);
+            next.assigned_partitions = assigned;
+            next.partitions_pending_revocation = to_revoke;
+            return next;
+        }
+        for (topic, partitions) in to_assign {
+            assigned.entry(topic).or_default().extend(partitions.into_iter().map(|partition| (partition, self.target_epoch)));
+        }
+        next.state = if waits { MemberState::UnreleasedPartitions } else { MemberState::Stable };
+        next.set_epoch(self.target_epoch);
+        next.assigned_partitions = assigned;
+        next.partitions_pending_revocation = PartitionEpochs::new();
+        next
+    }
+}

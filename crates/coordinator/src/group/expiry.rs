@@ -1,0 +1,68 @@
+//! Removes offsets that have exceeded their retention, and groups that are left without members and
+//! offsets. Source: `cleanupGroupMetadata`, `cleanupExpiredOffsets`,
+//! `ClassicGroup.offsetExpirationCondition`; KIP-211.
+
+use super::offsets::OffsetAndMetadata;
+use super::records::{group_tombstones, offset_commit_tombstone};
+use super::{ClassicGroup, ClassicGroupState, Effects, GroupShard, TimerAction, TimerKey};
+use crate::timers::Now;
+
+impl GroupShard {
+    pub(super) fn schedule_expiration(&mut self, now: Now) {
+        let interval_ms = self.config.offsets_retention_check_interval_ms;
+        self.timers.schedule(now, TimerKey::Expiration, interval_ms, TimerAction::ExpireOffsets);
+    }
+
+    /// Returns tombstones for everything that has expired, and schedules the next check.
+    pub fn expire_offsets(&mut self, now: Now) -> Effects {
+        let mut effects = Effects { replay: true, divisible: true, ..Effects::default() };
+        for group in self.groups.values() {
+            let group_id = group.group_id();
+            let mut all_expired = !self.offsets.has_pending(group_id);
+            for (topic, partition, offset) in self.offsets.of_group(group_id) {
+                let expired = group.is_offset_expired(topic, offset, now.wall_ms, self.config.offsets_retention_ms);
+                if expired && !self.offsets.is_pending(group_id, topic, partition) {
+                    effects.records.push(offset_commit_tombstone(group_id, topic, partition));
+                } else {
+                    all_expired = false;
+                }
+            }
+            if all_expired && group.is_empty() && group.should_expire() {
+                group_tombstones(group, &mut effects.records);
+            }
+        }
+        self.schedule_expiration(now);
+        effects
+    }
+}
+
+impl ClassicGroup {
+    pub(super) fn is_offset_expired(&self, topic: &str, offset: &OffsetAndMetadata, now_ms: i64, retention_ms: i64) -> bool {
+        let since = match (&self.protocol_type, self.state) {
+            // A simple consumer: since its last commit.
+            (None, _) => offset.commit_timestamp_ms,
+            // Since the last member left.
+            (Some(_), ClassicGroupState::Empty) => self.current_state_timestamp.unwrap_or(offset.commit_timestamp_ms),
+            // Topics that no member reads any more, if the subscriptions are known.
+            (Some(_), ClassicGroupState::Stable) if self.uses_consumer_group_protocol() && self.subscribed_topics.is_some() => {
+                offset.commit_timestamp_ms
+            }
+            _ => return false,
+        };
+        if self.is_subscribed_to_topic(topic) {
+            return false;
+        }
+        offset.has_expired(since, now_ms, retention_ms)
+    }
+}
+
+impl OffsetAndMetadata {
+    /// Returns whether the offset has expired: by its own expiry time if it has one, and otherwise
+    /// by the retention since `since_ms`.
+    pub(super) fn has_expired(&self, since_ms: i64, now_ms: i64, retention_ms: i64) -> bool {
+        match self.expire_timestamp_ms {
+            Some(expire_ms) => now_ms >= expire_ms,
+            None => now_ms.saturating_sub(since_ms) >= retention_ms,
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! JoinGroup: how a member joins a group or its next generation. Source: `classicGroupJoin*` of
+//! `GroupMetadataManager`; KIP-394 (a member id before membership), KIP-345 (static members),
+//! KIP-814 (skip assignment).
+
+use super::classic_group::{MemberProtocol, join_error};
+use super::records::{group_metadata_record, group_tombstones};
+use super::{
+    AfterCommit, ClassicGroup, ClassicGroupMember, ClassicGroupState, ClientContext, Completed, Effects, Group, GroupCoordinatorConfig,
+    GroupShard, ParkedResponse, StaticMemberReplaced, Step, TimerAction, TimerKey, WaiterId,
+};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use crate::timers::Now;
+
+/// The member id in the request of a member that has none yet.
+const UNKNOWN_MEMBER_ID: &str = "";
+
+/// Validates a request without regard to the group's state.
+pub fn validate_join_group(config: &GroupCoordinatorConfig, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+    if request.group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    }
+    if !(config.min_session_timeout_ms..=config.max_session_timeout_ms).contains(&request.session_timeout_ms) {
+        return Err(ErrorCode::InvalidSessionTimeout);
+    }
+    Ok(())
+}
+
+impl GroupShard {
+    /// Handles a JoinGroup that has passed [`validate_join_group`]. The response is sent to
+    /// `waiter`, now or later. For a consumer group this may request a resolution of regular
+    /// expressions ([`GroupShard::take_regex_resolution`]).
+    pub fn join_group(&mut self, now: Now, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId) -> Effects {
+        let group_id = request.group_id.clone();
+        let is_unknown_member = request.member_id == UNKNOWN_MEMBER_ID;
+        let mut tombstones = Vec::new();
+        match self.groups.get(&group_id) {
+            None | Some(Group::Classic(_)) => {}
+            Some(Group::Consumer(group)) if !group.is_empty() => return self.join_consumer_group(now, client, request, waiter),
+            // The old group has no members and makes room for the new one.
+            Some(group) if group.group_type().may_become_classic() && group.is_empty() && is_unknown_member => {
+                group_tombstones(group, &mut tombstones);
+                self.groups.remove(&group_id);
+            }
+            Some(group) => {
+                let of_type = group.group_type().may_become_classic() && group.is_empty();
+                let error = if of_type { ErrorCode::UnknownMemberId } else { ErrorCode::InconsistentGroupProtocol };
+                let member_id = if of_type { request.member_id.as_str() } else { UNKNOWN_MEMBER_ID };
+                let response = join_error(member_id, error);
+                return Effects { completed: vec![Completed { waiter, response: ParkedResponse::Join(response) }], ..Effects::default() };
+            }
+        }
+        let is_new_group = !self.groups.contains_key(&group_id);
+        if is_new_group {
+            if !is_unknown_member {
+                let response = join_error(&request.member_id, ErrorCode::UnknownMemberId);
+                return Effects { completed: vec![Completed { waiter, response: ParkedResponse::Join(response) }], ..Effects::default() };
+            }
+            self.groups.insert(group_id.clone(), Group::Classic(Box::new(ClassicGroup::empty(&group_id, Some(now.wall_ms)))));
+        }
+        let mut effects = self.with_group(now, &group_id, |group, step| {
+            if !group.accepts_joining_member(&request.member_id, step.config) {
+                group.remove(&request.member_id);
+                step.answer_join(waiter, join_error(UNKNOWN_MEMBER_ID, ErrorCode::GroupMaxSizeReached));
+            } else if is_unknown_member {
+                group.join_new_member(client, request, waiter, step);
+            } else {
+                group.join_existing_member(client, request, waiter, step);
+            }
+        });
+        if is_new_group && effects.records.is_empty() {
+            // The group must be in the log before anything can refer to it.
+            effects.records.push(super::records::empty_group_metadata_record(&group_id, Some(now.wall_ms)));
+            effects.after_commit = Some(AfterCommit::GroupCreated { group_id });
+        }
+        effects.records.splice(0..0, tombstones);
+        effects
+    }
+
+    /// Removes a group whose first record could not be written, and responds to the requests that
+    /// wait in it. Only members have waiting requests.
+    pub(super) fn undo_group(&mut self, group_id: &str, error: ErrorCode) -> Effects {
+        let mut effects = Effects::default();
+        if self.classic_group(group_id).is_some()
+            && let Some(Group::Classic(mut group)) = self.groups.remove(group_id)
+        {
+            for member_id in group.member_ids() {
+                group.complete_join(
+                    &member_id,
+                    JoinGroupResponse { error_code: error.code(), ..JoinGroupResponse::default() },
+                    &mut effects,
+                );
+                group.complete_sync(&member_id, super::sync::sync_response(error), &mut effects);
+            }
+            self.cancel_timers(&group);
+        }
+        effects
+    }
+
+    /// Cancels all deadlines of a group.
+    pub(super) fn cancel_timers(&mut self, group: &ClassicGroup) {
+        let group_id = group.group_id.clone();
+        self.timers.cancel(&TimerKey::Join { group_id: group_id.clone() });
+        self.timers.cancel(&TimerKey::Sync { group_id: group_id.clone() });
+        for member_id in group.members.keys().chain(&group.pending_join_members) {
+            self.timers.cancel(&TimerKey::Heartbeat { group_id: group_id.clone(), member_id: member_id.clone() });
+        }
+    }
+}
+
+impl Step<'_> {
+    pub(super) fn answer_join(&mut self, waiter: WaiterId, response: JoinGroupResponse) {
+        self.effects.completed.push(Completed { waiter, response: ParkedResponse::Join(response) });
+    }
+}
+
+impl ClassicGroup {
+    /// Returns whether the group has room for the member. During a rebalance only waiting members
+    /// are counted: if the limit was lowered, the group may exceed it already, and then the last
+    /// members to rejoin are refused.
+    fn accepts_joining_member(&self, member_id: &str, config: &GroupCoordinatorConfig) -> bool {
+        match self.state {
+            ClassicGroupState::Empty | ClassicGroupState::Dead => true,
+            ClassicGroupState::PreparingRebalance => {
+                self.member(member_id).is_some_and(ClassicGroupMember::is_awaiting_join) || self.awaiting_join < config.max_size
+            }
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
+                self.has_member(member_id) || self.members.len() < config.max_size
+            }
+        }
+    }
+
+    fn join_new_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut Step<'_>) {
+        if self.is_in(ClassicGroupState::Dead) {
+            return step.answer_join(waiter, join_error(UNKNOWN_MEMBER_ID, ErrorCode::CoordinatorNotAvailable));
+        }
+        if !self.supports_protocols(&request.protocol_type, &protocols(&request)) {
+            return step.answer_join(waiter, join_error(UNKNOWN_MEMBER_ID, ErrorCode::InconsistentGroupProtocol));
+        }
+        let instance = request.group_instance_id.as_deref();
+        let new_member_id = ClassicGroup::generate_member_id(step.random, &client.client_id, instance);
+        match instance.map(|instance| self.static_members.get(instance).cloned()) {
+            Some(Some(existing)) => {
+                tracing::info!(group = self.group_id, instance, old = existing, new = new_member_id, "replacing static member");
+                self.replace_static_member_and_rejoin(client, request, &existing, new_member_id, waiter, step);
+            }
+            Some(None) => self.add_member(client, request, new_member_id, waiter, step),
+            // KIP-394: without this, a client that cannot return with its id would leave a new
+            // member behind at every retry.
+            None if client.api_version >= 4 => {
+                tracing::debug!(group = self.group_id, member = new_member_id, "member id handed out");
+                self.pending_join_members.insert(new_member_id.clone());
+                step.schedule_heartbeat(&self.group_id, &new_member_id, request.session_timeout_ms);
+                step.answer_join(waiter, join_error(&new_member_id, ErrorCode::MemberIdRequired));
+            }
+            None => self.add_member(client, request, new_member_id, waiter, step),
+        }
+    }
+
+    fn join_existing_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut Step<'_>) {
+        let member_id = request.member_id.clone();
+        if self.is_in(ClassicGroupState::Dead) {
+            return step.answer_join(waiter, join_error(&member_id, ErrorCode::CoordinatorNotAvailable));
+        }
+        let protocols = protocols(&request);
+        if !self.supports_protocols(&request.protocol_type, &protocols) {
+            return step.answer_join(waiter, join_error(&member_id, ErrorCode::InconsistentGroupProtocol));
+        }
+        if self.pending_join_members.contains(&member_id) {
+            if request.group_instance_id.is_some() {
+                // Only dynamic members get an id in advance.
+                return step.answer_join(waiter, join_error(&member_id, ErrorCode::UnknownServerError));
+            }
+            return self.add_member(client, request, member_id, waiter, step);
+        }
+        if let Err(error) = self.validate_member(&member_id, request.group_instance_id.as_deref()) {
+            let response = JoinGroupResponse { protocol_type: None, protocol_name: None, ..join_error(&member_id, error) };
+            return step.answer_join(waiter, response);
+        }
+        let unchanged = self.member(&member_id).is_some_and(|member| member.protocols == protocols);
+        let is_leader = self.is_leader(&member_id);
+        match self.state {
+            ClassicGroupState::PreparingRebalance => self.rejoin(&request, protocols, waiter, step),
+            // The member may have missed the response. The generation is still the same for it.
+            ClassicGroupState::CompletingRebalance if unchanged => {
+                let members = if is_leader { self.members_for_leader() } else { Vec::new() };
+                step.answer_join(waiter, self.join_response(&member_id, members));
+            }
+            ClassicGroupState::CompletingRebalance => self.rejoin(&request, protocols, waiter, step),
+            // A leader may request a rebalance because the topics that it assigns have changed,
+            // even if no subscription has.
+            ClassicGroupState::Stable if is_leader || !unchanged => self.rejoin(&request, protocols, waiter, step),
+            ClassicGroupState::Stable => step.answer_join(waiter, self.join_response(&member_id, Vec::new())),
+            ClassicGroupState::Empty | ClassicGroupState::Dead => {
+                step.answer_join(waiter, join_error(&member_id, ErrorCode::UnknownMemberId));
+            }
+        }
+    }
+
+    /// A known member joins the next generation.
+    fn rejoin(&mut self, request: &JoinGroupRequest, protocols: Vec<MemberProtocol>, waiter: WaiterId, step: &mut Step<'_>) {
+        self.fence_earlier_join(&request.member_id, step);
+        self.update_member(&request.member_id, protocols, request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
+        self.maybe_prepare_rebalance_or_complete_join(&reason("member rejoins", request), step);
+    }
+
+    /// Ends the member's earlier JoinGroup, which it has abandoned by sending a new one. The old
+    /// request still needs a response.
+    fn fence_earlier_join(&mut self, member_id: &str, step: &mut Step<'_>) {
+        self.complete_join(member_id, join_error(member_id, ErrorCode::RebalanceInProgress), &mut step.effects);
+    }
+
+    fn add_member(&mut self, client: &ClientContext, request: JoinGroupRequest, member_id: String, waiter: WaiterId, step: &mut Step<'_>) {
+        let why = reason("new member", &request);
+        let member = ClassicGroupMember {
+            member_id: member_id.clone(),
+            client_id: client.client_id.clone(),
+            client_host: client.client_host.clone(),
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            session_timeout_ms: request.session_timeout_ms,
+            protocols: protocols(&request),
+            protocol_type: request.protocol_type,
+            group_instance_id: request.group_instance_id,
+            assignment: bytes::Bytes::new(),
+            is_new: true,
+            awaiting_join: Some(waiter),
+            awaiting_sync: None,
+        };
+        if self.is_in(ClassicGroupState::PreparingRebalance) && self.previous_state == ClassicGroupState::Empty {
+            self.new_member_added = true;
+        }
+        self.add(member);
+        // A new member has no id for heartbeats yet, and a lost connection is not noticed while its
+        // request is parked. Without a time limit, every retry of a slow client would leave an
+        // abandoned member.
+        step.schedule_heartbeat(&self.group_id, &member_id, step.config.new_member_join_timeout_ms);
+        self.maybe_prepare_rebalance_or_complete_join(&why, step);
+    }
+
+    /// Gives a static member that returned without its member id a new id in its old place.
+    fn replace_static_member_and_rejoin(
+        &mut self,
+        client: &ClientContext,
+        request: JoinGroupRequest,
+        old_member_id: &str,
+        new_member_id: String,
+        waiter: WaiterId,
+        step: &mut Step<'_>,
+    ) {
+        let Some(instance) = request.group_instance_id.clone() else { return };
+        let Some(old) = self.members.get(old_member_id).cloned() else { return };
+        let old_leader = self.leader_id.clone();
+        if self.replace_static_member(&instance, old_member_id, &new_member_id, &mut step.effects).is_none() {
+            return;
+        }
+        // The old id's deadline finds no member when it expires.
+        step.schedule_heartbeat(&self.group_id, &new_member_id, old.session_timeout_ms);
+        self.update_member(&new_member_id, protocols(&request), request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
+        match self.state {
+            ClassicGroupState::Stable if self.select_protocol() == self.protocol_name => {
+                step.effects.records.push(group_metadata_record(self, |member| member.assignment.clone()));
+                step.effects.after_commit = Some(AfterCommit::StaticMemberReplaced(Box::new(StaticMemberReplaced {
+                    group_id: self.group_id.clone(),
+                    group_instance_id: instance,
+                    old_member_id: old_member_id.to_owned(),
+                    new_member_id,
+                    old_leader,
+                    old_protocols: old.protocols,
+                    old_rebalance_timeout_ms: old.rebalance_timeout_ms,
+                    old_session_timeout_ms: old.session_timeout_ms,
+                    waiter,
+                    supports_skipping_assignment: client.api_version >= 9,
+                })));
+            }
+            ClassicGroupState::Stable => {
+                self.maybe_prepare_rebalance_or_complete_join(&reason("static member changes the protocol", &request), step);
+            }
+            // The leader may already know the old id and would assign to it, so it must get the
+            // member list again.
+            ClassicGroupState::CompletingRebalance => {
+                self.prepare_rebalance(&reason("static member rejoins", &request), step);
+            }
+            _ => self.maybe_complete_join_phase(step),
+        }
+    }
+
+    /// Responds to a replaced static member once the group with its new id is stored, or restores
+    /// the old id.
+    ///
+    /// Differs: if the request already has its response, because of a rebalance in between or
+    /// because the member was replaced again, the new id is in use and stays. Kafka restores the
+    /// old id even then, and the member is fenced by its own former id.
+    pub(super) fn static_member_replaced(&mut self, replaced: StaticMemberReplaced, result: Result<(), ErrorCode>, step: &mut Step<'_>) {
+        let new_id = replaced.new_member_id.as_str();
+        if self.member(new_id).is_none_or(|member| member.awaiting_join != Some(replaced.waiter)) {
+            return;
+        }
+        match result {
+            Err(error) => {
+                tracing::warn!(group = self.group_id, %error, member = new_id, "could not store the static member's new id");
+                let StaticMemberReplaced { old_protocols, old_rebalance_timeout_ms, old_session_timeout_ms, .. } = replaced;
+                let updated = self.update_member(new_id, old_protocols, old_rebalance_timeout_ms, old_session_timeout_ms, None);
+                if updated.is_some() {
+                    self.replace_static_member(&replaced.group_instance_id, new_id, &replaced.old_member_id, &mut step.effects);
+                    step.schedule_heartbeat(&self.group_id, &replaced.old_member_id, old_session_timeout_ms);
+                }
+                let mut response = self.join_response(UNKNOWN_MEMBER_ID, Vec::new());
+                response.leader = replaced.old_leader.unwrap_or_default();
+                response.error_code = error.code();
+                step.answer_join(replaced.waiter, response);
+            }
+            // KIP-814: a returning leader gets the list of members but need not assign again.
+            Ok(()) if replaced.supports_skipping_assignment => {
+                let is_leader = self.is_leader(new_id);
+                let members = if is_leader { self.members_for_leader() } else { Vec::new() };
+                let mut response = self.join_response(new_id, members);
+                response.skip_assignment = is_leader;
+                self.complete_join(new_id, response, &mut step.effects);
+            }
+            // An older client would assign if it found itself to be the leader, so it gets the id
+            // of the old leader.
+            Ok(()) => {
+                let mut response = self.join_response(new_id, Vec::new());
+                response.leader = replaced.old_leader.unwrap_or_default();
+                self.complete_join(new_id, response, &mut step.effects);
+            }
+        }
+    }
+}
+
+impl Step<'_> {
+    /// Sets or moves the deadline for the member's next sign of life.
+    pub(super) fn schedule_heartbeat(&mut self, group_id: &str, member_id: &str, timeout_ms: i32) {
+        let key = TimerKey::Heartbeat { group_id: group_id.to_owned(), member_id: member_id.to_owned() };
+        self.timers.schedule(self.now, key, i64::from(timeout_ms), TimerAction::ExpireMember);
+    }
+
+    pub(super) fn cancel_heartbeat(&mut self, group_id: &str, member_id: &str) {
+        self.timers.cancel(&TimerKey::Heartbeat { group_id: group_id.to_owned(), member_id: member_id.to_owned() });
+    }
+}
+
+fn protocols(request: &JoinGroupRequest) -> Vec<MemberProtocol> {
+    let copy = |p: &JoinGroupRequestProtocol| MemberProtocol { name: p.name.clone(), metadata: p.metadata.clone() };
+    request.protocols.iter().map(copy).collect()
+}
+
+/// Returns the reason for the log: what happened, and the reason that the client gave.
+fn reason(what: &str, request: &JoinGroupRequest) -> String {
+    let client_reason = request.reason.as_deref().filter(|reason| !reason.is_empty()).unwrap_or("not provided");
+    format!("{what}; client reason: {client_reason}")
+}

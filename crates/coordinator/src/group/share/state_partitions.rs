@@ -1,0 +1,241 @@
+//! The share partitions of a group that have a state at the share coordinator. A topic that the
+//! group reads for the first time is *initializing* and can be assigned once it is *initialized*. A
+//! topic whose offsets are being removed is *deleting*. Source:
+//! `ShareGroupStatePartitionMetadataInfo`, `subscribedTopicsChangeMap`,
+//! `addInitializingTopicsRecords`, `initializeShareGroupState`, `uninitializeShareGroupState`,
+//! `shareGroupBuildPartitionDeleteRequest`, `maybeCleanupShareGroupState` of
+//! `GroupMetadataManager`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_wire::internal::Collect;
+
+use super::{ShareGroup, records};
+use crate::common::uuid::Uuid;
+use crate::group::modern::TopicPartitions;
+use crate::group::records::GroupRecord;
+use crate::group::{Effects, Group, GroupShard};
+use crate::protocol::error_code::ErrorCode;
+use crate::share::UNINITIALIZED_START_OFFSET;
+use crate::timers::Now;
+
+/// Some partitions of a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InitTopic {
+    pub name: String,
+    pub partitions: BTreeSet<i32>,
+}
+
+type InitTopics = BTreeMap<Uuid, InitTopic>;
+
+/// A group's share partitions by the state of their initialization.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StatePartitions {
+    pub initializing: InitTopics,
+    pub initialized: InitTopics,
+    pub deleting: BTreeSet<Uuid>,
+}
+
+impl StatePartitions {
+    /// Returns the partitions that have a state.
+    pub fn initialized_partitions(&self) -> TopicPartitions {
+        self.initialized.iter().map(|(&id, topic)| (id, topic.partitions.clone())).collect()
+    }
+}
+
+/// Combines the partitions; names in `added` take precedence.
+fn combine(mut topics: InitTopics, added: &InitTopics) -> InitTopics {
+    for (&id, topic) in added {
+        let combined = topics.entry(id).or_default();
+        combined.name.clone_from(&topic.name);
+        combined.partitions.extend(&topic.partitions);
+    }
+    topics
+}
+
+fn without(topics: &InitTopics, removed: &TopicPartitions) -> InitTopics {
+    let mut left = topics.clone();
+    left.retain(|id, topic| match removed.get(id) {
+        Some(removed) => {
+            topic.partitions.retain(|partition| !removed.contains(partition));
+            !topic.partitions.is_empty()
+        }
+        None => true,
+    });
+    left
+}
+
+/// A request to the share coordinator for states with this epoch and these start offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StateInitialization {
+    pub group_id: String,
+    pub state_epoch: i32,
+    /// Topic, partition and start offset. With -1 the group's `share.auto.offset.reset` decides.
+    pub partitions: Vec<(Uuid, i32, i64)>,
+}
+
+impl StateInitialization {
+    /// Returns the partitions without their offsets.
+    pub fn topic_partitions(&self) -> TopicPartitions {
+        let mut partitions = TopicPartitions::new();
+        for &(topic, partition, _) in &self.partitions {
+            partitions.entry(topic).or_default().insert(partition);
+        }
+        partitions
+    }
+}
+
+/// A request to the share coordinator to delete states.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StateDeletion {
+    pub group_id: String,
+    pub partitions: TopicPartitions,
+}
+
+impl ShareGroup {
+    /// Returns whether the group reads topics with initialized partitions that the target
+    /// assignment does not contain.
+    pub(super) fn is_initialized_assignment_pending(&self) -> bool {
+        let Some(state) = &self.state_partitions else { return false };
+        let assigned =
+            |id: &Uuid| -> BTreeSet<i32> { self.common.target().values().filter_map(|target| target.get(id)).flatten().copied().collect() };
+        let read = state.initialized.iter().filter(|(_, topic)| self.common.subscribed_topics().contains(&topic.name));
+        read.into_iter().any(|(id, topic)| assigned(id) != topic.partitions)
+    }
+}
+
+impl GroupShard {
+    fn topic_name(&self, id: Uuid) -> String {
+        self.topics.topic_by_id(id).map_or_else(|| "<UNKNOWN>".to_owned(), |topic| topic.name.clone())
+    }
+
+    /// Returns the record of a group's share partitions.
+    pub(super) fn state_partitions_record(&self, group_id: &str, state: &StatePartitions) -> GroupRecord {
+        records::state_partition_metadata(group_id, state, |id| self.topic_name(id))
+    }
+
+    /// Returns the states to initialize for a group that reads these topics. A request without a
+    /// response in time is repeated.
+    pub(super) fn initialize_subscribed<'a>(
+        &mut self,
+        now: Now,
+        group: &ShareGroup,
+        group_epoch: i32,
+        topics: impl Iterator<Item = &'a str>,
+        effects: &mut Effects,
+    ) -> Option<StateInitialization> {
+        let group_id = group.group_id();
+        let retry_ms = self.config.share_initialize_retry_interval_ms.max(0).cast_unsigned();
+        let since = self.share_initializing.get(group_id);
+        let is_recent =
+            |id: &Uuid| since.and_then(|since| since.get(id)).is_some_and(|&since_ms| now.monotonic_ms.saturating_sub(since_ms) < retry_ms);
+        let mut added = InitTopics::new();
+        for name in topics {
+            let Some(topic) = self.topics.topic(name) else { continue };
+            let state = group.state_partitions.as_ref();
+            let initialized = state.and_then(|state| state.initialized.get(&topic.id));
+            let initializing = state.and_then(|state| state.initializing.get(&topic.id)).filter(|_| is_recent(&topic.id));
+            let is_known =
+                |partition: &i32| [initialized, initializing].into_iter().flatten().any(|topic| topic.partitions.contains(partition));
+            let partitions: BTreeSet<i32> = topic.partitions.keys().copied().filter(|partition| !is_known(partition)).collect_set();
+            if !partitions.is_empty() {
+                added.insert(topic.id, InitTopic { name: topic.name.clone(), partitions });
+            }
+        }
+        if added.is_empty() {
+            return None;
+        }
+        self.add_initializing(now, group, &added, effects);
+        let partitions = added
+            .iter()
+            .flat_map(|(&id, topic)| topic.partitions.iter().map(move |&partition| (id, partition, UNINITIALIZED_START_OFFSET)))
+            .collect();
+        Some(StateInitialization { group_id: group_id.to_owned(), state_epoch: group_epoch, partitions })
+    }
+
+    /// Adds a record which says that these partitions are being initialized.
+    pub(super) fn add_initializing(&mut self, now: Now, group: &ShareGroup, added: &InitTopics, effects: &mut Effects) {
+        if added.is_empty() {
+            return;
+        }
+        let group_id = group.group_id();
+        let mut state = group.state_partitions.clone().unwrap_or_default();
+        state.initializing = combine(state.initializing, added);
+        state.deleting.retain(|id| !state.initializing.contains_key(id));
+        effects.records.push(self.state_partitions_record(group_id, &state));
+        let since = self.share_initializing.entry(group_id.to_owned()).or_default();
+        since.extend(added.keys().map(|&id| (id, now.monotonic_ms)));
+    }
+
+    /// Notes that the share coordinator has initialized these partitions.
+    pub fn share_state_initialized(&mut self, group_id: &str, partitions: &TopicPartitions) -> Effects {
+        let Ok(group) = self.share_group(group_id) else { return Effects::default() };
+        if partitions.is_empty() {
+            return Effects::default();
+        }
+        let added: InitTopics = partitions
+            .iter()
+            .map(|(&id, partitions)| (id, InitTopic { name: self.topic_name(id), partitions: partitions.clone() }))
+            .collect_map();
+        let mut state = group.state_partitions.clone().unwrap_or_default();
+        state.initialized = combine(state.initialized, &added);
+        state.initializing = without(&state.initializing, partitions);
+        one_record(self.state_partitions_record(group_id, &state))
+    }
+
+    /// Notes that the share coordinator could not initialize these partitions. The next heartbeat
+    /// tries again.
+    pub fn share_state_not_initialized(&mut self, group_id: &str, partitions: &TopicPartitions) -> Effects {
+        let Some(state) = self.share_group(group_id).ok().and_then(|group| group.state_partitions.as_ref()) else {
+            return Effects::default();
+        };
+        if state.initializing.is_empty() || partitions.is_empty() {
+            return Effects::default();
+        }
+        let state = StatePartitions { initializing: without(&state.initializing, partitions), ..state.clone() };
+        one_record(self.state_partitions_record(group_id, &state))
+    }
+
+    /// Returns the states that the share coordinator must delete before the group is deleted.
+    /// `None` if there are none, or if it is not a share group.
+    pub fn begin_share_group_deletion(&mut self, group_id: &str) -> Result<(Option<StateDeletion>, Effects), ErrorCode> {
+        let Ok(group) = self.share_group(group_id) else { return Ok((None, Effects::default())) };
+        if !group.is_empty() {
+            return Err(ErrorCode::NonEmptyGroup);
+        }
+        let Some(state) = &group.state_partitions else { return Ok((None, Effects::default())) };
+        let mut partitions = TopicPartitions::new();
+        for (&id, topic) in state.initialized.iter().chain(&state.initializing) {
+            partitions.entry(id).or_default().extend(&topic.partitions);
+        }
+        // This includes interrupted deletions. For deleted topics the share coordinator has deleted
+        // the states itself.
+        for (&id, topic) in state.deleting.iter().filter_map(|id| Some((id, self.topics.topic_by_id(*id)?))) {
+            partitions.entry(id).or_default().extend(topic.partitions.keys());
+        }
+        let state = StatePartitions { deleting: partitions.keys().copied().collect(), ..StatePartitions::default() };
+        let effects = one_record(self.state_partitions_record(group_id, &state));
+        let deletion = (!partitions.is_empty()).then(|| StateDeletion { group_id: group_id.to_owned(), partitions });
+        Ok((deletion, effects))
+    }
+
+    /// Returns records that remove the share partitions of deleted topics from all groups.
+    pub(in crate::group) fn forget_share_partitions(&self, deleted: &BTreeSet<Uuid>) -> Vec<GroupRecord> {
+        let groups = self.groups().filter_map(|group| match group {
+            Group::Share(group) => Some((group.group_id(), group.state_partitions.as_ref()?)),
+            _ => None,
+        });
+        let left = groups.filter_map(|(group_id, state)| {
+            let mut left = state.clone();
+            left.initializing.retain(|id, _| !deleted.contains(id));
+            left.initialized.retain(|id, _| !deleted.contains(id));
+            left.deleting.retain(|id| !deleted.contains(id));
+            (left != *state).then(|| self.state_partitions_record(group_id, &left))
+        });
+        left.collect()
+    }
+}
+
+pub(super) fn one_record(record: GroupRecord) -> Effects {
+    Effects { records: vec![record], replay: true, ..Effects::default() }
+}

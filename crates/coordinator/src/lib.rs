@@ -1,0 +1,30 @@
+//! Coordinators: state machines whose state is stored in the partitions of an internal topic.
+//!
+//! A coordinator's core is pure. A request returns a response (now, or parked until something else
+//! happens) and records. Records change the state only through `replay`, which is the same code for
+//! a live request, a restart and a new leader. [`runtime`] has one task for each partition of the
+//! internal topic. It appends the records, and sends a response only when its records are
+//! committed.
+//!
+//! The way of a request: a handler in `broker` calls the runtime, the runtime runs the operation on
+//! the shard, and the records return to `broker` through [`runtime::PartitionWriter`], which
+//! appends them to the partition's log. That trait keeps sockets and files out of this module, and
+//! lets tests run without them.
+//!
+//! "Committed" means here that all in-sync replicas have the record, as in Kafka. With one replica
+//! that is at once, possibly before the record is synced to disk. In the metadata log a record is
+//! committed only when a majority of the voters has synced it.
+//!
+//! Invariant: the modules `group`, `share` and `transaction` use no sockets, files, clocks or
+//! unseeded random numbers. The time is passed in ([`timers::Now`]), and member ids come from a
+//! seeded generator.
+
+pub mod group;
+pub mod java_hash;
+pub mod runtime;
+pub mod share;
+pub mod timers;
+pub mod transaction;
+
+use ottla_log::metadata;
+use ottla_wire::{common, protocol};

@@ -1,0 +1,428 @@
+//! Runs the operations of one shard: appends their records, applies them to the shard's state, and
+//! responds when they are committed.
+
+use std::collections::{HashMap, VecDeque};
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::{
+    ACTIVE, Completed, EffectsOf, FAILED, Job, PartitionLoader, PartitionWriter, Reply, Shard, TransactionMarker, TransactionalProducer,
+    WaiterId,
+};
+use crate::common::clock::Clock;
+use crate::protocol::error_code::ErrorCode;
+use crate::timers::Now;
+
+/// The size in bytes at which a batch ends, even if more operations wait. Only indivisible records
+/// can exceed it. It keeps batches below the default of `max.message.bytes`.
+const MAX_BATCH_BYTES: usize = 512 * 1024;
+
+/// How often a shard looks whether its partition has got a log.
+const LOG_PAUSE: Duration = Duration::from_millis(500);
+
+/// A response or a step that waits for a commit.
+enum Pending<S: Shard> {
+    Reply(Reply),
+    After(S::AfterCommit),
+}
+
+/// Records to be appended, and the responses and steps that wait for them.
+struct Batch<S: Shard> {
+    records: Vec<(Bytes, Option<Bytes>)>,
+    size_bytes: usize,
+    /// Records to apply to the state, with their index in the batch.
+    replay: Vec<(usize, S::Record)>,
+    pending: Vec<Pending<S>>,
+    /// The producer whose transaction the records belong to.
+    producer: Option<TransactionalProducer>,
+}
+
+impl<S: Shard> Batch<S> {
+    fn is_empty(&self) -> bool {
+        self.records.is_empty() && self.pending.is_empty()
+    }
+}
+
+impl<S: Shard> Default for Batch<S> {
+    fn default() -> Batch<S> {
+        Batch { records: Vec::new(), size_bytes: 0, replay: Vec::new(), pending: Vec::new(), producer: None }
+    }
+}
+
+/// The end offset of a part of the log that is not known to be committed, and the responses and
+/// steps that wait for its commit.
+struct Uncommitted<S: Shard> {
+    end_offset: i64,
+    pending: Vec<Pending<S>>,
+    /// When `pending` stops waiting, in monotonic milliseconds.
+    deadline_ms: u64,
+}
+
+/// The task that owns one shard. Only this task accesses it.
+pub(super) struct ShardTask<S: Shard, W> {
+    partition: i32,
+    /// The leader epoch in which the shard was loaded.
+    since_epoch: i32,
+    shard: S,
+    log: Arc<W>,
+    clock: Arc<dyn Clock>,
+    commit_timeout: Duration,
+    parked: HashMap<WaiterId, oneshot::Sender<Result<S::Parked, ErrorCode>>>,
+    next_waiter: u64,
+    /// The batches to append next, in order.
+    batches: VecDeque<Batch<S>>,
+    /// In the order of the log. An entry stays until it is committed, even if nothing waits for it
+    /// any more, because readers must not see what it contains.
+    uncommitted: VecDeque<Uncommitted<S>>,
+}
+
+type CommitWait = Pin<Box<dyn Future<Output = Result<(), ErrorCode>> + Send>>;
+
+impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
+    pub(super) fn new(
+        partition: i32,
+        since_epoch: i32,
+        shard: S,
+        log: Arc<W>,
+        clock: Arc<dyn Clock>,
+        commit_timeout: Duration,
+    ) -> ShardTask<S, W> {
+        ShardTask {
+            partition,
+            since_epoch,
+            shard,
+            log,
+            clock,
+            commit_timeout,
+            parked: HashMap::new(),
+            next_waiter: 0,
+            batches: VecDeque::new(),
+            uncommitted: VecDeque::new(),
+        }
+    }
+
+    pub(super) async fn load_and_run(mut self, loads: Arc<Semaphore>, state: Arc<AtomicU8>, jobs: mpsc::UnboundedReceiver<Job<S>>) {
+        // A log that found no space is created later, and no metadata tells of that.
+        while self.log.lacks_log(self.partition) {
+            if jobs.is_closed() {
+                return;
+            }
+            tokio::time::sleep(LOG_PAUSE).await;
+        }
+        let permit = loads.acquire_owned().await;
+        let (log, partition) = (Arc::clone(&self.log), self.partition);
+        let loading = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let result = log.load(partition, &mut |entry| self.shard.load(entry));
+            (self, result)
+        });
+        match loading.await {
+            Ok((mut task, Ok(end_offset))) => {
+                tracing::debug!(partition, epoch = task.since_epoch, "coordinator shard loaded");
+                // The last records may still be lost, so no client may learn of them yet.
+                task.add_uncommitted(end_offset, Vec::new());
+                let now = task.now();
+                let effects = task.shard.on_loaded(now);
+                task.take(effects, None);
+                task.flush().await;
+                state.store(ACTIVE, Ordering::Release);
+                task.serve(jobs).await;
+            }
+            Ok((_, Err(error))) => tracing::error!(partition, %error, "could not load the coordinator's partition"),
+            Err(panicked) => tracing::error!(partition, error = %panicked, "could not load the coordinator's partition"),
+        }
+        state.store(FAILED, Ordering::Release);
+    }
+
+    fn now(&self) -> Now {
+        Now { wall_ms: self.clock.now_ms(), monotonic_ms: self.clock.monotonic_ms() }
+    }
+
+    async fn serve(mut self, mut jobs: mpsc::UnboundedReceiver<Job<S>>) {
+        let mut commit_wait: Option<CommitWait> = None;
+        loop {
+            // Checked here and not only after the sleep, so that a busy queue does not delay
+            // deadlines.
+            while let Some(effects) = self.shard.poll(self.now()) {
+                self.take(effects, None);
+                // The next deadline may depend on these records.
+                self.flush().await;
+            }
+            self.expire_waits();
+            self.flush().await;
+            if commit_wait.is_none() {
+                commit_wait = self.commit_wait();
+            }
+            let deadline = self.shard.next_deadline().into_iter().chain(self.next_expiry()).min();
+            let until_deadline = deadline.map(|at| Duration::from_millis(at.saturating_sub(self.clock.monotonic_ms())));
+            tokio::select! {
+                biased;
+                result = wait(&mut commit_wait), if commit_wait.is_some() => {
+                    commit_wait = None;
+                    if let Err(error) = result {
+                        tracing::info!(partition = self.partition, %error, "the coordinator's partition is not led here any more");
+                        return self.close();
+                    }
+                    self.front_committed().await;
+                }
+                job = jobs.recv() => {
+                    if !self.run_queued(job, &mut jobs).await {
+                        return self.close();
+                    }
+                }
+                () = tokio::time::sleep(until_deadline.unwrap_or_default()), if until_deadline.is_some() => {}
+            }
+        }
+    }
+
+    fn add_uncommitted(&mut self, end_offset: i64, pending: Vec<Pending<S>>) {
+        let deadline_ms = self.commit_deadline();
+        self.uncommitted.push_back(Uncommitted { end_offset, pending, deadline_ms });
+    }
+
+    /// Returns when something that begins to wait for a commit now must stop waiting.
+    fn commit_deadline(&self) -> u64 {
+        let timeout_ms = u64::try_from(self.commit_timeout.as_millis()).unwrap_or(u64::MAX);
+        self.clock.monotonic_ms().saturating_add(timeout_ms)
+    }
+
+    /// Returns a wait for the oldest batch that is not known to be committed.
+    fn commit_wait(&self) -> Option<CommitWait> {
+        let end_offset = self.uncommitted.front()?.end_offset;
+        let (log, partition, epoch) = (Arc::clone(&self.log), self.partition, self.since_epoch);
+        Some(Box::pin(async move { log.wait_until_committed(partition, epoch, end_offset).await }))
+    }
+
+    async fn front_committed(&mut self) {
+        if let Some(front) = self.uncommitted.pop_front() {
+            self.settle(front.pending, Ok(()));
+        }
+        self.flush().await;
+    }
+
+    /// Returns when the next response or step stops waiting for a commit. Deadlines grow from the
+    /// front to the back.
+    fn next_expiry(&self) -> Option<u64> {
+        self.uncommitted.iter().find(|it| !it.pending.is_empty()).map(|it| it.deadline_ms)
+    }
+
+    /// Fails what has waited too long for a commit.
+    fn expire_waits(&mut self) {
+        let now_ms = self.clock.monotonic_ms();
+        while self.next_expiry().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
+            let Some(expired) = self.uncommitted.iter_mut().find(|it| !it.pending.is_empty()) else { return };
+            let pending = std::mem::take(&mut expired.pending);
+            self.settle(pending, Err(ErrorCode::RequestTimedOut));
+        }
+    }
+
+    /// Runs a job and all jobs queued after it. Returns false if the task must end.
+    async fn run_queued(&mut self, first: Option<Job<S>>, jobs: &mut mpsc::UnboundedReceiver<Job<S>>) -> bool {
+        let mut next = first;
+        loop {
+            match next {
+                None | Some(Job::Unload) => return false,
+                Some(Job::ContinueInEpoch(leader_epoch)) => self.shard.continue_in_epoch(leader_epoch),
+                Some(Job::Run { operation, batchable }) => {
+                    if !batchable {
+                        self.flush().await;
+                    }
+                    let now = self.now();
+                    let (effects, reply) = operation(&mut self.shard, now);
+                    self.take(effects, Some(reply));
+                    if !batchable || self.batches.len() > 1 || self.last_batch().size_bytes >= MAX_BATCH_BYTES {
+                        self.flush().await;
+                    }
+                }
+                Some(Job::RunInTransaction { operation, producer }) => {
+                    // A batch belongs to one transaction or to none.
+                    self.flush().await;
+                    let now = self.now();
+                    let (effects, reply) = operation(&mut self.shard, now);
+                    self.take(effects, Some(reply));
+                    self.batches.iter_mut().for_each(|batch| batch.producer = Some(producer));
+                    self.flush().await;
+                }
+                Some(Job::EndTransaction { marker, reply }) => {
+                    self.flush().await;
+                    self.end_transaction(marker, reply).await;
+                }
+                Some(Job::Park { operation, answer }) => {
+                    self.flush().await;
+                    self.next_waiter += 1;
+                    let waiter = WaiterId(self.next_waiter);
+                    self.parked.insert(waiter, answer);
+                    let now = self.now();
+                    let effects = operation(&mut self.shard, now, waiter);
+                    self.take(effects, None);
+                    self.flush().await;
+                }
+            }
+            match jobs.try_recv() {
+                Ok(job) => next = Some(job),
+                Err(mpsc::error::TryRecvError::Empty) => break,
+                Err(mpsc::error::TryRecvError::Disconnected) => return false,
+            }
+        }
+        self.flush().await;
+        true
+    }
+
+    /// Sends the responses to parked requests, and adds the records to the current batch.
+    fn take(&mut self, effects: EffectsOf<S>, reply: Option<Reply>) {
+        self.answer_parked(effects.completed);
+        let mut encoded = Vec::with_capacity(effects.records.len());
+        for record in &effects.records {
+            match S::encode(record) {
+                Ok(bytes) => encoded.push(bytes),
+                Err(error) => {
+                    tracing::error!(partition = self.partition, %error, "a coordinator record cannot be encoded");
+                    let pending = effects.after_commit.map(Pending::After).into_iter().chain(reply.map(Pending::Reply)).collect();
+                    return self.settle(pending, Err(ErrorCode::UnknownServerError));
+                }
+            }
+        }
+        let sizes = encoded.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + 16);
+        let sizes: Vec<usize> = sizes.collect();
+        if !effects.divisible {
+            self.make_room(sizes.iter().sum());
+        }
+        let replay = effects.replay;
+        for ((record, encoded), size_bytes) in effects.records.into_iter().zip(encoded).zip(sizes) {
+            if effects.divisible {
+                self.make_room(size_bytes);
+            }
+            let batch = self.last_batch();
+            batch.size_bytes += size_bytes;
+            if replay {
+                batch.replay.push((batch.records.len(), record));
+            }
+            batch.records.push(encoded);
+        }
+        let pending = effects.after_commit.map(Pending::After).into_iter().chain(reply.map(Pending::Reply));
+        self.last_batch().pending.extend(pending);
+    }
+
+    fn last_batch(&mut self) -> &mut Batch<S> {
+        if self.batches.is_empty() {
+            self.batches.push_back(Batch::default());
+        }
+        let last = self.batches.len() - 1;
+        &mut self.batches[last]
+    }
+
+    /// Begins another batch if the last one would become too large, because a failure of the new
+    /// records must not affect the others.
+    fn make_room(&mut self, size_bytes: usize) {
+        let last = self.last_batch();
+        if !last.records.is_empty() && last.size_bytes + size_bytes > MAX_BATCH_BYTES {
+            self.batches.push_back(Batch::default());
+        }
+    }
+
+    /// Appends the batches, applies their records to the state, and remembers what waits for their
+    /// commit.
+    async fn flush(&mut self) {
+        while let Some(batch) = self.batches.pop_front() {
+            if batch.is_empty() {
+                continue;
+            }
+            if batch.records.is_empty() {
+                let deadline_ms = self.commit_deadline();
+                match self.uncommitted.back_mut() {
+                    Some(last) => {
+                        if last.pending.is_empty() {
+                            last.deadline_ms = deadline_ms;
+                        }
+                        last.pending.extend(batch.pending);
+                    }
+                    None => self.settle(batch.pending, Ok(())),
+                }
+                continue;
+            }
+            let count = batch.records.len() as i64;
+            let appended = match batch.producer {
+                None => self.log.append(self.partition, self.since_epoch, batch.records).await,
+                Some(producer) => self.log.append_in_transaction(self.partition, self.since_epoch, producer, batch.records).await,
+            };
+            match appended {
+                Ok(base_offset) => {
+                    for (at, record) in batch.replay {
+                        let offset = base_offset + at as i64;
+                        match batch.producer {
+                            None => self.shard.replay(offset, record),
+                            Some(producer) => self.shard.replay_transactional(offset, producer.producer_id, record),
+                        }
+                    }
+                    self.add_uncommitted(base_offset + count, batch.pending);
+                }
+                Err(error) => {
+                    tracing::warn!(partition = self.partition, %error, "could not append to the coordinator's partition");
+                    self.settle(batch.pending, Err(error));
+                }
+            }
+        }
+    }
+
+    async fn end_transaction(&mut self, marker: TransactionMarker, reply: Reply) {
+        match self.log.append_marker(self.partition, self.since_epoch, marker).await {
+            Ok(offset) => {
+                self.shard.replay_end_transaction(marker.producer_id, marker.commit);
+                self.add_uncommitted(offset + 1, vec![Pending::Reply(reply)]);
+            }
+            Err(error) => reply(Err(error)),
+        }
+    }
+
+    /// Passes the result of a commit to everything that waited for it. The next batch contains the
+    /// records that follow from it.
+    fn settle(&mut self, pending: Vec<Pending<S>>, result: Result<(), ErrorCode>) {
+        for pending in pending {
+            match pending {
+                Pending::Reply(reply) => reply(result),
+                Pending::After(after) => {
+                    let now = self.now();
+                    let effects = self.shard.committed(after, result, now);
+                    self.take(effects, None);
+                }
+            }
+        }
+    }
+
+    fn answer_parked(&mut self, completed: Vec<Completed<S::Parked>>) {
+        for Completed { waiter, response } in completed {
+            if let Some(answer) = self.parked.remove(&waiter) {
+                let _ = answer.send(Ok(response));
+            }
+        }
+    }
+
+    /// Responds to all waiting requests, because another broker now leads the partition.
+    fn close(mut self) {
+        let now = self.now();
+        let effects = self.shard.on_unloaded(now);
+        self.answer_parked(effects.completed);
+        let of_batches = self.batches.into_iter().flat_map(|batch| batch.pending);
+        for pending in self.uncommitted.into_iter().flat_map(|u| u.pending).chain(of_batches) {
+            if let Pending::Reply(reply) = pending {
+                reply(Err(ErrorCode::NotCoordinator));
+            }
+        }
+        for (_, answer) in self.parked {
+            let _ = answer.send(Err(ErrorCode::NotCoordinator));
+        }
+    }
+}
+
+async fn wait(commit_wait: &mut Option<CommitWait>) -> Result<(), ErrorCode> {
+    match commit_wait {
+        Some(commit_wait) => commit_wait.await,
+        None => std::future::pending().await,
+    }
+}

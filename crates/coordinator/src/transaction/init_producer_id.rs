@@ -1,0 +1,92 @@
+//! InitProducerId with a transactional id. The last caller becomes the producer, and all earlier
+//! ones are fenced. Source: `TransactionCoordinator.handleInitProducerId`, KIP-360.
+
+use super::config::TransactionCoordinatorConfig;
+use super::metadata::{NO_PRODUCER_EPOCH, ProducerIdAndEpoch, TransactionMetadata, TransactionState, is_epoch_exhausted};
+use super::{Effects, TransactionShard};
+use crate::protocol::error_code::ErrorCode;
+use crate::timers::Now;
+
+/// A producer's request for an identity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InitProducerId {
+    pub transactional_id: String,
+    pub timeout_ms: i32,
+    /// An external coordinator prepares and decides the transaction, which may take any time
+    /// (KIP-939).
+    pub enable_two_phase_commit: bool,
+    pub keep_prepared_transaction: bool,
+    /// The identity with which the producer wants to continue.
+    pub expected: Option<ProducerIdAndEpoch>,
+}
+
+/// Validates a request without regard to the state of its transactional id.
+pub fn validate_init_producer_id(config: &TransactionCoordinatorConfig, request: &InitProducerId) -> Result<(), ErrorCode> {
+    if request.transactional_id.is_empty() {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    if request.enable_two_phase_commit && !config.two_phase_commit_enable {
+        return Err(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    if request.keep_prepared_transaction {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    if !request.enable_two_phase_commit && !(1..=config.max_timeout_ms).contains(&request.timeout_ms) {
+        return Err(ErrorCode::InvalidTransactionTimeout);
+    }
+    Ok(())
+}
+
+impl TransactionShard {
+    /// Returns a producer's identity. If the previous producer has an open transaction, that is
+    /// aborted first. The response is then CONCURRENT_TRANSACTIONS, with effects, and the producer
+    /// retries.
+    pub fn init_producer_id(
+        &mut self,
+        now: Now,
+        request: &InitProducerId,
+    ) -> Result<(Result<ProducerIdAndEpoch, ErrorCode>, Effects), ErrorCode> {
+        let id = request.transactional_id.as_str();
+        let timeout_ms = if request.enable_two_phase_commit { i32::MAX } else { request.timeout_ms };
+        let created;
+        let metadata = match self.transactions.get(id) {
+            Some(metadata) => metadata,
+            None => {
+                created = TransactionMetadata::new(self.environment.next_producer_id()?, timeout_ms, now.wall_ms);
+                &created
+            }
+        };
+        if metadata.state.is_prepared() {
+            return Err(ErrorCode::ConcurrentTransactions);
+        }
+        if !request.expected.is_none_or(|expected| may_go_on(metadata, expected)) {
+            return Err(ErrorCode::ProducerFenced);
+        }
+        if metadata.state == TransactionState::Ongoing {
+            let aborted = self.fenced(metadata, now)?;
+            return Ok((Err(ErrorCode::ConcurrentTransactions), self.step(id, aborted)));
+        }
+        let expected_epoch = request.expected.map(|expected| expected.producer_epoch);
+        let next = if metadata.is_epoch_exhausted() && expected_epoch.is_none_or(|epoch| epoch == metadata.producer_epoch) {
+            let producer_id = self.environment.next_producer_id()?;
+            metadata.with_new_producer_id(producer_id, timeout_ms, expected_epoch.is_some(), now.wall_ms)
+        } else if metadata.is_epoch_exhausted() {
+            // Kafka fails here too: there is no epoch left, and the producer's epoch is not the
+            // last one.
+            return Err(ErrorCode::UnknownServerError);
+        } else {
+            metadata.with_next_epoch(timeout_ms, expected_epoch, now.wall_ms).ok_or(ErrorCode::ProducerFenced)?
+        };
+        Ok((Ok(next.producer()), self.step(id, next)))
+    }
+}
+
+/// Returns whether a producer with this identity may continue with the transactional id. Its epoch
+/// is checked later, when it is increased.
+fn may_go_on(metadata: &TransactionMetadata, expected: ProducerIdAndEpoch) -> bool {
+    // The transactional id was forgotten and is new again, so its producer may get a new identity.
+    metadata.producer_epoch == NO_PRODUCER_EPOCH
+        || expected.producer_id == metadata.producer_id
+        // The producer repeats its request for the producer id that followed its own.
+        || (expected.producer_id == metadata.previous_producer_id && is_epoch_exhausted(expected.producer_epoch))
+}

@@ -1,0 +1,532 @@
+//! Formatters, which turn a record into the bytes to print.
+//!
+//! Invariant: each field is copied only once, into the buffer that is written out. Source:
+//! `DefaultMessageFormatter`, `LoggingMessageFormatter`, `NoOpMessageFormatter`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::Write;
+
+use bytes::Bytes;
+
+use super::coordinator_records::Kind;
+use super::deserializer::{self, Deserializer};
+use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
+use crate::exit::{Failure, Usage};
+use crate::record_json::{self, RecordToWrite};
+use crate::suggest;
+use crate::template::{self, Field, Part};
+use crate::terminal::own_bytes;
+use crate::time::TimeFormat;
+
+/// Why a record cannot be printed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct FormatError(String);
+
+impl FormatError {
+    pub(crate) fn new(message: String) -> FormatError {
+        FormatError(message)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ToPrint<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) leader_epoch: Option<i32>,
+    /// Only records that were read through a share group have it.
+    pub(crate) delivery_count: Option<i16>,
+    /// Milliseconds since the epoch, or -1 if the record has no timestamp.
+    pub(crate) timestamp: i64,
+    pub(crate) timestamp_type: TimestampType,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
+    pub(crate) headers: &'a [RecordHeader],
+}
+
+impl<'a> From<&'a ConsumerRecord> for ToPrint<'a> {
+    fn from(record: &'a ConsumerRecord) -> ToPrint<'a> {
+        ToPrint {
+            topic: &record.topic,
+            partition: record.partition,
+            offset: record.offset,
+            leader_epoch: record.leader_epoch,
+            delivery_count: None,
+            timestamp: record.timestamp,
+            timestamp_type: record.timestamp_type,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+        }
+    }
+}
+
+/// The way in which records are printed.
+#[derive(Clone, Debug)]
+pub(crate) enum Formatter {
+    Default(Columns),
+    /// Prints like `Default`, and also writes a line to the log.
+    Logging(Columns),
+    NoOp,
+    Coordinator(Kind, &'static [u8]),
+    /// Prints each record as one line of JSON, without losing anything.
+    Json,
+    /// Prints as a template says. The columns define how its fields are formatted.
+    Template(Vec<Part>, Columns),
+}
+
+const PACKAGE: &str = "org.apache.kafka.tools.consumer.";
+const NAMES: [&str; 7] = [
+    "DefaultMessageFormatter",
+    "GroupMetadataMessageFormatter",
+    "LoggingMessageFormatter",
+    "NoOpMessageFormatter",
+    "OffsetsMessageFormatter",
+    "ShareGroupMessageFormatter",
+    "TransactionLogMessageFormatter",
+];
+
+/// Returns the names of all formatters, for help texts.
+pub(crate) fn names() -> String {
+    NAMES.join(", ")
+}
+
+impl Formatter {
+    /// Returns the formatter with this class name. The package may be missing, because it has
+    /// changed over the years (`kafka.tools.…`). With `compat` the formatter also copies the
+    /// oddities of Kafka's.
+    pub(crate) fn new(
+        class: &str,
+        properties: &BTreeMap<String, String>,
+        compat: bool,
+        warn: &mut dyn FnMut(String),
+    ) -> anyhow::Result<Formatter> {
+        let former = class.starts_with("kafka.").then(|| class.rsplit(['.', '$']).next()).flatten();
+        let name = match class.strip_prefix(PACKAGE) {
+            Some(name) => Some(name),
+            None if compat => Some(class).filter(|class| *class == NAMES[0]),
+            None => former.or(Some(class)),
+        };
+        // Kafka writes these records without a separator.
+        let line_end: &[u8] = if compat { b"" } else { b"\n" };
+        let coordinator = |kind| Formatter::Coordinator(kind, line_end);
+        Ok(match name.unwrap_or_default() {
+            "DefaultMessageFormatter" => Formatter::Default(Columns::new(properties, compat, warn)?),
+            "LoggingMessageFormatter" => Formatter::Logging(Columns::new(properties, compat, warn)?),
+            "NoOpMessageFormatter" => Formatter::NoOp,
+            "OffsetsMessageFormatter" => coordinator(Kind::Offsets),
+            "GroupMetadataMessageFormatter" => coordinator(Kind::GroupMetadata),
+            "ShareGroupMessageFormatter" => coordinator(Kind::ShareGroup),
+            "TransactionLogMessageFormatter" => coordinator(Kind::TransactionLog),
+            _ if compat => return Err(Usage::new(class).into()),
+            _ => {
+                let near = suggest::closest(class.rsplit('.').next().unwrap_or(class), NAMES);
+                let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                return Err(Usage(format!("unknown formatter '{class}'{near}")).into());
+            }
+        })
+    }
+
+    /// Returns a formatter for a template as `kcat -f` takes it. As in kcat, a null key or value
+    /// prints nothing unless a literal for it was set.
+    pub(super) fn of_template(
+        template: &str,
+        mut properties: BTreeMap<String, String>,
+        compat: bool,
+        warn: &mut dyn FnMut(String),
+    ) -> anyhow::Result<Formatter> {
+        let parts = template::parse(template).map_err(|reason| Usage(format!("--format: {reason}")))?;
+        let of_columns = |key: &str| key.starts_with("print.") || matches!(key, "key.separator" | "line.separator");
+        if let Some(key) = properties.keys().find(|key| of_columns(key)) {
+            return Err(Usage(format!("{key} cannot be used with --format, which says what is printed")).into());
+        }
+        let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
+        properties.entry("null.literal".to_owned()).or_default();
+        // The user chose the text of the template, so a terminal may obey the colours in it.
+        let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(own_bytes(text)) } else { part }).collect();
+        Ok(Formatter::Template(parts, Columns { null_header, ..Columns::new(&properties, compat, warn)? }))
+    }
+
+    /// Returns whether a null value is printed exactly like an empty one.
+    pub(super) fn hides_deletions(&self) -> bool {
+        let Formatter::Template(parts, columns) = self else { return false };
+        let has = |field| parts.contains(&Part::Field(field));
+        columns.null_literal.is_empty() && has(Field::Value) && !has(Field::ValueLength) && !has(Field::ValueLengthBytes)
+    }
+
+    /// Returns the deserializers of keys, values and headers.
+    pub(crate) fn deserializers(&self) -> [Option<Deserializer>; 3] {
+        match self {
+            Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Template(_, columns) => {
+                [columns.key_deserializer, columns.value_deserializer, columns.headers_deserializer]
+            }
+            Formatter::NoOp | Formatter::Coordinator(..) | Formatter::Json => [None; 3],
+        }
+    }
+
+    /// Appends the record's text. If this returns an error, a part of the text may already be in
+    /// `out`.
+    pub(crate) fn write(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        match self {
+            Formatter::Default(columns) => columns.write(record, out),
+            Formatter::Template(parts, columns) => parts.iter().try_for_each(|part| match part {
+                Part::Text(text) => {
+                    out.extend_from_slice(text);
+                    Ok(())
+                }
+                Part::Field(field) => columns.field(*field, record, out),
+            }),
+            Formatter::Logging(columns) => {
+                columns.write(record, out)?;
+                let text = |bytes: Option<&[u8]>| bytes.map_or(Cow::from("null"), |it| String::from_utf8_lossy(it).into_owned().into());
+                tracing::info!(
+                    "{}:{}, key:{}, value:{}",
+                    record.timestamp_type.name(),
+                    record.timestamp,
+                    text(record.key),
+                    text(record.value)
+                );
+                Ok(())
+            }
+            Formatter::NoOp => Ok(()),
+            Formatter::Coordinator(kind, line_end) => {
+                let [key, value] = [record.key, record.value].map(|it| it.map(Bytes::copy_from_slice));
+                kind.write(record.offset, key.as_ref(), value.as_ref(), line_end, out)
+            }
+            Formatter::Json => {
+                let record = RecordToWrite {
+                    topic: record.topic,
+                    partition: record.partition,
+                    offset: record.offset,
+                    timestamp: record.timestamp,
+                    timestamp_type: record.timestamp_type,
+                    leader_epoch: record.leader_epoch,
+                    delivery_count: record.delivery_count,
+                    headers: record.headers,
+                    key: record.key,
+                    value: record.value,
+                };
+                record_json::write(out, &record);
+                Ok(())
+            }
+        }
+    }
+}
+
+/// The default formatter, which prints the chosen columns in a fixed order.
+#[derive(Clone, Debug)]
+pub(crate) struct Columns {
+    timestamp: bool,
+    partition: bool,
+    offset: bool,
+    delivery: bool,
+    epoch: bool,
+    headers: bool,
+    key: bool,
+    value: bool,
+    key_separator: Vec<u8>,
+    line_separator: Vec<u8>,
+    headers_separator: Vec<u8>,
+    null_literal: Vec<u8>,
+    /// What a template prints for a header without a value.
+    null_header: Vec<u8>,
+    key_deserializer: Option<Deserializer>,
+    value_deserializer: Option<Deserializer>,
+    headers_deserializer: Option<Deserializer>,
+    time_format: TimeFormat,
+    /// With this, as in Kafka, there are never epochs, and a null is printed by deserializing the
+    /// bytes of its literal.
+    compat: bool,
+}
+
+impl Columns {
+    pub(crate) fn new(properties: &BTreeMap<String, String>, compat: bool, warn: &mut dyn FnMut(String)) -> anyhow::Result<Columns> {
+        let shown = |key: &str, default| properties.get(key).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"));
+        let bytes = |key: &str, default: &str| properties.get(key).map_or(default, String::as_str).as_bytes().to_vec();
+        let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
+            let Some(class) = properties.get(key) else { return Ok(None) };
+            match Deserializer::parse(class, compat) {
+                Some(found) => Ok(Some(found)),
+                // Kafka's tool continues and prints the bytes unchanged.
+                None if compat => {
+                    warn(format!("Unable to instantiate a deserializer from {class}"));
+                    Ok(None)
+                }
+                None => {
+                    let known = format!("use one of {}", deserializer::names());
+                    Err(Failure::new(format!("unknown deserializer '{class}'")).advise(known).into())
+                }
+            }
+        };
+        let headers_deserializer = match deserializer("headers.deserializer")? {
+            // Kafka's own help uses this name.
+            None if !compat => deserializer("header.deserializer")?,
+            found => found,
+        };
+        let (key_deserializer, value_deserializer) = (deserializer("key.deserializer")?, deserializer("value.deserializer")?);
+        if !compat {
+            let known = |key: &str| {
+                KEYS.contains(&key)
+                    || ["key.deserializer", "value.deserializer", "headers.deserializer", "header.deserializer"]
+                        .iter()
+                        .any(|it| key.starts_with(it))
+            };
+            for key in properties.keys().filter(|key| !known(key)) {
+                let near = suggest::closest(key, KEYS.iter().copied()).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                warn(format!("the formatter has no property '{key}'{near}"));
+            }
+        }
+        let time_format = match properties.get("timestamp.format").filter(|_| !compat) {
+            Some(text) => TimeFormat::parse(text).map_err(|reason| Usage(format!("timestamp.format: {reason}")))?,
+            None => TimeFormat::default(),
+        };
+        Ok(Columns {
+            timestamp: shown("print.timestamp", false),
+            partition: shown("print.partition", false),
+            offset: shown("print.offset", false),
+            delivery: shown("print.delivery", false),
+            epoch: shown("print.epoch", false),
+            headers: shown("print.headers", false),
+            key: shown("print.key", false),
+            value: shown("print.value", true),
+            key_separator: own_bytes(&bytes("key.separator", "\t")),
+            line_separator: own_bytes(&bytes("line.separator", "\n")),
+            headers_separator: bytes("headers.separator", ","),
+            null_literal: bytes("null.literal", "null"),
+            null_header: Vec::new(),
+            key_deserializer,
+            value_deserializer,
+            headers_deserializer,
+            time_format,
+            compat,
+        })
+    }
+
+    fn write(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        // The number of columns that are still to come decides which separator follows a column.
+        let mut left = [self.timestamp, self.partition, self.offset, self.delivery, self.epoch, self.headers, self.key, self.value]
+            .into_iter()
+            .filter(|shown| *shown)
+            .count();
+        let mut end_column = |out: &mut Vec<u8>| {
+            left -= 1;
+            out.extend_from_slice(if left == 0 { &self.line_separator } else { &self.key_separator });
+        };
+        if self.timestamp {
+            append(out, format_args!("{}:", record.timestamp_type.name()));
+            self.time(record.timestamp, out);
+            end_column(out);
+        }
+        if self.partition {
+            append(out, format_args!("Partition:{}", record.partition));
+            end_column(out);
+        }
+        if self.offset {
+            append(out, format_args!("Offset:{}", record.offset));
+            end_column(out);
+        }
+        if self.delivery {
+            match record.delivery_count {
+                Some(count) => append(out, format_args!("Delivery:{count}")),
+                None => out.extend_from_slice(b"Delivery:NOT_PRESENT"),
+            }
+            end_column(out);
+        }
+        if self.epoch {
+            match record.leader_epoch.filter(|_| !self.compat) {
+                Some(epoch) => append(out, format_args!("Epoch:{epoch}")),
+                None => out.extend_from_slice(b"Epoch:NOT_PRESENT"),
+            }
+            end_column(out);
+        }
+        if self.headers {
+            if record.headers.is_empty() {
+                out.extend_from_slice(b"NO_HEADERS");
+            }
+            for (at, header) in record.headers.iter().enumerate() {
+                if at > 0 {
+                    out.extend_from_slice(&self.headers_separator);
+                }
+                Deserializer::String.write(&header.key, out)?;
+                out.push(b':');
+                self.bytes(self.headers_deserializer, header.value.as_deref(), out)?;
+            }
+            end_column(out);
+        }
+        if self.key {
+            self.bytes(self.key_deserializer, record.key, out)?;
+            end_column(out);
+        }
+        if self.value {
+            self.bytes(self.value_deserializer, record.value, out)?;
+            end_column(out);
+        }
+        Ok(())
+    }
+
+    fn time(&self, ms: i64, out: &mut Vec<u8>) {
+        match self.time_format {
+            TimeFormat::Millis => append(out, format_args!("{ms}")),
+            _ => out.extend_from_slice(self.time_format.text(ms).as_bytes()),
+        }
+    }
+
+    /// Appends a field of a template.
+    fn field(&self, field: Field, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
+        match field {
+            Field::Topic => out.extend_from_slice(record.topic.as_bytes()),
+            Field::Partition => append(out, format_args!("{}", record.partition)),
+            Field::Offset => append(out, format_args!("{}", record.offset)),
+            Field::Key => self.bytes(self.key_deserializer, record.key, out)?,
+            Field::KeyLength => append(out, format_args!("{}", length(record.key))),
+            Field::Value => self.bytes(self.value_deserializer, record.value, out)?,
+            Field::ValueLength => append(out, format_args!("{}", length(record.value))),
+            Field::ValueLengthBytes => out.extend_from_slice(&(length(record.value) as i32).to_be_bytes()),
+            Field::Timestamp => self.time(record.timestamp, out),
+            Field::Headers => {
+                for (at, header) in record.headers.iter().enumerate() {
+                    if at > 0 {
+                        out.extend_from_slice(&self.headers_separator);
+                    }
+                    Deserializer::String.write(&header.key, out)?;
+                    out.push(b'=');
+                    match header.value.as_deref() {
+                        None => out.extend_from_slice(&self.null_header),
+                        value => self.bytes(self.headers_deserializer, value, out)?,
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn bytes(&self, deserializer: Option<Deserializer>, bytes: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        match (deserializer, bytes) {
+            (Some(deserializer), None) if self.compat => deserializer.write(&self.null_literal, out),
+            (Some(deserializer), Some(bytes)) => deserializer.write(bytes, out),
+            (_, bytes) => {
+                out.extend_from_slice(bytes.unwrap_or(&self.null_literal));
+                Ok(())
+            }
+        }
+    }
+}
+
+pub const KEYS: [&str; 13] = [
+    "print.timestamp",
+    "print.partition",
+    "print.offset",
+    "print.delivery",
+    "print.epoch",
+    "print.headers",
+    "print.key",
+    "print.value",
+    "key.separator",
+    "line.separator",
+    "headers.separator",
+    "null.literal",
+    "timestamp.format",
+];
+
+fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
+    out.write_fmt(text).expect("a Vec takes all that is written");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record() -> ConsumerRecord {
+        let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };
+        ConsumerRecord {
+            topic: "t".into(),
+            partition: 2,
+            offset: 7,
+            leader_epoch: Some(3),
+            timestamp: 1_700_000_000_000,
+            timestamp_type: TimestampType::CreateTime,
+            key: Some("k".into()),
+            value: None,
+            headers: vec![header("a", Some("x")), header("b", None)],
+        }
+    }
+
+    fn properties(pairs: &[&str]) -> BTreeMap<String, String> {
+        pairs.iter().filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    fn text(pairs: &[&str], compat: bool) -> String {
+        let formatter = Formatter::new("DefaultMessageFormatter", &properties(pairs), compat, &mut |_| {}).unwrap();
+        let mut out = Vec::new();
+        formatter.write(&ToPrint::from(&record()), &mut out).unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
+    const ALL: [&str; 7] = [
+        "print.timestamp=true",
+        "print.partition=TRUE",
+        "print.offset= true",
+        "print.delivery=true",
+        "print.epoch=true",
+        "print.headers=true",
+        "print.key=true",
+    ];
+
+    #[test]
+    fn columns_are_in_kafkas_order() {
+        assert_eq!(text(&[], false), "null\n");
+        assert_eq!(
+            text(&ALL, false),
+            "CreateTime:1700000000000\tPartition:2\tOffset:7\tDelivery:NOT_PRESENT\tEpoch:3\ta:x,b:null\tk\tnull\n"
+        );
+        assert!(text(&ALL, true).contains("\tEpoch:NOT_PRESENT\t"));
+    }
+
+    #[test]
+    fn a_template_says_what_is_printed_and_how() {
+        let text = |template: &str, pairs: &[&str]| {
+            let formatter = Formatter::of_template(template, properties(pairs), false, &mut |_| {}).map_err(|error| error.to_string())?;
+            let mut out = Vec::new();
+            formatter.write(&ToPrint::from(&record()), &mut out).unwrap();
+            Ok::<_, String>(String::from_utf8(out).unwrap())
+        };
+        assert_eq!(text("%t [%p] %o %T: %k(%K)=%s(%S) %h\\n", &[]), Ok("t [2] 7 1700000000000: k(1)=(-1) a=x,b=NULL\n".into()));
+        assert_eq!(text("%s %h", &["null.literal=NULL", "headers.separator=;"]), Ok("NULL a=x;b=NULL".into()));
+        assert_eq!(text("%T", &["timestamp.format=utc"]), Ok("2023-11-14T22:13:20.000Z".into()));
+        assert_eq!(text("%s", &["print.key=true"]), Err("print.key cannot be used with --format, which says what is printed".into()));
+        assert!(text("%x", &[]).unwrap_err().starts_with("--format: unknown token %x"));
+    }
+
+    #[test]
+    fn separators_and_the_null_literal_can_be_chosen() {
+        let chosen =
+            ["print.key=true", "print.headers=true", "key.separator=|", "line.separator=;", "headers.separator=+", "null.literal="];
+        assert_eq!(text(&chosen, false), "a:x+b:|k|;");
+        assert_eq!(text(&["print.key=true", "print.value=false"], false), "k\n");
+        assert_eq!(text(&["print.value=yes"], false), "");
+        let readable = ["print.timestamp=true", "print.value=false", "timestamp.format=utc"];
+        assert_eq!(text(&readable, false), "CreateTime:2023-11-14T22:13:20.000Z\n");
+        assert_eq!(text(&readable, true), "CreateTime:1700000000000\n");
+    }
+
+    #[test]
+    fn a_null_is_deserialized_as_kafka_does_on_request_only() {
+        let integer = ["value.deserializer=org.apache.kafka.common.serialization.IntegerDeserializer"];
+        assert_eq!(text(&integer, false), "null\n");
+        assert_eq!(text(&integer, true), "1853189228\n");
+    }
+
+    #[test]
+    fn names_that_are_not_known_are_refused() {
+        let error = |class: &str, pairs: &[&str]| Formatter::new(class, &properties(pairs), false, &mut |_| {}).unwrap_err().to_string();
+        assert_eq!(error("NoOpMesageFormatter", &[]), "unknown formatter 'NoOpMesageFormatter'; did you mean NoOpMessageFormatter?");
+        assert!(error("DefaultMessageFormatter", &["key.deserializer=x"]).starts_with("unknown deserializer 'x'; use one of Boolean"));
+        let mut warnings = Vec::new();
+        Formatter::new("DefaultMessageFormatter", &properties(&["print.keys=true"]), false, &mut |warning| warnings.push(warning)).unwrap();
+        assert_eq!(warnings, ["the formatter has no property 'print.keys'; did you mean print.key?"]);
+    }
+}

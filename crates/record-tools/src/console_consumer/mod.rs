@@ -1,0 +1,189 @@
+//! `kafka-console-consumer` reads records and prints them.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if a broker cannot be reached, or
+//! after any other error, the tool prints one line and exits with code 1. It also prints the leader
+//! epoch. Reading never creates a topic; the tool waits for a topic that does not exist yet. In
+//! both modes the tool joins a group only if the user names one; otherwise it reads the partitions
+//! directly.
+//!
+//! Invariant: the tool commits only offsets of records that it has written to standard output; the
+//! group reads all other records again. Source: `ConsoleConsumer`.
+
+mod coordinator_records;
+pub mod deserializer;
+pub(crate) mod filter;
+pub mod formatter;
+mod in_pipe;
+pub(crate) mod options;
+mod partitions;
+pub(crate) mod progress;
+pub(crate) mod reading;
+pub(crate) mod stop;
+mod tail;
+mod waiting;
+pub(crate) mod writer;
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::Context;
+
+use options::{Request, Source, Start};
+use partitions::Finder;
+use reading::{End, Reading};
+use stop::{Ending, Stop};
+use writer::Writer;
+
+use super::args::Options;
+use super::connect::{self, ConnectError};
+use super::exit::Exit;
+use super::session::Session;
+use super::{Parser, Tool};
+use crate::client::ClientConfig;
+use crate::client::consumer::Consumer;
+
+pub const TOOL: Tool = Tool { name: "kafka-console-consumer", parser: Parser::Jopt, command: options::command, run };
+
+/// The time limit for committing offsets and leaving the group.
+pub(crate) const CLOSING: Duration = Duration::from_secs(30);
+/// The same limit after the user has pressed Ctrl-C.
+pub(crate) const CLOSING_SOON: Duration = Duration::from_millis(1500);
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let request = match Request::read(session, options) {
+        Ok(request) => request,
+        Err(error) if session.compat() => return Err(connect::in_kafkas_words(error)),
+        Err(error) => return Err(error),
+    };
+    // The runtime needs more than one thread, so that fetching does not wait for formatting.
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(consume(session, &request));
+    // This does not wait for names that are still being resolved.
+    runtime.shutdown_background();
+    result
+}
+
+async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+    let stop = Stop::listen()?;
+    // A call that is meant to end by itself must not wait for a broker without end.
+    let patience = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
+    let connected = tokio::select! {
+        consumer = connect::reach_within::<Consumer>(session, &request.config, patience) => consumer,
+        ending = stop.wait() => return conclude(session, request.systest_events, 0, End::Stopped(ending)),
+    };
+    let consumer = match connected.map_err(connect::unwrapped) {
+        Ok(consumer) => consumer,
+        Err(error) => return unreached(session, request.systest_events, error),
+    };
+    let finder = match Finder::new(&request.source, request.partition, request.config.boolean("exclude.internal.topics")) {
+        Ok(finder) => finder.creating(creates_topic(session, &request.config)),
+        // Kafka's tool learns of an illegal name only when it reads.
+        Err(error) if session.compat() && matches!(&request.source, Source::Topic(topic) if !topic.trim().is_empty()) => {
+            return conclude(session, request.systest_events, 0, End::Failed(error));
+        }
+        Err(error) => return Err(error),
+    };
+    let (mut consumer, mut start) = (consumer, request.start);
+    // Kafka's tool joins a group before the topic exists.
+    if !(request.by_group && session.compat()) {
+        let created = tokio::select! {
+            created = waiting::for_topic(session, request, &consumer, &finder) => created,
+            ending = stop.wait() => Err(End::Stopped(ending)),
+        };
+        match created {
+            Ok(false) => {}
+            // The topic was created after the call, so all its records are new.
+            Ok(true) if request.by_group => consumer = from_the_first_record(session, request).await?,
+            Ok(true) if matches!(start, Start::Configured | Start::Latest) => start = Start::Earliest,
+            Ok(true) => {}
+            Err(end) => return conclude(session, request.systest_events, 0, end),
+        }
+    }
+    let _printing = session.tell_of_lost_brokers(consumer.cluster());
+    let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
+    let mut reading = Reading::new(session, request, start, (&consumer, &finder), &stop);
+    let mut end = reading.run(session, &mut writer).await;
+    if matches!(end, End::Stopped(Ending::Signal(130))) && session.terminals.stderr {
+        // The terminal has printed ^C at the cursor. The next message should start on a new line.
+        let _ = writeln!(session.err);
+    }
+    // This prints everything that was formatted, unless the reader of standard output is gone.
+    let printed = tokio::select! {
+        printed = reading.print(&mut writer) => printed,
+        () = stop.wait_for_second_signal() => false,
+    };
+    let count = reading.finish(session, printed, &end);
+    let hurry = async {
+        stop.wait().await;
+        tokio::time::sleep(CLOSING_SOON).await;
+    };
+    let committed = tokio::select! {
+        closed = consumer.close(CLOSING) => closed.map_err(|error| error.to_string()),
+        () = hurry => Err(format!("no answer within {} ms", CLOSING_SOON.as_millis())),
+        () = stop.wait_for_second_signal() => {
+            end = End::Stopped(Ending::Again);
+            Ok(())
+        }
+    };
+    if let (Err(reason), true) = (committed, request.by_group) {
+        session.warn(format_args!("could not commit the offsets, so the group will read the last records again: {reason}"));
+    }
+    tokio::select! {
+        (out, result) = writer.finish() => {
+            session.out = out;
+            match result {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = End::Stopped(Ending::HangUp),
+                Err(error) => end = End::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
+            }
+        }
+        () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
+    }
+    conclude(session, request.systest_events, count, end)
+}
+
+/// Returns a member of the group that starts with a topic's first record, unless the user has set
+/// `auto.offset.reset`.
+async fn from_the_first_record(session: &Session, request: &Request) -> anyhow::Result<Consumer> {
+    let config = request.config.clone().or_default("auto.offset.reset", "earliest").map_err(ConnectError::from)?;
+    connect::reach::<Consumer>(session, &config).await.map_err(connect::unwrapped)
+}
+
+/// Returns whether reading may create a missing topic, as it does in Kafka. A cluster that has a
+/// profile is exempt, because the profile may forbid changes.
+pub(crate) fn creates_topic(session: &Session, config: &ClientConfig) -> bool {
+    session.compat() && config.profile().is_none() && config.boolean("allow.auto.create.topics")
+}
+
+/// Ends a call that has reached no broker. Kafka's tool fails only if it cannot create its client.
+pub(crate) fn unreached(session: &mut Session, systest_events: bool, error: anyhow::Error) -> anyhow::Result<Exit> {
+    if !session.compat() || connect::is_unresolvable(&error) {
+        return Err(error);
+    }
+    conclude(session, systest_events, 0, End::Failed(error))
+}
+
+/// Prints the closing messages and returns the exit code.
+pub(crate) fn conclude(session: &mut Session, systest_events: bool, count: u64, end: End) -> anyhow::Result<Exit> {
+    let compat = session.compat();
+    // If nothing was read, the error message is enough.
+    let failed_at_once = matches!(end, End::Failed(_)) && count == 0;
+    if !session.quiet() && (compat || !failed_at_once) {
+        // Standard error may be closed, so an error here is ignored.
+        let _ = writeln!(session.err, "Processed a total of {count} messages");
+    }
+    if systest_events && !matches!(end, End::Stopped(Ending::HangUp | Ending::Again)) {
+        writeln!(session.out, "shutdown_complete")?;
+    }
+    match end {
+        End::Done | End::Idle | End::Stopped(Ending::HangUp | Ending::No) => Ok(Exit::SUCCESS),
+        End::Stopped(Ending::Signal(code)) if compat => Ok(Exit(code)),
+        End::Stopped(_) => Ok(Exit::INTERRUPTED),
+        // Kafka's tool treats every error that stops it from reading as the end of its work.
+        End::Failed(error) if compat && !error.is::<formatter::FormatError>() => {
+            session.report(&error);
+            Ok(Exit::SUCCESS)
+        }
+        End::Failed(error) => Err(error),
+    }
+}

@@ -1,0 +1,261 @@
+//! `kafka-console-share-consumer` reads records as a member of a share group and prints them.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if the cluster has no share groups,
+//! the topic does not exist, or there is any other error, the tool prints one line and exits with
+//! code 1. Reading never creates a topic.
+//!
+//! Invariant: the tool acknowledges a record only after it has written it to standard output; other
+//! records are delivered again. Source: `ConsoleShareConsumer`.
+
+mod options;
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::time::Duration;
+
+use anyhow::Context;
+use tokio::time::Instant;
+
+use options::Request;
+
+use super::args::Options;
+use super::connect;
+use super::console_consumer::formatter::ToPrint;
+use super::console_consumer::progress::Progress;
+use super::console_consumer::reading::{End, explained};
+use super::console_consumer::stop::{Ending, Stop};
+use super::console_consumer::writer::Writer;
+use super::console_consumer::{CLOSING, CLOSING_SOON, conclude};
+use super::exit::{Exit, Failure, one_line};
+use super::session::Session;
+use super::{Parser, Tool};
+use crate::client::admin::Admin;
+use crate::client::cluster::{AutoCreate, Topics};
+use crate::client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
+use crate::common::inert::shell_word;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::MetadataResponse;
+use crate::suggest;
+
+pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };
+
+/// The longest wait if there is no time limit.
+const LONG: Duration = Duration::from_secs(3600);
+/// The time after which the user gets a notice if the group has read nothing.
+const NOTICE_AFTER: Duration = Duration::from_secs(8);
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let request = match Request::read(session, options) {
+        Ok(request) => request,
+        Err(error) if session.compat() => return Err(connect::in_kafkas_words(error)),
+        Err(error) => return Err(error),
+    };
+    // The runtime needs more than one thread, so that fetching does not wait for formatting.
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(consume(session, &request));
+    // This does not wait for names that are still being resolved.
+    runtime.shutdown_background();
+    result
+}
+
+/// Unwraps a client's error, so that functions such as [`connect::advice`] recognize it.
+pub(crate) fn unwrapped(error: ShareConsumerError) -> anyhow::Error {
+    match error {
+        ShareConsumerError::Client(error) => error.into(),
+        other => other.into(),
+    }
+}
+
+async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+    let stop = Stop::listen()?;
+    let connected = tokio::select! {
+        consumer = connect::reach_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
+        ending = stop.wait() => return conclude(session, request.systest_events, 0, End::Stopped(ending)),
+    };
+    let consumer = match connected.map_err(unwrapped) {
+        Ok(consumer) => consumer,
+        Err(error) => return crate::console_consumer::unreached(session, request.systest_events, error),
+    };
+    let _printing = session.tell_of_lost_brokers(consumer.cluster());
+    let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
+    let mut reading = Reading { request, consumer: &consumer, stop: &stop, count: 0, buffer: Vec::new(), released: BTreeSet::new() };
+    let mut end = reading.run(session, &mut writer).await;
+    let count = reading.count;
+    let hurry = async {
+        stop.wait().await;
+        tokio::time::sleep(CLOSING_SOON).await;
+    };
+    tokio::select! {
+        () = consumer.close(CLOSING) => {}
+        () = hurry => session.warn("the group may get the last records again: the broker has not answered"),
+        () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
+    }
+    tokio::select! {
+        (out, result) = writer.finish() => {
+            session.out = out;
+            match result {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = End::Stopped(Ending::HangUp),
+                Err(error) => end = End::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
+            }
+        }
+        () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
+    }
+    conclude(session, request.systest_events, count, end)
+}
+
+/// The state of reading, from the first poll to the end.
+struct Reading<'a> {
+    request: &'a Request,
+    consumer: &'a ShareConsumer,
+    stop: &'a Stop,
+    count: u64,
+    /// Formatted records that the writer does not have yet.
+    buffer: Vec<u8>,
+    /// The partitions and offsets of the records that `--release` has given back.
+    released: BTreeSet<(i32, i64)>,
+}
+
+impl Reading<'_> {
+    /// Reads until there is a reason to end, and returns that reason.
+    async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
+        let mut progress = Progress::new(session);
+        let Err(end) = self.try_run(session, writer, &mut progress).await;
+        progress.finish();
+        end
+    }
+
+    async fn try_run(&mut self, session: &mut Session, writer: &mut Writer, progress: &mut Progress) -> Result<Infallible, End> {
+        let stop = self.stop;
+        let is_missing = tokio::select! {
+            missing = self.topic_is_missing(session) => missing?,
+            ending = stop.wait() => return Err(End::Stopped(ending)),
+        };
+        self.consumer.subscribe([self.request.topic.as_str()]);
+        let mut idle_since = Instant::now();
+        let mut is_told = session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
+        loop {
+            if self.is_enough() {
+                return Err(End::Done);
+            }
+            let left = self.request.timeout.map_or(LONG, |timeout| timeout.saturating_sub(idle_since.elapsed()));
+            if left.is_zero() {
+                return Err(End::Idle);
+            }
+            let records = tokio::select! {
+                records = self.consumer.poll(if is_told { left } else { left.min(NOTICE_AFTER) }) => records,
+                ending = stop.wait() => return Err(End::Stopped(ending)),
+            };
+            let records = records.map_err(|error| End::Failed(unwrapped(error)))?;
+            if records.is_empty() {
+                if !is_told && self.count == 0 {
+                    is_told = true;
+                    let (group, topic) = (shell_word(&self.request.group), shell_word(&self.request.topic));
+                    session.warn(format_args!(
+                        "nothing to read yet; a new share group starts at the end of a topic: to read what is there, stop this and call \
+                         kafka-share-groups --reset-offsets --group {group} --topic {topic} --to-earliest --execute"
+                    ));
+                }
+                continue;
+            }
+            self.print(session, writer, &records, progress).await?;
+            idle_since = Instant::now();
+        }
+    }
+
+    fn is_enough(&self) -> bool {
+        self.request.max_messages.is_some_and(|max| self.count >= max)
+    }
+
+    /// Returns whether the topic does not exist, and tells the user. The broker informs the group
+    /// when the topic is created.
+    async fn topic_is_missing(&self, session: &mut Session) -> Result<bool, End> {
+        let topic = &self.request.topic;
+        let cluster = self.consumer.cluster();
+        if session.compat() {
+            return Ok(false);
+        }
+        // Other errors are ignored here, because reading will report them.
+        let found = cluster.refresh(Topics::Named(std::slice::from_ref(topic)), AutoCreate::Never).await;
+        let is_missing =
+            |response: MetadataResponse| response.topics.iter().any(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code());
+        if !found.is_ok_and(is_missing) {
+            return Ok(false);
+        }
+        let known = Admin::new(cluster.clone()).list_topics().await.unwrap_or_default();
+        let near = suggest::closest(topic, known.iter().map(|listing| listing.name.as_str()));
+        let near = near.map(|near| format!("did you mean '{near}'?"));
+        if self.request.timeout.is_some() {
+            let failure = Failure::new(format!("topic '{topic}' does not exist"));
+            return Err(End::Failed(near.map_or(failure.clone(), |near| failure.advise(near)).into()));
+        }
+        let near = near.map(|near| format!("; {near}")).unwrap_or_default();
+        session.warn(format_args!("topic '{topic}' does not exist yet, waiting for it{near}"));
+        Ok(true)
+    }
+
+    /// Prints records, and acknowledges them after they are written.
+    async fn print(
+        &mut self,
+        session: &mut Session,
+        writer: &mut Writer,
+        records: &[ShareRecord],
+        progress: &mut Progress,
+    ) -> Result<(), End> {
+        let mut decided: Vec<(&ShareRecord, AcknowledgeType)> = Vec::new();
+        let already_printed = self.count;
+        let mut failed = None;
+        let mut bytes = 0;
+        let mut has_come_again = false;
+        for record in records {
+            if self.is_enough() {
+                break;
+            }
+            let to_print = ToPrint { delivery_count: Some(record.delivery_count), ..ToPrint::from(&record.record) };
+            let releases = self.request.acknowledge_type == AcknowledgeType::Release && !session.compat();
+            if releases && !self.released.insert((to_print.partition, to_print.offset)) {
+                has_come_again = true;
+                continue;
+            }
+            let start = self.buffer.len();
+            self.count += 1;
+            match self.request.formatter.write(&to_print, &mut self.buffer) {
+                Ok(()) => decided.push((record, self.request.acknowledge_type)),
+                Err(error) => {
+                    // Kafka's tool prints the columns before the one that fails, and counts the
+                    // record.
+                    if !session.compat() {
+                        self.buffer.truncate(start);
+                        self.count -= 1;
+                    }
+                    let error = explained(&to_print, error);
+                    if !self.request.reject_on_error {
+                        failed = Some(End::Failed(error));
+                        break;
+                    }
+                    session.warn(format_args!("rejected: {}", one_line(&error)));
+                    decided.push((record, AcknowledgeType::Reject));
+                }
+            }
+            bytes += self.buffer.len().saturating_sub(start) as u64;
+        }
+        let stop = self.stop;
+        let writing = async { writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok() };
+        tokio::select! {
+            written = writing => if !written {
+                return Err(End::Stopped(Ending::HangUp));
+            },
+            () = stop.wait_for_second_signal() => return Err(End::Stopped(Ending::Again)),
+        }
+        progress.add(self.count - already_printed, bytes);
+        for (record, acknowledge_type) in decided {
+            self.consumer.acknowledge(record, acknowledge_type).map_err(|error| End::Failed(unwrapped(error)))?;
+        }
+        if has_come_again && failed.is_none() {
+            session.warn("the released records are coming again, so reading ends before it uses up their deliveries");
+            return Err(End::Done);
+        }
+        failed.map_or(Ok(()), Err)
+    }
+}

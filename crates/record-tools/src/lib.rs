@@ -1,0 +1,36 @@
+//! The tools that do work for each record: console producers and consumers, performance tests and
+//! `kafka-dump-log`. This crate has no API: any release may change all of it.
+//!
+//! They stand apart from `ottla-tools` because they are optimized for speed, and the other tools
+//! for size, which compiles faster. The invariants of that crate hold here too.
+
+pub mod console_consumer;
+pub mod console_producer;
+pub mod console_share_consumer;
+pub mod consumer_perf_test;
+pub mod dump_log;
+pub mod e2e_latency;
+pub mod producer_perf_test;
+pub mod replica_verification;
+pub mod share_consumer_perf_test;
+pub mod verifiable;
+
+// Code that several tools share.
+mod coordinator_records;
+mod latencies;
+mod metrics;
+mod payload;
+mod record_json;
+mod template;
+
+// The tools reach these modules of other crates as `crate::args`, `crate::client` and so on.
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{
+    args, brokers, connect, examples, exit, java_exception, java_json, lost_brokers, outcome, output, select, session, signals, terminal,
+    time,
+};
+use ottla_client as client;
+use ottla_log::{metadata, raft};
+use ottla_wire::common::suggest;
+use ottla_wire::internal::java::{date_format, number as java_number};
+use ottla_wire::{common, protocol};

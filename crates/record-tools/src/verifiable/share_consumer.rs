@@ -1,0 +1,238 @@
+//! `kafka-verifiable-share-consumer` reads a topic in a share group, and prints records and their
+//! acknowledgements as events.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if an error ends the tool, the exit
+//! code is 1. The tool ends as soon as enough records are acknowledged, while Kafka's tool
+//! continues to poll for 5 s.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Command;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+use super::events::{Events, Teller};
+use crate::args::{self, Options, connection_args, flag, value};
+use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use crate::client::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
+use crate::client::{ClientConfig, ClientError, ClientKind};
+use crate::connect::{self, ConnectError};
+use crate::console_share_consumer::unwrapped;
+use crate::exit::{Exit, Usage};
+use crate::session::Session;
+use crate::signals::Signals;
+use crate::{Parser, Tool};
+
+pub const TOOL: Tool = Tool { name: "kafka-verifiable-share-consumer", parser: Parser::Argparse4j, command, run };
+
+/// The time limit for leaving the group, which is the same as in Kafka's consumer.
+const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+/// How long one poll waits before the next one begins.
+const POLL: Duration = Duration::from_secs(5);
+
+fn command() -> Command {
+    let command = args::command("kafka-verifiable-share-consumer", "Read a topic in a share group, and print as JSON what happens")
+        .args(connection_args())
+        .next_help_heading("What to read")
+        .args([
+            value("topic", "TOPIC", "The topic"),
+            value("group-id", "GROUP", "The share group"),
+            value("max-messages", "N", "End when so many records are acknowledged; -1: go on until the tool is stopped [default: -1]"),
+            value(
+                "acknowledgement-mode",
+                "MODE",
+                "How records are acknowledged: auto (with the next fetch), sync or async [default: auto]",
+            ),
+            value("offset-reset-strategy", "STRATEGY", "Set where a new group begins: earliest or latest (share.auto.offset.reset)"),
+            flag("verbose", "Print each record"),
+        ])
+        .after_help(
+            "Example:\n  kafka-verifiable-share-consumer --bootstrap-server localhost:9092 --topic test --group-id g --max-messages 100",
+        );
+    args::with_general_args(command)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Auto,
+    Sync,
+    Async,
+}
+
+struct Request {
+    topic: String,
+    group: String,
+    /// `None` means that there is no limit.
+    max_messages: Option<u64>,
+    mode: Mode,
+    /// The value to set for the group's `share.auto.offset.reset`.
+    reset: Option<String>,
+    verbose: bool,
+    consumer: ClientConfig,
+}
+
+impl Request {
+    fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+        super::require(session, options, &["topic", "group-id"])?;
+        super::require_servers(session, options)?;
+        let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
+        let mode = options.value("acknowledgement-mode")?.unwrap_or("auto").to_lowercase();
+        let mode = match mode.as_str() {
+            "auto" => Mode::Auto,
+            "sync" => Mode::Sync,
+            "async" => Mode::Async,
+            other => return Err(Usage(format!("--acknowledgement-mode takes auto, sync or async, not '{other}'")).into()),
+        };
+        let reset = options.value("offset-reset-strategy")?.filter(|reset| !reset.is_empty()).map(str::to_lowercase);
+        let group = options.value("group-id")?.unwrap_or_default().to_owned();
+        let builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        let consumer = builder.of_share_group().flag("group.id", &group).build().map_err(ConnectError::from)?;
+        for warning in consumer.warnings() {
+            session.warn(warning);
+        }
+        Ok(Request {
+            topic: options.value("topic")?.unwrap_or_default().to_owned(),
+            group,
+            max_messages: u64::try_from(max_messages).ok(),
+            mode,
+            reset,
+            verbose: options.has("verbose"),
+            consumer,
+        })
+    }
+
+    /// Returns whether enough records are acknowledged.
+    fn is_enough(&self, acknowledged: &Acknowledged) -> bool {
+        self.max_messages.is_some_and(|max| acknowledged.count.load(Ordering::Relaxed) >= max)
+    }
+}
+
+/// Counts the acknowledged records. The consumer's task updates it.
+#[derive(Default)]
+struct Acknowledged {
+    count: AtomicU64,
+    news: Notify,
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let request = Request::read(session, options)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(consume(session, &request));
+    // This does not wait for names that are still being resolved.
+    runtime.shutdown_background();
+    result
+}
+
+async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+    let mut signals = Signals::listen().context("cannot listen for signals")?;
+    let consumer = tokio::select! {
+        consumer = connect::reach_or_begin::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrapped)?,
+        exit = signals.next() => return Ok(exit),
+    };
+    let events = Events::start(session);
+    let teller = events.teller().clone();
+    teller.tell("startup_complete", json!({}));
+    let acknowledged = Arc::<Acknowledged>::default();
+    let (listening, counting) = (teller.clone(), Arc::clone(&acknowledged));
+    consumer.set_acknowledgement_commit_callback(Some(Box::new(move |partition, stretches, outcome| {
+        let offsets: Vec<i64> = stretches.iter().flat_map(|(first, last)| *first..=*last).collect();
+        let count = offsets.len() as u64;
+        let place = json!({"topic": partition.topic, "partition": partition.partition, "count": count, "offsets": offsets});
+        let mut event = json!({"count": count, "partitions": [place], "success": outcome.is_ok()});
+        if let Err(error) = outcome {
+            event["error"] = json!(error.to_string());
+        }
+        listening.tell("offsets_acknowledged", event);
+        // The count must change after the event is reported, because the last record ends the tool.
+        if outcome.is_ok() {
+            counting.count.fetch_add(count, Ordering::Relaxed);
+        }
+        counting.news.notify_one();
+    })));
+    let outcome = tokio::select! {
+        outcome = read(request, &consumer, &teller, &acknowledged, || events.is_broken()) => outcome.map(|()| None),
+        exit = signals.next() => Ok(Some(exit)),
+    };
+    tokio::select! {
+        () = consumer.close(CLOSE_WITHIN) => {}
+        // A second Ctrl-C ends the tool immediately.
+        _ = signals.next() => {}
+    }
+    teller.tell("shutdown_complete", json!({}));
+    drop(consumer);
+    events.finish(session)?;
+    match outcome {
+        Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
+        // Kafka's tool logs the error and exits with success.
+        Err(error) if session.compat() => {
+            session.warn(error);
+            Ok(Exit::SUCCESS)
+        }
+        Err(error) => Err(unwrapped(error)),
+    }
+}
+
+/// Reads until enough records are acknowledged, or until the reader of the events is gone.
+async fn read(
+    request: &Request,
+    consumer: &ShareConsumer,
+    teller: &Teller,
+    acknowledged: &Acknowledged,
+    is_broken: impl Fn() -> bool,
+) -> Result<(), ShareConsumerError> {
+    if let Some(reset) = &request.reset {
+        set_reset(request, consumer, reset).await?;
+        teller.tell("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
+    }
+    consumer.subscribe([request.topic.as_str()]);
+    while !request.is_enough(acknowledged) && !is_broken() {
+        let records = tokio::select! {
+            records = consumer.poll(POLL) => records?,
+            // The acknowledgement that this poll sent may have been the last one needed.
+            () = acknowledged.news.notified() => continue,
+        };
+        if records.is_empty() {
+            continue;
+        }
+        tell_records(teller, &records, request.verbose);
+        match request.mode {
+            Mode::Auto => {}
+            Mode::Sync => {
+                let outcomes = consumer.commit_sync(CLOSE_WITHIN).await;
+                for partition in outcomes.iter().filter(|(_, outcome)| outcome.is_err()).map(|(partition, _)| partition) {
+                    tracing::error!("Failed to commit offset synchronously for topic partition: {partition}");
+                }
+            }
+            Mode::Async => consumer.commit_async(),
+        }
+    }
+    Ok(())
+}
+
+async fn set_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> Result<(), ClientError> {
+    let group = ConfigResource::new(ConfigResourceType::Group, request.group.clone());
+    let set = AlterConfigOp { name: "share.auto.offset.reset".to_owned(), type_: AlterConfigOpType::Set, value: Some(reset.to_owned()) };
+    let admin = Admin::new(consumer.cluster().clone());
+    let altered = admin.incremental_alter_configs(&BTreeMap::from([(group.clone(), vec![set])]), false).await;
+    altered.into_values().collect()
+}
+
+fn tell_records(teller: &Teller, records: &[ShareRecord], verbose: bool) {
+    let mut offsets: BTreeMap<(&str, i32), Vec<i64>> = BTreeMap::new();
+    for ShareRecord { record, .. } in records {
+        offsets.entry((&*record.topic, record.partition)).or_default().push(record.offset);
+    }
+    let summary = |((topic, partition), mut offsets): ((&str, i32), Vec<i64>)| {
+        offsets.sort_unstable();
+        json!({"topic": topic, "partition": partition, "count": offsets.len(), "offsets": offsets})
+    };
+    let partitions: Vec<Value> = offsets.into_iter().map(summary).collect();
+    for ShareRecord { record, .. } in records.iter().filter(|_| verbose) {
+        super::tell_record(teller, record);
+    }
+    teller.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+}
