@@ -1,11 +1,9 @@
 """What the benchmarks share: the interop suite, which starts brokers and clients, what a process costs, and a few requests as bytes."""
-import importlib.machinery, importlib.util, os, platform, re, shutil, socket, struct, subprocess, sys, tempfile, time
+import os, platform, re, socket, struct, subprocess, sys, time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
-loader = importlib.machinery.SourceFileLoader("interop", os.path.join(HERE, "../tests/interop/run"))
-interop = importlib.util.module_from_spec(importlib.util.spec_from_loader("interop", loader))
-loader.exec_module(interop)
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../tests/interop"))
+import harness as interop
 
 TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -48,25 +46,8 @@ def machine():
 
 
 def suite_of(options):
-    """A suite for `--bin` and, if there is such an option, `--work`. It works in a new directory inside that one, because `end` deletes it."""
-    work = getattr(options, "work", None)
-    if work:
-        os.makedirs(work, exist_ok=True)
-        work = tempfile.mkdtemp(prefix="ottla-bench-", dir=work)
-    return interop.Suite(interop.arguments(["--bin", options.bin, *(["--work", work] if work else [])]))
-
-
-def end(suite):
-    """Ends what still runs, and leaves nothing behind."""
-    for process in suite.processes:
-        if process.poll() is None:
-            process.terminate()
-    for process in suite.processes:
-        try:
-            process.wait(60)
-        except subprocess.TimeoutExpired:
-            process.kill()
-    shutil.rmtree(suite.work, ignore_errors=True)
+    """Returns a suite for `--bin` and, if the script has that option, `--work`."""
+    return interop.Suite(interop.Options(bin=options.bin, work=getattr(options, "work", None)))
 
 
 # ---------------------------------------------------------------- the wire, as little of it as is needed

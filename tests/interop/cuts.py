@@ -2,7 +2,7 @@
 broker no longer hears the others, though they hear it. Everything that was committed is there once and in order. Needs root, for the network namespaces."""
 import os, re, signal, subprocess, threading
 
-from __main__ import HERE, Confluent, JavaClient, Skip, by_key, sh, wait_for  # of ./run
+from harness import HERE, Confluent, JavaClient, Skip, by_key, sh, wait_for
 
 # What each client writes with. librdkafka fails when it aborts a transaction whose first partition is still refused with CONCURRENT_TRANSACTIONS, and
 # kafka-python when a coordinator is silent for some seconds.
@@ -85,9 +85,8 @@ class Cluster:
 
     def start(self, id):
         serve = [self.suite.tool("ottla"), "serve", "--config"] if self.kinds[id - 1] == "ottla" else [os.path.join(HERE, "kafka"), "serve"]
-        log = open(f"{self.folder}/{id}/log", "ab")
-        self.processes[id] = subprocess.Popen(self.network.inside(self.network.inner[id - 1], *serve, self.properties(id)), stdout=log, stderr=log)
-        self.suite.processes.append(self.processes[id])
+        words = self.network.inside(self.network.inner[id - 1], *serve, self.properties(id))
+        self.processes[id] = self.suite.start(words, f"{self.folder}/{id}/log")
 
     def tool(self, name, *words):
         """Runs one of our tools where the clients are; what it printed, also if it failed."""

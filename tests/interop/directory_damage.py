@@ -184,7 +184,7 @@ def first_written(node, name):
 def directory_damage(suite):
     def copy(base, name):
         node = Node(suite, name)
-        node.port, node.bootstrap, node.settings = base.port, base.bootstrap, [f"log.dirs={node.dir}/data,{node.dir}/more", *base.settings[1:]]
+        node.port, node.settings = base.port, [f"log.dirs={node.dir}/data,{node.dir}/more", *base.settings[1:]]
         shutil.copytree(base.dir, node.dir, symlinks=True)
         return node
 

@@ -2,7 +2,7 @@
 complain of, and ours say the same, byte for byte."""
 import glob, json, os, re, signal, subprocess
 
-from __main__ import HERE, sh, wait_for  # of ./run
+from harness import HERE, sh, wait_for
 from swap import Load, Node
 
 # What no tool is to say of a file. `isvalid: false` is a wrong checksum, "unknown" a record that its decoder does not know.

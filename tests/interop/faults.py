@@ -3,7 +3,7 @@ that Apache's broker and ours recover, two brokers for one directory, a clock th
 every mount is in a namespace of its own and goes with it."""
 import glob, itertools, json, os, random, re, shutil, signal, subprocess, threading, urllib.request
 
-from __main__ import HERE, Apache, Ottla, OttlaTools, Skip, connects, free_port, sh, wait_for  # of ./run
+from harness import HERE, Apache, Broker, Ottla, OttlaTools, Skip, free_port, sh, wait_for
 from swap import Load, Node, SETTINGS, Viewer, complete, same
 
 CLUSTER_METADATA = "__cluster_metadata-0"
@@ -62,7 +62,7 @@ class Disk:
         self.run(f"umount {self.path} && (e2fsck -fy {self.path}.img > /dev/null || true) && mount -o loop,errors=remount-ro {self.path}.img {self.path}")
 
 
-class Broker(Ottla):
+class OnDisk(Ottla):
     """Our broker with a second log directory on a disk of its own. `metadata_there`: and its metadata with it."""
 
     def __init__(self, suite, name, disk, *overrides, metadata_there=False):
@@ -97,10 +97,6 @@ class Broker(Ottla):
         with urllib.request.urlopen(f"http://localhost:{self.metrics}/metrics", timeout=30) as answer:
             lines = answer.read().decode().splitlines()
         return next(float(line.split()[-1]) for line in lines if line.startswith(name))
-
-    def said(self):
-        with open(self.dir + ".log") as log:
-            return log.read()
 
 
 def nothing_to_lose(broker, *before):
@@ -172,7 +168,7 @@ def full_disk(suite):
     """One directory of two fills up: what lies there is refused and can be read, what lies elsewhere goes on; then there is space, and all goes on."""
     def body():
         disk = Disk.in_memory(suite, "small", "24m")
-        broker = Broker(suite, "full-disk", disk, *SETTINGS, "log.segment.bytes=1048576")
+        broker = OnDisk(suite, "full-disk", disk, *SETTINGS, "log.segment.bytes=1048576")
         load, viewer = Load(suite, broker), Viewer(suite, broker)
         broker.expect({"ok"}, "create", "probed", "4")
         load.go_on(4)
@@ -210,7 +206,7 @@ def full_disk(suite):
 
     def metadata():
         disk = Disk.in_memory(suite, "small-metadata", "24m")
-        broker = Broker(suite, "full-metadata", disk, metadata_there=True)
+        broker = OnDisk(suite, "full-metadata", disk, metadata_there=True)
         broker.expect({"ok"}, "create", "before", "2")
         disk.fill()
         answers = {tuple(broker.ask("create", f"full-{number}-{'x' * 200}", "200")) for number in range(3)}
@@ -233,7 +229,7 @@ def read_only_disk(suite):
     def body():
         disk = Disk.in_a_file(suite, "broken")
         # What is not synced a broken disk may keep to itself.
-        broker = Broker(suite, "read-only", disk, "log.flush.interval.messages=1")
+        broker = OnDisk(suite, "read-only", disk, "log.flush.interval.messages=1")
         broker.expect({"ok"}, "create", "probed", "4")
         broker.expect_all("probed", 4)
         there = broker.on_disk("probed")
@@ -259,7 +255,7 @@ def read_only_disk(suite):
 
     def metadata():
         disk = Disk.in_a_file(suite, "broken-metadata")
-        broker = Broker(suite, "read-only-metadata", disk, metadata_there=True)
+        broker = OnDisk(suite, "read-only-metadata", disk, metadata_there=True)
         broker.expect({"ok"}, "create", "before", "2")
         disk.break_it()
         broker.ask("create", "never", "1")
@@ -284,26 +280,17 @@ def damaged_files(suite):
         with open(suite.flights(), "rb") as lines, open(source, "wb") as out:
             out.writelines(itertools.islice(lines, 8_000))
 
-        def ours(folder, with_signal):
-            sh(kafka, "properties", folder, str(port))
-            log = open(folder + ".log", "ab")
-            process = subprocess.Popen([suite.tool("ottla"), "serve", "--config", f"{folder}/server.properties"], stdout=log, stderr=log)
-            suite.processes.append(process)
-            wait_for(lambda: connects(port) or process.poll() is not None, "our broker")
-            assert process.poll() is None, open(folder + ".log").read()[-1500:]
+        ours = Broker(suite, base, port)
 
-            def stop():
-                process.send_signal(with_signal)
-                process.wait(60)
-            return stop
+        def start_ours():
+            ours.launch([suite.tool("ottla"), "serve", "--config", f"{base}/server.properties"])
+            ours.wait_until_listening()
 
-        class At:
-            bootstrap = f"localhost:{port}"
-
-        stop = ours(base, signal.SIGKILL)
-        sh(suite.tool("kafka-topics"), "--bootstrap-server", At.bootstrap, "--create", "--topic", "damaged", "--partitions", "10")
-        suite.client(OttlaTools).produce(At.bootstrap, "damaged", "none", source)
-        stop()
+        sh(kafka, "properties", base, str(port))
+        start_ours()
+        sh(suite.tool("kafka-topics"), "--bootstrap-server", ours.bootstrap, "--create", "--topic", "damaged", "--partitions", "10")
+        suite.client(OttlaTools).produce(ours.bootstrap, "damaged", "none", source)
+        ours.stop(signal.SIGKILL)
 
         def each(partition, name):
             return os.path.join(base, "data", f"damaged-{partition}", name)
@@ -350,14 +337,14 @@ def damaged_files(suite):
         shutil.copytree(f"{base}/data", copy)
 
         def seen():
-            ends = sorted(sh(kafka, "get-offsets", "--bootstrap-server", At.bootstrap, "--topic", "damaged").split())
-            records = sh(suite.tool("kafka-console-consumer"), "--bootstrap-server", At.bootstrap, "--topic", "damaged", "--from-beginning", "--exit-at-end",
+            ends = sorted(sh(kafka, "get-offsets", "--bootstrap-server", ours.bootstrap, "--topic", "damaged").split())
+            records = sh(suite.tool("kafka-console-consumer"), "--bootstrap-server", ours.bootstrap, "--topic", "damaged", "--from-beginning", "--exit-at-end",
                          "--formatter-property", "print.key=true", "--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true")
             return ends, sorted(records.splitlines())
 
-        stop = ours(base, signal.SIGTERM)
+        start_ours()
         found = seen()
-        stop()
+        ours.stop()
         apache = Apache(suite, "damaged-apache", port=port)
         expected = seen()
         apache.stop()
@@ -456,7 +443,7 @@ def clock_jumps(suite):
         before = viewer.lines("now")
         records = complete(before)
         assert records == 30 * rounds, f"{records} records, {30 * rounds} acknowledged"
-        said = open(broker.dir + ".log").read()
+        said = broker.said()
         assert not re.search("timed out|session expired", said), re.findall(".*(?:timed out|session expired).*", said)[:3]
         set_clock("-10h")
         broker.stop(signal.SIGKILL)

@@ -1,10 +1,9 @@
 """What the security tests share: keys made by openssl and keytool, an identity provider, and secured nodes of either kind. All of it is on loopback."""
-import base64, contextlib, dataclasses, http.server, json, os, subprocess, tempfile, threading, time
+import base64, contextlib, dataclasses, http.server, json, os, signal, subprocess, tempfile, threading, time
 from pathlib import Path
 
-from __main__ import HERE, connects, free_port, made_once, sh, wait_for  # of ./run
+from harness import KAFKA, Broker, free_port, made_once, sh
 
-KAFKA = os.path.join(HERE, "kafka")
 PACKAGE = "org.apache.kafka.common.security"
 SCRAM = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
 MODULES = {"PLAIN": "plain.PlainLoginModule", **dict.fromkeys(SCRAM, "scram.ScramLoginModule"), "OAUTHBEARER": "oauthbearer.OAuthBearerLoginModule"}
@@ -117,11 +116,9 @@ class IdentityProvider(http.server.ThreadingHTTPServer):
 @made_once
 def authorities(suite):
     """Returns the keys and the identity provider of this run."""
-    if not hasattr(suite, "authorities"):
-        suite.need("openssl", "keytool")
-        folder = Path(tempfile.mkdtemp(prefix="keys-", dir=suite.work))
-        suite.authorities = Keys(folder), IdentityProvider(folder)
-    return suite.authorities
+    suite.need("openssl", "keytool")
+    folder = Path(tempfile.mkdtemp(prefix="keys-", dir=suite.work))
+    return Keys(folder), IdentityProvider(folder)
 
 
 @dataclasses.dataclass
@@ -144,24 +141,24 @@ class Login:
 ADMIN = Login("SASL_PLAINTEXT", "PLAIN", "admin")
 
 
-class Node:
+class Node(Broker):
     """A broker and controller with an authorizer and all LISTENERS; `kind` is "ottla" or "apache". It is killed at the end of a `with` block."""
 
     def __init__(self, suite, kind, name, id=1):
-        self.suite, self.kind, self.id, self.process = suite, kind, id, None
+        self.kind, self.id, self.process = kind, id, None
         self.keys, self.provider = authorities(suite)
         self.folder = Path(suite.folder(f"security-{name}-{kind}"))
         self.folder.mkdir()
         self.ports = {listener: free_port() for listener in LISTENERS}
         self.ports["CONTROLLER"] = self.ports["SASL_PLAINTEXT"] + 1
+        super().__init__(suite, str(self.folder), self.ports["SASL_PLAINTEXT"])
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
         if self.process:
-            self.process.kill()
-            self.process.wait()
+            self.stop(signal.SIGKILL)
 
     def address(self, listener):
         return f"localhost:{self.ports[listener]}"
@@ -207,19 +204,13 @@ class Node:
         credentials = [f"--add-scram={mechanism}=[name={user},password={password_of(user)}]" for user in ("node", "alice") for mechanism in SCRAM]
         sh(*self.program(formatted_by, "storage"), "format", "-t", "c2VjdXJlZC1jbHVzdGVyIQ", "-c", config, *quorum, *credentials)
         words = [*self.program(self.kind, "serve"), *(["--config"] if self.kind == "ottla" else []), config]
-        with open(self.folder / "log", "ab") as log:
-            self.process = subprocess.Popen(words, stdout=log, stderr=log, env=self.provider.java_environment)
-        self.suite.processes.append(self.process)
+        self.launch(words, self.provider.java_environment)
         return self
 
     def wait(self):
         for port in self.ports.values():
-            wait_for(lambda: self.process.poll() is not None or connects(port), f"the listeners of {self.kind}", 180)
-        assert self.process.poll() is None, self.log()[-1500:]
+            self.wait_until_listening(port)
         eventually(lambda: self.tool("topics", "--list"))
-
-    def log(self):
-        return (self.folder / "log").read_text(errors="replace")
 
     def client_properties(self, login):
         """Returns the properties for Java's clients and ours."""

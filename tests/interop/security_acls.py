@@ -1,8 +1,8 @@
 """Our authorizer beside Apache Kafka's: first the rule alone, then every API of two running brokers. SEED in the environment selects other ACLs."""
 import collections, os, random, re, subprocess
 
-from __main__ import DIFFERENTIAL_SETTINGS, HERE, sh  # of ./run
-from secured import KAFKA, Node, eventually
+from harness import DIFFERENTIAL_SETTINGS, HERE, KAFKA, sh
+from secured import Node, eventually
 
 SEED = int(os.environ.get("SEED", 1))
 SETS, QUESTIONS = 10_000, 12

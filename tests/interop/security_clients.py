@@ -4,8 +4,8 @@ A program in clients/secure reads a JSON array of cases (see `case`). For each o
 each, and reads the topic until it has seen them all. It prints one line for a case: the number of its records with the right value, or the error."""
 import collections, contextlib, dataclasses, functools, json, os, re, subprocess, urllib.request
 
-from __main__ import HERE, KafkaJs, Kcat, free_port, sh  # of ./run
-from secured import KAFKA, MODULES, SCRAM, SESSION_MS, Login, Node
+from harness import HERE, KAFKA, KafkaJs, Kcat, free_port, sh
+from secured import MODULES, SCRAM, SESSION_MS, Login, Node
 
 PROGRAMS = os.path.join(HERE, "clients/secure")
 COUNT = 10
@@ -54,9 +54,7 @@ def results(suite, node, client, cases):
     elif client == "kafkajs":
         command, options = ["node", os.path.join(PROGRAMS, "kafkajs.mjs")], suite.client(KafkaJs).options
     elif client in ("franz-go", "sarama"):
-        suite.need("go")
-        command = [os.path.join(suite.cache, "secure-go-clients"), client]
-        sh("go", "build", "-buildvcs=false", "-o", command[0], ".", cwd=os.path.join(PROGRAMS, "go"))
+        command = [suite.go_program("secure/go"), client]
     else:
         command = [suite.python(), os.path.join(PROGRAMS, "python_clients.py"), client]
     return sh(*command, input=json.dumps(cases).encode(), timeout=240, **options).splitlines()
@@ -91,7 +89,7 @@ def check(suite, node, metrics_port, client):
     expected |= {("successful_reauthentication", login.mechanism) for login in good if login.listener == "BRIEF"}
     missing = expected - set(logins(metrics_port) - before)
     assert not missing, f"the broker has not counted {missing}"
-    assert "-secret" not in node.log(), "the broker has logged a password"
+    assert "-secret" not in node.said(), "the broker has logged a password"
     suite.note(f"{len(good)} ways in, {len(bad)} refused" + "".join(f", skipped {feature}" for feature in LACKS[client]))
 
 

@@ -2,10 +2,9 @@
 broker on our directory and ours on it again; afterwards the group's offsets are set and deleted, and Apache's dump-log reads the records."""
 import collections, glob, os, signal, subprocess
 
-from __main__ import HERE, Apache, Ottla, sh, wait_for  # of ./run
+from harness import KAFKA, Apache, Ottla, sh, wait_for
 
 ROWS = 20_000
-KAFKA = os.path.join(HERE, "kafka")
 GROUP = "shared"
 
 

@@ -1,6 +1,6 @@
 """One data directory and one server.properties, with Apache Kafka and this project's broker in turn, as `ottla serve --config` lets one do."""
 import glob, hashlib, itertools, json, os, signal, subprocess, time
-from __main__ import HERE, ClientCrashed, OttlaTools, connects, free_port, sh, wait_for  # of ./run
+from harness import HERE, KAFKA, Broker, ClientCrashed, OttlaTools, sh, wait_for
 
 # How the broker that is there goes: do clients work meanwhile, and with which signal. In four rounds each happens to both brokers.
 ENDS = [(False, signal.SIGTERM), (False, signal.SIGKILL), (True, signal.SIGKILL), (True, signal.SIGKILL),
@@ -13,44 +13,34 @@ APACHES = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardA
 LATEST = "4.3"
 
 
-class Node:
+class Node(Broker):
     """The directory, and whichever broker runs on it."""
 
     def __init__(self, suite, name):
         suite.need_java()
-        self.suite, self.kafka, self.port, self.process = suite, os.path.join(HERE, "kafka"), free_port(), None
-        self.dir = suite.folder(name)
-        self.log_path = f"{self.dir}.log"
+        super().__init__(suite, suite.folder(name))
         self.settings = [f"log.dirs={self.dir}/data,{self.dir}/more", *SETTINGS]
-        self.bootstrap = f"localhost:{self.port}"
 
     def format(self, by, release):
         """As a release would begin a cluster, by the one or the other `kafka-storage`."""
-        sh(self.kafka, "properties", self.dir, str(self.port), *self.settings)
-        tool = [self.kafka, "storage"] if by == "apache" else [self.suite.tool("kafka-storage")]
+        sh(KAFKA, "properties", self.dir, str(self.port), *self.settings)
+        tool = [KAFKA, "storage"] if by == "apache" else [self.suite.tool("kafka-storage")]
         sh(*tool, "format", "--standalone", "-t", sh(*tool, "random-uuid").strip(), "-c", os.path.join(self.dir, "server.properties"),
            "--release-version", release)
 
     def start(self, kind):
-        log = open(self.log_path, "ab")
-        log.write(f"---- {kind}\n".encode())
-        log.flush()
-        words = [self.kafka, "broker", self.dir, str(self.port), *self.settings, *APACHES]
+        with open(self.log_path, "a") as log:
+            log.write(f"---- {kind}\n")
+        words = [KAFKA, "broker", self.dir, str(self.port), *self.settings, *APACHES]
         if kind == "ottla":
-            sh(self.kafka, "properties", self.dir, str(self.port), *self.settings)
+            sh(KAFKA, "properties", self.dir, str(self.port), *self.settings)
             words = [self.suite.tool("ottla"), "serve", "--config", os.path.join(self.dir, "server.properties")]
-        self.process = subprocess.Popen(words, stdout=log, stderr=log)
-        self.suite.processes.append(self.process)
-        wait_for(lambda: connects(self.port) or self.process.poll() is not None, f"{kind} to start", 120)
-        assert self.process.poll() is None, f"{kind} does not start\n" + open(self.log_path, errors="replace").read()[-1500:]
+        self.launch(words)
+        self.wait_until_listening()
 
     def oldest_snapshot(self):
         """Before it the metadata log begins."""
         return min(os.path.basename(path) for path in glob.glob(f"{self.dir}/data/__cluster_metadata-0/*.checkpoint"))
-
-    def stop(self, with_signal):
-        self.process.send_signal(with_signal)
-        self.process.wait(120)
 
 
 class Load:
@@ -188,7 +178,7 @@ def swap(suite):
             assert records >= seen, f"{what}: {records} records, {seen} before"
             suite.note(f"{what}: {digest(after)} over {len(after)} lines")
             if number == 0 and release != LATEST:
-                sh(node.kafka, "features", "--bootstrap-server", node.bootstrap, "upgrade", "--release-version", LATEST)
+                sh(KAFKA, "features", "--bootstrap-server", node.bootstrap, "upgrade", "--release-version", LATEST)
                 suite.note(f"upgraded from {release} to {LATEST} on {now}")
         load.say("end")
         node.stop(signal.SIGTERM)

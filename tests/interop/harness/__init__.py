@@ -1,0 +1,58 @@
+"""What the interop tests and the benchmarks share.
+
+| Module      | Holds                                                              |
+|-------------|--------------------------------------------------------------------|
+| `processes` | Runs programs, finds ports, and waits                              |
+| `records`   | Compares what was consumed with what was produced                  |
+| `suite`     | One run: its directory, what it installs, its processes and result |
+| `brokers`   | Starts and stops a broker, ours or Apache's                        |
+| `clients`   | Produces and consumes with each client                             |
+"""
+
+from .brokers import DIFFERENTIAL_SETTINGS, Apache, Broker, Ottla
+from .clients import (
+    CODECS,
+    AioKafka,
+    ApacheTools,
+    Confluent,
+    JavaClient,
+    KafkaJs,
+    KafkaPython,
+    Kcat,
+    OttlaTools,
+    Sarama,
+)
+from .processes import HERE, KAFKA, ROOT, connects, free_port, sh, wait_for
+from .records import by_key
+from .suite import ROWS, ClientCrashed, Options, Skip, Suite, made_once
+
+__all__ = [
+    "CODECS",
+    "DIFFERENTIAL_SETTINGS",
+    "HERE",
+    "KAFKA",
+    "ROOT",
+    "ROWS",
+    "AioKafka",
+    "Apache",
+    "ApacheTools",
+    "Broker",
+    "ClientCrashed",
+    "Confluent",
+    "JavaClient",
+    "KafkaJs",
+    "KafkaPython",
+    "Kcat",
+    "Options",
+    "Ottla",
+    "OttlaTools",
+    "Sarama",
+    "Skip",
+    "Suite",
+    "by_key",
+    "connects",
+    "free_port",
+    "made_once",
+    "sh",
+    "wait_for",
+]
