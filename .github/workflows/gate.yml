@@ -1,0 +1,20 @@
+# Runs the gate on every push to main and on every pull request.
+name: gate
+on:
+  push:
+    branches: [main]
+  pull_request:
+permissions:
+  contents: read
+jobs:
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      # Nothing is built twice here, so cargo need not prepare for it.
+      CARGO_INCREMENTAL: 0
+    steps:
+      - uses: actions/checkout@v4
+      # The gate installs these itself only as root.
+      - run: sudo apt-get update -q && sudo apt-get install -y -q faketime kcat valgrind
+      - run: .ci/run
