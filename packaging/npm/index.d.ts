@@ -20,5 +20,8 @@ export function start(options?: Options): Promise<Broker>;
 /** The path of the program, which is the broker and every tool. */
 export const program: string;
 
-/** Returns a directory with kafka-topics, kafka-console-producer and so on. */
+/**
+ * Returns a directory with kafka-topics, kafka-console-producer and so on. Only this user can enter
+ * it. It holds links, and stays after this process has ended.
+ */
 export function tools(): string;

@@ -7,19 +7,30 @@
 
 const { execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");
-const { statSync } = require("node:fs");
-const { tmpdir, userInfo } = require("node:os");
+const { mkdtempSync } = require("node:fs");
+const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { createInterface } = require("node:readline");
 
+/** @typedef {typeof import("./index.js")} Declared What index.d.ts promises. */
+
+/** @type {Declared["program"]} */
 const program = join(__dirname, "bin", "ottla");
 
+/** @type {string | undefined} */
+let toolsDirectory;
+
+/** @type {Declared["tools"]} */
 function tools() {
-  const directory = join(tmpdir(), `ottla-tools-${userInfo().uid}-${Math.trunc(statSync(program).mtimeMs)}`);
+  if (toolsDirectory) return toolsDirectory;
+  // With a name that can be guessed, another user could create it first and put programs there.
+  const directory = mkdtempSync(join(tmpdir(), "ottla-tools-"));
   execFileSync(program, ["links", directory], { stdio: "ignore" });
+  toolsDirectory = directory;
   return directory;
 }
 
+/** @type {Declared["start"]} */
 async function start({ properties = {}, data } = {}) {
   const place = data ? ["--data", data] : ["--ephemeral"];
   const overrides = Object.entries(properties).flatMap(([name, value]) => ["--override", `${name}=${value}`]);
@@ -33,7 +44,8 @@ async function start({ properties = {}, data } = {}) {
   const ready = await Promise.race([once(lines, "line"), ended.then(() => undefined)]);
   if (!ready) throw new Error(log.trim() || "the broker did not start");
   // The broker alone keeps no test runner waiting.
-  for (const handle of [child, child.stdin, child.stdout, child.stderr]) handle.unref();
+  const pipes = /** @type {import("node:net").Socket[]} */ ([child.stdin, child.stdout, child.stderr]);
+  for (const handle of [child, ...pipes]) handle.unref();
   const stop = async () => {
     child.ref();
     child.stdin.end();
@@ -42,4 +54,5 @@ async function start({ properties = {}, data } = {}) {
   return { bootstrapServers: ready[0].split(" ")[3], stop };
 }
 
+/** @type {Declared} */
 module.exports = { program, start, tools };
