@@ -72,8 +72,8 @@ use clap::Command;
 use ottla_cli::help::{help, operands, version};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{
-    args, brokers, connect, examples, exit, java_exception, java_json, lost_brokers, outcome, output, secret, secret_text, select, session,
-    signals, terminal, time,
+    args, brokers, connect, examples, exit, java_exception, java_json, outcome, output, secret, secret_text, select, session, signals,
+    terminal, time,
 };
 use ottla_client as client;
 use ottla_log::{metadata, raft};
@@ -82,7 +82,7 @@ use ottla_record_tools::{
     replica_verification, share_consumer_perf_test, verifiable,
 };
 use ottla_wire::common::suggest;
-use ottla_wire::internal::java::{date_format, number as java_number};
+use ottla_wire::internal::java::number as java_number;
 use ottla_wire::{common, protocol};
 
 use session::Session;

@@ -16,8 +16,8 @@ use std::process::{Child, Command as Process, Stdio};
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
 
-use crate::Usage;
 use crate::exit::Exit;
+use crate::exit::Usage;
 use crate::output::{Tone, paint};
 use crate::session::Session;
 
