@@ -444,10 +444,10 @@ impl Round {
         }
     }
 
-    /// Ends one of the faults, and returns whether there was one.
-    pub(crate) fn cure_one(&mut self, world: &mut World<'_>) -> Result<bool> {
+    /// Ends one of the faults, if there is one.
+    pub(crate) fn cure_one(&mut self, world: &mut World<'_>) -> Result<()> {
         if self.cures.is_empty() {
-            return Ok(false);
+            return Ok(());
         }
         match self.cures.swap_remove(world.random.below(self.cures.len() as u64) as usize) {
             Cure::Start(index) => world.start(index)?,
@@ -482,7 +482,7 @@ impl Round {
             }
             Cure::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Gives a voter of a calm cluster new disks, sometimes with the wrong flag at first.

@@ -5,14 +5,14 @@
 //!
 //! Some bugs need three events, or two in a short time. So a history also has a few habits: mild
 //! faults that it repeats between the others. In some histories the clients wait for answers
-//! whenever a fault begins, and in some rounds the faults outlast every timeout.
+//! whenever a fault begins, and in some rounds the last fault outlasts every timeout.
 
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 
 use crate::chance::pick;
-use crate::faults::{FAULTS, Fault, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
+use crate::faults::{Cure, FAULTS, Fault, HABITS, Round, STOP_PATIENCE_NS, in_service, linger};
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{OUTPUT, Role};
@@ -27,7 +27,7 @@ const ROUNDS: u64 = 5;
 const CALM_WITHIN_NS: u64 = 60 * SECOND;
 
 /// Long enough for the rest of the cluster and the clients to go on without a node.
-const LONG_OUTAGE_NS: u64 = 15 * SECOND;
+const LONG_OUTAGE_NS: u64 = 20 * SECOND;
 
 /// Returns the number of histories that go through every pair of faults once.
 pub(crate) fn histories_for_all_pairs() -> u64 {
@@ -69,10 +69,14 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64) -> Result<()> {
                 round.cure_one(world)?;
             }
         }
-        if !round.cures.is_empty() && world.random.one_in(5) {
-            world.run_for(LONG_OUTAGE_NS)?;
-        }
-        while round.cure_one(world)? {
+        while !round.cures.is_empty() {
+            // A node that is cut off still answers with what it knew, so cuts last long most often.
+            if let [last] = &round.cures[..]
+                && world.random.one_in(if matches!(last, Cure::Connect(_)) { 2 } else { 10 })
+            {
+                world.run_for(LONG_OUTAGE_NS)?;
+            }
+            round.cure_one(world)?;
             linger(world)?;
         }
         settle(world)?;
