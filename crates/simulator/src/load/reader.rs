@@ -21,16 +21,15 @@ async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     Ok(records)
 }
 
-/// Reads with one member of the group, or with a new one every few seconds, as a job does.
+/// Reads with one member of the group after the other. Most live for a few seconds, as a job does.
 pub(super) async fn read(task: &Task) -> Result<()> {
     let mut random = Random::from_entropy();
-    let is_job = random.one_in(2);
     loop {
         let mut servers: Vec<&str> = task.servers.split(',').collect();
         random.shuffle(&mut servers);
         let consumer = Consumer::new(&Task { servers: servers.join(","), ..task.clone() }.consumer_config(Some("readers"))?).await?;
         consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
-        let polls = if is_job { 2 + random.below(5) } else { u64::MAX };
+        let polls = if random.one_in(20) { 100 } else { 2 + random.below(3) };
         read_and_commit(&consumer, polls, &mut random).await?;
         consumer.close(Duration::from_secs(2)).await?;
     }
