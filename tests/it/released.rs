@@ -1,34 +1,54 @@
 //! What earlier releases wrote, and programs written for them, keep working.
 //!
-//! `tests/released/` has a folder for each release: `program.rs` uses the library's public names of that
-//! day, and `directory` is the data directory that it filled on that release's broker. To add a release,
-//! copy the newest program, extend it by what is new since, and run it on a broker of that release:
-//! `ottla serve --data tests/released/RELEASE/directory --override offsets.topic.num.partitions=4
-//! --override transaction.state.log.num.partitions=2`, then stop the broker by SIGTERM.
+//! `tests/released/` has a folder for each release. Its `program.rs` uses the library's public
+//! names of that day, and has filled the directories beside it on that release's nodes. To add a
+//! release, copy the newest program and its script `make`, and extend them by what is new since.
+//!
+//! The directory of 3fbdede was written without a script: `ottla serve --data DIRECTORY --override
+//! offsets.topic.num.partitions=4 --override transaction.state.log.num.partitions=2`, then SIGTERM.
+//!
+//! The files of b98e06e do not expire. Records, offsets and tokens are kept for a thousand years or
+//! more. `--secure` renews the node's certificate at each start, and clients use only the stored
+//! certificate of the authority, whose dates TLS does not check because it is the anchor of trust.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use crate::broker::{Broker, copy_dir};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::broker::{Broker, command, copy_dir, data_dir};
+use crate::tools::call;
 
 #[path = "../released/3fbdede/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
 mod release_3fbdede;
+#[path = "../released/b98e06e/program.rs"]
+#[allow(unreachable_pub, reason = "the program stays as it was written")]
+mod release_b98e06e;
 
-/// Opens a copy of a release's directory twice: as that release left it, and as this one leaves it.
-async fn opens_whole(release: &str, check: impl AsyncFn(&str)) {
-    let temporary = tempfile::tempdir().expect("a directory");
-    let directory = temporary.path().join("data");
-    copy_dir(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release).join("directory"), &directory);
-    for _ in 0..2 {
-        let broker = Broker::start_in(&directory);
-        check(&broker.address.to_string()).await;
-        assert_eq!(broker.terminate(), Some(0));
-    }
+fn stored(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(path)
 }
+
+/// Returns a copy of a stored directory, which lasts as long as the first value.
+fn copy_of(path: &str) -> (TempDir, PathBuf) {
+    let (temporary, directory) = data_dir();
+    copy_dir(&stored(path), &directory);
+    (temporary, directory)
+}
+
+/// Each stored directory is opened twice: as its release left it, and as this one leaves it.
+const OPENINGS: usize = 2;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_3fbdede_opens_whole() {
-    opens_whole("3fbdede", release_3fbdede::check).await;
+    let (_keep, directory) = copy_of("3fbdede/directory");
+    for _ in 0..OPENINGS {
+        let broker = Broker::start_in(&directory);
+        release_3fbdede::check(&broker.address.to_string()).await;
+        assert_eq!(broker.terminate(), Some(0));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,4 +57,108 @@ async fn a_program_written_for_3fbdede_works() {
     let servers = broker.address.to_string();
     release_3fbdede::write(&servers).await;
     release_3fbdede::check(&servers).await;
+}
+
+/// Serves `data` on free ports, with the settings that the program of b98e06e asks for.
+fn serve_b98e06e(data: &Path, options: &[&str]) -> Broker {
+    let mut command = command(options);
+    command.args(["--listen", "127.0.0.1:0", "--data"]).arg(data);
+    Broker::start_command(command.args(release_b98e06e::OVERRIDES.iter().flat_map(|setting| ["--override", setting])))
+}
+
+/// Returns the properties for a node without security.
+fn anybody(broker: &Broker) -> release_b98e06e::Client {
+    [("bootstrap.servers".to_owned(), broker.address.to_string())].into()
+}
+
+/// Returns the properties in a user's file of `--secure`.
+fn user(broker: &Broker, certificates: &Path, name: &str) -> release_b98e06e::Client {
+    let text = std::fs::read_to_string(certificates.join("users").join(name).join("client.properties")).expect("a readable file");
+    ottla::common::properties::parse(&text).expect("properties").into_iter().chain(anybody(broker)).collect()
+}
+
+/// Runs a call that must succeed, and returns its standard output.
+async fn output_of(line: &str) -> String {
+    let output = call(line).output().await;
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_written_for_b98e06e_works() {
+    let (_keep, data) = data_dir();
+    let broker = serve_b98e06e(&data, &[]);
+    release_b98e06e::write(&anybody(&broker)).await;
+    release_b98e06e::check(&anybody(&broker), 1).await;
+
+    let (keep, data) = data_dir();
+    let broker = serve_b98e06e(&data, &["--secure"]);
+    let admin = user(&broker, &keep.path().join("data-certificates"), "admin");
+    release_b98e06e::write_secured(&admin).await;
+    release_b98e06e::check_secured(&admin).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_b98e06e_opens_whole() {
+    let (_keep, directory) = copy_of("b98e06e/cluster");
+    for _ in 0..OPENINGS {
+        output_of(&format!("ottla check {}", directory.display())).await;
+        let cluster = serve_b98e06e(&directory, &["--nodes", "3"]);
+        release_b98e06e::check(&anybody(&cluster), 3).await;
+        assert_eq!(cluster.terminate(), Some(0));
+    }
+    output_of(&format!("ottla check {}", directory.display())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_secured_node_of_b98e06e_opens_whole_and_takes_the_old_files_of_its_users() {
+    let (_keep, directory) = copy_of("b98e06e/secure");
+    // A start rewrites the files in the copy, but users still have the stored ones.
+    let handed_out = stored("b98e06e/secure/data-certificates");
+    for _ in 0..OPENINGS {
+        let broker = serve_b98e06e(&directory.join("data"), &["--secure"]);
+        release_b98e06e::check_secured(&user(&broker, &handed_out, "admin")).await;
+        let list = call(&format!("kafka-topics --list --bootstrap-server {} --command-config", broker.address));
+        let listed = list.argument(&handed_out.join("users/alice/client.properties").to_string_lossy()).output().await;
+        assert_eq!(String::from_utf8_lossy(&listed.stdout), "orders\norders-eu\n", "{listed:?}");
+        assert_eq!(broker.terminate(), Some(0));
+    }
+}
+
+#[tokio::test]
+async fn the_secured_node_of_b98e06e_does_not_start_without_security() {
+    let (_keep, directory) = copy_of("b98e06e/secure");
+    let mut node = tokio::process::Command::from(command(&["--listen", "127.0.0.1:0", "--data"]));
+    let ended = node.arg(directory.join("data")).kill_on_drop(true).output();
+    let output = tokio::time::timeout(Duration::from_secs(60), ended).await.expect("it does not serve").expect("it runs");
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("start it with --secure"), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_profiles_of_b98e06e_keep_their_logins_and_guards() {
+    let (keep, directory) = copy_of("b98e06e/secure");
+    std::fs::copy(stored("b98e06e/profiles.json"), keep.path().join("profiles.json")).expect("copied");
+    let run = async |line: &str| call(line).variable("KAFKA_CONFIG_DIR", &keep.path().to_string_lossy()).output().await;
+
+    let listed = run("ottla profile list --output json").await;
+    let mut profiles: Value = serde_json::from_slice(&listed.stdout).unwrap_or_else(|error| panic!("{error}: {listed:?}"));
+    // The login below shows that bob's properties are whole.
+    assert_eq!(profiles[1]["properties"].take()["bootstrap.servers"], "127.0.0.1:26110");
+    let file = "/srv/secure/data-certificates/users/admin/client.properties";
+    let node = json!({ "bootstrap.servers": "127.0.0.1:26110" });
+    let cluster = json!({ "bootstrap.servers": "127.0.0.1:26100,127.0.0.1:26101,127.0.0.1:26102" });
+    let expected = json!([
+        { "name": "admin", "current": false, "readOnly": false, "askFirst": true, "file": file, "properties": node },
+        { "name": "bob", "current": false, "readOnly": false, "askFirst": false, "file": null, "properties": null },
+        { "name": "prod", "current": true, "readOnly": true, "askFirst": false, "file": null, "properties": cluster },
+    ]);
+    assert_eq!(profiles, expected);
+
+    // The stored addresses have no nodes, so each call names one.
+    let secured = serve_b98e06e(&directory.join("data"), &["--secure"]);
+    let topics = run(&format!("kafka-topics --list --profile bob --bootstrap-server {}", secured.address)).await;
+    assert_eq!(String::from_utf8_lossy(&topics.stdout), "orders\norders-eu\n", "{topics:?}");
+    let open = Broker::start();
+    let refused = run(&format!("kafka-topics --create --topic t --profile prod --bootstrap-server {}", open.address)).await;
+    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("read-only"), "{refused:?}");
 }

@@ -90,13 +90,13 @@ pub(crate) fn call(line: &str) -> Call {
 }
 
 impl Call {
-    fn argument(mut self, argument: &str) -> Call {
+    pub(crate) fn argument(mut self, argument: &str) -> Call {
         self.command.arg(argument);
         self.line.push_str(&format!(" '{argument}'"));
         self
     }
 
-    fn variable(mut self, name: &str, value: &str) -> Call {
+    pub(crate) fn variable(mut self, name: &str, value: &str) -> Call {
         self.command.env(name, value);
         self.line.insert_str(0, &format!("{name}={value} "));
         self
