@@ -63,7 +63,7 @@ async fn a_program_written_for_3fbdede_works() {
 fn serve_b98e06e(data: &Path, options: &[&str]) -> Broker {
     let mut command = command(options);
     command.args(["--listen", "127.0.0.1:0", "--data"]).arg(data);
-    Broker::start_command(command.args(release_b98e06e::OVERRIDES.iter().flat_map(|setting| ["--override", setting])))
+    Broker::start_command(command.args(release_b98e06e::OVERRIDES.into_iter().flat_map(|setting| ["--override", setting])))
 }
 
 /// Returns the properties for a node without security.
