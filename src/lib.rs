@@ -83,10 +83,13 @@
 //! - With `KAFKA_CLI_COMPAT=4.3` in the environment, the tools' stdout and exit codes are Apache
 //!   Kafka's exactly, including their oddities.
 
+#[doc(inline)]
 pub use ottla_client as client;
 pub use ottla_log::{metadata, raft, storage};
 pub use ottla_node::{broker, controller, coordinator, replication};
+#[doc(inline)]
 pub use ottla_security as security;
+#[doc(inline)]
 pub use ottla_tools as tools;
 pub use ottla_wire::{common, protocol};
 
