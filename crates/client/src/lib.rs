@@ -1,12 +1,40 @@
-//! The client side of Kafka's protocol. The command-line tools use it, and so do brokers when they
-//! fetch from a leader or call the controller.
+//! An asynchronous Kafka client on tokio, with the properties and method names of Kafka's Java
+//! clients. A program depends on `ottla-client` alone, or uses it as `ottla::client`.
+//!
+//! | To | Use |
+//! |---|---|
+//! | set addresses, TLS, a login and other properties | [`ClientConfig::builder`] |
+//! | write records, also in transactions | [`Producer`] |
+//! | read records, alone or in a group | [`Consumer`] |
+//! | read records in a share group | [`share_consumer::ShareConsumer`] |
+//! | manage topics, configs, groups and ACLs | [`Admin`] |
+//! | send any other request | [`Cluster::send_to_any`] |
+//!
+//! ```no_run
+//! use ottla_client::{ClientConfig, ClientError, ClientKind, Producer, ProducerRecord};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), ClientError> {
+//!     let config = ClientConfig::with_servers(ClientKind::Producer, "localhost:9092")?;
+//!     let producer = Producer::connect(&config).await?;
+//!     let record = ProducerRecord { topic: "orders", value: Some(b"tea"), ..Default::default() };
+//!     let stored = producer.send(record).await?.wait().await?;
+//!     println!("stored in {}", stored.topic_partition);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! `docs/library.md` has an example for each client, a table of rdkafka's calls beside these, and
+//! says which paths are supported.
+//!
+//! # Inside
+//! The command-line tools use this client, and so do brokers when they fetch from a leader or call
+//! the controller.
 //!
 //! From the outside in: [`admin`], [`producer`] and [`consumer`] are the clients that a program
 //! uses; [`cluster`] caches metadata and chooses the broker for each request; [`pool`] keeps the
 //! connections; [`conn`] is one connection. [`retry`] decides for all of them what an error means,
 //! and [`config`] holds the properties.
-//!
-//! Programs use this crate as `ottla::client`.
 //!
 //! Invariant: no async function here blocks its thread, or holds a lock of the standard library
 //! over an `await`.
@@ -36,9 +64,16 @@ pub use cluster::Cluster;
 #[doc(hidden)]
 pub use config::ProfileChooser;
 pub use config::{ClientConfig, ClientConfigBuilder, ClientKind, ConfigError, Profile};
+pub use consumer::{Consumer, ConsumerError, ConsumerRecord};
 pub use error::{ApiError, ClientError, TransactionError};
 pub use guard::ChangeGuard;
 pub use producer::{Producer, ProducerRecord};
 
-use ottla_security as security;
-use ottla_wire::{common, protocol};
+// The signatures of this crate name types from these, and a program must not need a second crate
+// for them.
+pub use bytes::Bytes;
+pub use common::topic_partition::TopicPartition;
+pub use ottla_security as security;
+pub use ottla_wire::{common, protocol};
+pub use protocol::batch::RecordHeader;
+pub use protocol::error_code::ErrorCode;

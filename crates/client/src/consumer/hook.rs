@@ -28,14 +28,11 @@ use crate::common::topic_partition::TopicPartition;
 /// up. Its consumer has `enable.auto.commit=false`.
 ///
 /// ```no_run
-/// # use ottla_client as client;
-/// # use ottla_wire::common;
 /// use std::collections::BTreeMap;
 /// use std::time::Duration;
 ///
-/// use client::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceHook};
-/// use client::{Producer, ProducerRecord};
-/// use common::topic_partition::TopicPartition;
+/// use ottla_client::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceHook};
+/// use ottla_client::{Producer, ProducerRecord, TopicPartition};
 ///
 /// struct Copier {
 ///     producer: Producer,
