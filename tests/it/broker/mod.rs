@@ -19,6 +19,7 @@ mod restart;
 mod settings;
 mod sole_node;
 mod start;
+mod temporary;
 pub(crate) mod transactions;
 
 use std::io::{BufRead, BufReader, Read, Write};

@@ -64,4 +64,5 @@ mod share;
 
 #[doc(hidden)]
 pub use node::container;
+pub use node::temporary::TemporaryBroker;
 pub use node::{serve, server};

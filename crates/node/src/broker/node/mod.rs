@@ -1,5 +1,5 @@
-//! The life of a node. [`serve`] is its command line, and [`server`] starts and stops it. The other
-//! files contain its regular work and its log.
+//! The life of a node. [`serve`] is its command line, and [`server`] starts and stops it.
+//! [`temporary`] runs one inside a test. The other files contain its regular work and its log.
 
 mod broker_role;
 #[doc(hidden)]
@@ -16,6 +16,7 @@ mod replication;
 pub mod serve;
 pub mod server;
 pub(crate) mod start_error;
+pub(crate) mod temporary;
 
 #[cfg(test)]
 mod quorum_tests;
