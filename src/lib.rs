@@ -1,10 +1,24 @@
 //! ottla: Kafka as one native program. It has the broker (`ottla serve`) and every `kafka-*` tool,
 //! with its own client core.
 //!
+//! # For programs
+//! [`library`] (`docs/library.md`) is the guide, with examples. Programs use [`client`],
+//! [`protocol`], and [`broker::TemporaryBroker`] or [`broker::server::Server`] to embed a broker.
+//!
+//! Every path that a release has made public keeps working, so the boundary is kept narrow:
+//! - A new item is private unless programs need it. If another crate of the workspace needs it, it
+//!   goes into its crate's one `#[doc(hidden)] pub mod internal`. Hidden items carry no promise.
+//! - A new public enum, or struct with public fields, is `#[non_exhaustive]`. Adding that attribute
+//!   to a released type breaks programs, so new kinds of failure get a new type.
+//! - An item that moves leaves a `pub use` at its old path.
+//! - This crate re-exports another one only if that is meant for programs.
+//!
+//! `.ci/public-items` compares the public items with a committed list.
+//!
 //! # How to use this document
-//! It is the map of the code. Read it once, then open the module that you want to change. Each
-//! module begins with its purpose, its invariants and its sources. Names are Kafka's, so Kafka's
-//! documentation, a KIP or a Java class named in a header explains the same thing.
+//! The rest is the map of the code. Read it once, then open the module that you want to change.
+//! Each module begins with its purpose, its invariants and its sources. Names are Kafka's, so
+//! Kafka's documentation, a KIP or a Java class named in a header explains the same thing.
 //!
 //! # Bird's-eye view
 //! A client's bytes take six steps to the disk:
@@ -71,7 +85,8 @@
 //!   files of a data directory.
 //! - [`security`]: TLS, SASL and the rule of ACLs, for brokers and clients. Invariant: it never
 //!   prints a secret.
-//! - [`protocol`]: the wire format. Invariant: decoding allocates no more bytes than the input has.
+//! - [`protocol`]: the wire format. Invariant: a decoder never allocates by a length or count that
+//!   it read, only by the bytes that are really there.
 //! - [`common`]: time, random numbers, identifiers. Invariant: code that makes decisions or stores
 //!   data gets the time and random numbers from here.
 //!
@@ -92,6 +107,11 @@ pub use ottla_security as security;
 #[doc(inline)]
 pub use ottla_tools as tools;
 pub use ottla_wire::{common, protocol};
+
+// Only rustdoc sees this module. It shows the page, and runs the page's examples as tests.
+#[cfg(any(doc, doctest))]
+#[doc = include_str!("../docs/library.md")]
+pub mod library {}
 
 #[doc(hidden)]
 pub use mimalloc::MiMalloc as Allocator;
