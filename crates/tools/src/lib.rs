@@ -2,9 +2,9 @@
 //! `kafka-consumer-groups` and others. They also run as `ottla topics`, `ottla console-producer`
 //! and so on.
 //!
-//! [`ottla`] finds the tool in [`TOOLS`] by the name of the executable, or by the first argument
-//! after `ottla`. It parses the arguments ([`args`]) and runs the tool in a [`Session`], which has
-//! the streams, the terminal and the environment. The tool prints its result with [`output`] and
+//! [`ottla`] finds the tool in `TOOLS` by the name of the executable, or by the first argument
+//! after `ottla`. It parses the arguments (`args`) and runs the tool in a `Session`, which has
+//! the streams, the terminal and the environment. The tool prints its result with `output` and
 //! returns an [`Exit`].
 //!
 //! Invariant: flags, plain results and their order are Kafka's. Beyond Kafka, errors are one line

@@ -5,8 +5,8 @@
 //! the brokers announce. It caches metadata, and fetches it again when it is older than
 //! `metadata.max.age.ms` or when a call finds that it is wrong ([`Cluster::recover`]). When none of
 //! the announced brokers can be reached, the client asks the bootstrap servers again, unless
-//! `metadata.recovery.strategy` is `none`. [`connections`] chooses the broker for a request, and
-//! [`coordinators`] finds the coordinators of groups and transactions.
+//! `metadata.recovery.strategy` is `none`. `connections` chooses the broker for a request, and
+//! `coordinators` finds the coordinators of groups and transactions.
 //!
 //! Invariant: there is one metadata request at a time for the cache, and only this file replaces
 //! the snapshot.

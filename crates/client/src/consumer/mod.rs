@@ -1,9 +1,9 @@
 //! The consumer, with the method names of Kafka's `KafkaConsumer`.
 //!
-//! Two tasks do most of the work. [`driver`] finds positions and fetches records in advance, in
-//! fetch sessions ([`fetch_session`]). [`group`], or [`membership`] with `group.protocol=consumer`,
-//! keeps this consumer a member of its group. They share [`state`] with the caller. [`offsets`]
-//! reads committed offsets, a third task commits them ([`commits`]), and [`assignors`] divides the
+//! Two tasks do most of the work. `driver` finds positions and fetches records in advance, in
+//! fetch sessions (`fetch_session`). `group`, or `membership` with `group.protocol=consumer`,
+//! keeps this consumer a member of its group. They share `state` with the caller. `offsets`
+//! reads committed offsets, a third task commits them (`commits`), and [`assignors`] divides the
 //! partitions among the members of a classic group.
 //!
 //! Every future here can be dropped at any point without losing a record, because a position only
@@ -11,7 +11,7 @@
 //!
 //! Invariant: a rebalance revokes partitions only during a poll, when the caller has processed
 //! everything it got before. So positions that are committed at that point, or by the timer, are
-//! never ahead of the caller. [`rebalance`] has these rules.
+//! never ahead of the caller. `rebalance` has these rules.
 //!
 //! Source: `ClassicKafkaConsumer`, `AsyncKafkaConsumer`; KIP-227, KIP-320, KIP-345, KIP-429,
 //! KIP-848.

@@ -11,7 +11,7 @@
 //!
 //! With a `transactional.id` the producer sends records in transactions
 //! ([`Producer::begin_transaction`] and the methods after it): readers of committed records see all
-//! records of a transaction or none. [`TransactionError`](super::error::TransactionError) says what
+//! records of a transaction or none. [`TransactionError`] says what
 //! a program can still do after an error.
 //!
 //! `transaction.two.phase.commit.enable` changes nothing on the wire, as in Kafka 4.3.

@@ -2,9 +2,9 @@
 //! share group read the same partitions, and the broker delivers each record to one member at a
 //! time until a member acknowledges it.
 //!
-//! Two tasks do the work: [`membership`] keeps this consumer a member of its group, [`driver`]
-//! fetches and acknowledges. They and the caller share [`state`]. [`in_flight`] tracks the records
-//! that the caller holds; [`acknowledgements`] and [`requests`] encode what it decided.
+//! Two tasks do the work: `membership` keeps this consumer a member of its group, `driver`
+//! fetches and acknowledges. They and the caller share `state`. `in_flight` tracks the records
+//! that the caller holds; `acknowledgements` and `requests` encode what it decided.
 //!
 //! Callers may drop any future of this module at any point: a record counts as in flight once it is
 //! returned, and the broker delivers unacknowledged records again, to this member or another.

@@ -2,7 +2,7 @@
 //! [`image::MetadataImage`]. A [`delta::MetadataDelta`] replays records of `__cluster_metadata` to
 //! create the next image, which is passed to the [`publisher::Publisher`]s.
 //!
-//! Invariant: only replayed records change an image. Nothing here writes files except [`format`],
+//! Invariant: only replayed records change an image. Nothing here writes files except [`mod@format`],
 //! before there is a cluster.
 //! Invariant: an image and the records that `snapshot` writes for it are equivalent.
 //!

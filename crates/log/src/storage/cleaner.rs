@@ -6,12 +6,12 @@
 //!   log start                  first dirty offset          end
 //! ```
 //!
-//! A round first reads the keys of the dirty part into a map of last offsets ([`offset_map`],
+//! A round first reads the keys of the dirty part into a map of last offsets (`offset_map`,
 //! limited by `log.cleaner.dedupe.buffer.size`, so a very dirty log takes several rounds). It then
 //! rewrites all segments before the end of that part without the records that later ones replace,
-//! and joins small neighbouring segments. [`survivors`] and [`transactions`], which are pure,
+//! and joins small neighbouring segments. `survivors` and `transactions`, which are pure,
 //! decide which records stay. A new segment is written as `.cleaned`, renamed to `.swap`, and then
-//! replaces the originals. After a crash [`super::loader`] finishes or undoes the replacement.
+//! replaces the originals. After a crash `super::loader` finishes or undoes the replacement.
 //!
 //! Invariant: a crash at any moment leaves either the old segments of a group or the new one, never
 //! a mixture. The new one ends at the same offset as the old ones, which tells the loader which

@@ -5,7 +5,7 @@
 //! after a crash either the old or the new content is there.
 //!
 //! Invariant: everything in a data directory is opened, written and deleted through this module, so
-//! tests can make any operation fail and discard unsynced data ([`faults`]). `tests/it/tidy.rs`
+//! tests can make any operation fail and discard unsynced data (`faults`). `tests/it/tidy.rs`
 //! checks this.
 
 use std::ffi::OsStr;

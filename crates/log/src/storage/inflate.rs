@@ -5,7 +5,7 @@
 //! stays [`Content::Unknown`], and the validator streams it record by record.
 //!
 //! Invariant: this way yields a survey only of records that the streaming way reads too.
-//! Invariant: the work for a batch ends after about [`MAX_INFLATED_BYTES`].
+//! Invariant: the work for a batch ends after about `MAX_INFLATED_BYTES`.
 
 use std::io::Cursor;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,27 +1,27 @@
 //! The broker: listeners, connections, the table of served APIs with their handlers, and the code
 //! that connects everything to one node.
 //!
-//! A request passes through [`net`] (`listener` -> `connection` -> `socket`), [`dispatch`],
-//! [`handlers`], `replication::partition` and `storage::log`.
+//! A request passes through `net` (`listener` -> `connection` -> `socket`), [`dispatch`],
+//! `handlers`, `replication::partition` and `storage::log`.
 //!
 //! | Folder | Contents |
 //! |---|---|
-//! | [`net`] | ports, connections and sockets |
-//! | [`authentication`] | the certificates and logins of listeners, and those of the node itself |
-//! | [`handlers`] | a file for each API |
-//! | [`access`] | what a client may do |
-//! | [`coordinators`] | groups, transactions and the state of share groups |
-//! | [`share`] | which member of a share group has which records |
-//! | [`inter_broker`] | calls to the other brokers of the cluster |
+//! | `net` | ports, connections and sockets |
+//! | `authentication` | the certificates and logins of listeners, and those of the node itself |
+//! | `handlers` | a file for each API |
+//! | `access` | what a client may do |
+//! | `coordinators` | groups, transactions and the state of share groups |
+//! | `share` | which member of a share group has which records |
+//! | `inter_broker` | calls to the other brokers of the cluster |
 //! | [`quorum`] | the metadata log, Raft and the controller |
-//! | [`controller_link`] | what connects a broker with a controller in another process |
+//! | `controller_link` | what connects a broker with a controller in another process |
 //! | [`config`] | the configs of a node, and how they change and are described |
-//! | [`quota`] | the limits on what a client may use |
-//! | [`metrics`] | the metrics for operators, and those that clients report |
-//! | [`node`] | the start, the end and the periodic work of a node |
+//! | `quota` | the limits on what a client may use |
+//! | `metrics` | the metrics for operators, and those that clients report |
+//! | `node` | the start, the end and the periodic work of a node |
 //!
 //! Invariant: only [`node::server`] creates the parts of a node. Handlers receive them in the
-//! [`context`]. Invariant: no two files import each other, not even through other files
+//! `context`. Invariant: no two files import each other, not even through other files
 //! (`tests/it/tidy.rs`).
 //!
 //! # What a request costs

@@ -3,7 +3,7 @@
 //!
 //! Only the syntax is checked, and nothing is matched. The messages and the order of the checks are
 //! those of RE2/J. Differs: in a class of several parts, only the ends of a range are checked.
-//! Source: `com.google.re2j.Parser`, https://github.com/google/re2/wiki/Syntax.
+//! Source: `com.google.re2j.Parser`, <https://github.com/google/re2/wiki/Syntax>.
 
 const BAD_CLASS_RANGE: &str = "invalid character class range";
 const BAD_ESCAPE: &str = "invalid escape sequence";

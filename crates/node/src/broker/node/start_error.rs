@@ -12,7 +12,7 @@ use crate::storage::log_dirs::OpenError;
 pub enum StartError {
     #[error("{0}")]
     Config(String),
-    /// The text of `source` describes the cause, see [`crate::broker::net::ports`].
+    /// The text of `source` describes the cause, see `crate::broker::net::ports`.
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: io::Error },
     #[error(transparent)]

@@ -1,6 +1,6 @@
 //! The node's part in the metadata quorum: the I/O for [`crate::raft`] and [`crate::controller`].
 //!
-//! One thread owns the metadata log and the Raft engine ([`thread`]). It copies the log of the
+//! One thread owns the metadata log and the Raft engine (`thread`). It copies the log of the
 //! quorum's leader, or leads itself and then has the controller too (`active.rs`): that receives
 //! operations as data ([`crate::controller::operation`]), and the records that it decides on are
 //! committed with one fsync for all operations that have waited. A second thread (`feed.rs`)
@@ -8,7 +8,7 @@
 //! at the commit. Tasks talk to the other nodes (`peers.rs`).
 //!
 //! How a node starts:
-//! 1. [`format::format_if_new`] formats a new directory, and
+//! 1. [`crate::metadata::format::format_if_new`] formats a new directory, and
 //!    [`crate::storage::log_dirs::LogDirs::open`] locks and checks the directories.
 //! 2. [`Quorum::open`] recovers the log and loads the image.
 //! 3. The node opens its listeners, so that the advertised ports are known.

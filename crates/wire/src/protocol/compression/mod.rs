@@ -1,9 +1,9 @@
 //! The codecs of record batches, in the framings of Kafka's Java clients.
 //!
-//! - gzip: one member as in RFC 1952 ([`compressors`]).
-//! - snappy: the framing of xerial's `SnappyOutputStream` ([`snappy`]). A single raw block, as
+//! - gzip: one member as in RFC 1952 (`compressors`).
+//! - snappy: the framing of xerial's `SnappyOutputStream` (`snappy`). A single raw block, as
 //!   other clients write it, is accepted too.
-//! - lz4: LZ4 frames of independent 64 KB blocks ([`lz4`]).
+//! - lz4: LZ4 frames of independent 64 KB blocks (`lz4`).
 //! - zstd: frames as in RFC 8878.
 //!
 //! Sources: Kafka's `org.apache.kafka.common.compress`, `CompressionType`.

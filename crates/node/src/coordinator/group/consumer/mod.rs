@@ -1,13 +1,13 @@
 //! Consumer groups (KIP-848). Their members use the consumer protocol, or the classic protocol
 //! while a group migrates. Source: `modern.consumer.ConsumerGroup`.
 //!
-//! - [`heartbeat`] handles ConsumerGroupHeartbeat: joining, leaving, and moving to the target
+//! - `heartbeat` handles ConsumerGroupHeartbeat: joining, leaving, and moving to the target
 //!   assignment.
-//! - [`current_assignment`] computes one step of a member towards its target.
-//! - [`regex`] handles subscriptions by regular expression, which are resolved outside the shard.
-//! - [`classic_members`] handles JoinGroup, SyncGroup, Heartbeat and LeaveGroup of classic members.
-//! - [`migration`] converts classic groups to consumer groups and back.
-//! - [`describe`] handles ConsumerGroupDescribe.
+//! - `current_assignment` computes one step of a member towards its target.
+//! - `regex` handles subscriptions by regular expression, which are resolved outside the shard.
+//! - `classic_members` handles JoinGroup, SyncGroup, Heartbeat and LeaveGroup of classic members.
+//! - `migration` converts classic groups to consumer groups and back.
+//! - `describe` handles ConsumerGroupDescribe.
 //!
 //! Invariant: `static_members`, `server_assignors`, `partition_epochs`, `subscribed_regexes` and
 //! the counts of classic members are derived from the members.

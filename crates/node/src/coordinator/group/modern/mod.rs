@@ -10,7 +10,7 @@
 //!    its own data. It needs a variant in [`super::Group`] and in [`super::GroupType`].
 //! 2. Its records are lines of the table in [`super::records`]. `GroupShard::replay_record` passes
 //!    them to the type's `replay`, which alone changes the group.
-//!    [`super::GroupShard::subscriptions_changed`] updates the index of subscribed topics.
+//!    `super::GroupShard::subscriptions_changed` updates the index of subscribed topics.
 //! 3. A request is a method of [`super::GroupShard`] that reads `self`, may set timers, and returns
 //!    the response and `Effects { records, replay: true, .. }`. The runtime appends the records,
 //!    replays them, and sends the response when they are committed. A request does not see the
