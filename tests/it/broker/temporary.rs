@@ -30,13 +30,13 @@ async fn each_broker_has_its_own_directory_until_it_is_dropped() {
 #[tokio::test]
 async fn a_directory_that_the_test_names_outlasts_the_broker() {
     let directory = tempfile::tempdir().expect("a directory");
-    let start = || TemporaryBroker::start_with(&[("log.dirs", directory.path().to_str().expect("UTF-8"))]).expect("started");
-    let broker = start();
+    let start = |key: &'static str| TemporaryBroker::start_with(&[(key, directory.path().to_str().expect("UTF-8"))]).expect("started");
+    let broker = start("log.dirs");
     let topic = NewTopic { name: "orders".to_owned(), ..Default::default() };
     assert!(admin(&broker).await.create_topics(&[topic], false).await["orders"].is_ok());
     drop(broker);
 
-    let broker = start();
+    let broker = start("log.dir");
     assert_eq!(admin(&broker).await.list_topics().await.expect("listed")[0].name, "orders");
 }
 

@@ -32,11 +32,12 @@ impl TemporaryBroker {
     }
 
     /// As [`TemporaryBroker::start`], with properties of Kafka's `server.properties`. They may
-    /// replace `listeners` and `log.dirs`; a directory that they name is not removed.
+    /// replace `listeners`, and name a directory in `log.dirs` or `log.dir`, which is not removed.
     pub fn start_with(properties: &[(&str, &str)]) -> io::Result<TemporaryBroker> {
         let directory = tempfile::Builder::new().prefix("ottla-").tempdir()?;
         let path = directory.path().display().to_string();
-        let defaults = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", path.as_str()), ("group.initial.rebalance.delay.ms", "0")];
+        // `log.dirs` takes precedence over `log.dir`, so either of the caller's replaces this one.
+        let defaults = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dir", path.as_str()), ("group.initial.rebalance.delay.ms", "0")];
         let properties: BTreeMap<String, String> =
             defaults.iter().chain(properties).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
         let config = BrokerConfig::from_properties(&properties).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
