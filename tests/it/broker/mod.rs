@@ -98,6 +98,14 @@ impl Broker {
         kb.and_then(|kb| kb.parse::<u64>().ok()).expect("a number") / 1024
     }
 
+    /// Returns whether the kernel discards SIGHUP for this process.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn ignores_hang_up(&self) -> bool {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
+        let mask = status.split_whitespace().skip_while(|word| *word != "SigIgn:").nth(1);
+        mask.and_then(|mask| u64::from_str_radix(mask, 16).ok()).expect("a mask") & 1 != 0
+    }
+
     /// SIGKILL: nothing of the process's own memory reaches the disk.
     pub(crate) fn kill(mut self) {
         self.child.kill().expect("killed");

@@ -68,3 +68,22 @@ async fn one_command_runs_three_nodes() {
     assert_eq!(cluster.terminate(), Some(0));
     replicas_are_equal(&[dir.path().to_owned()]);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn nodes_under_nohup_outlive_their_terminal() {
+    let mut nohup = std::process::Command::new("nohup");
+    nohup.args([env!("CARGO_BIN_EXE_ottla"), "serve", "--nodes", "2", "--ephemeral", "--listen", "127.0.0.1:0"]);
+    // If standard error were a terminal, nohup would send it to standard output.
+    let cluster = Broker::start_command(nohup.stdin(std::process::Stdio::null()).stderr(std::process::Stdio::null()));
+    assert!(cluster.ignores_hang_up());
+    assert_eq!(cluster.terminate(), Some(0));
+}
+
+#[tokio::test]
+async fn nodes_stop_when_standard_input_ends_if_they_are_asked_to() {
+    let serve = command(&["--nodes", "2", "--ephemeral", "--listen", "127.0.0.1:0", "--until-stdin-ends"]);
+    let mut serve = tokio::process::Command::from(serve);
+    let output = tokio::time::timeout(PATIENCE, serve.kill_on_drop(true).output()).await.expect("it ends").expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+}

@@ -15,8 +15,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use ottla_service::signals::StopSignals;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::Options;
@@ -105,8 +105,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
 
 /// Starts the processes, says when all are ready, and stops them in turn.
 async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured: Option<&Secured>) -> anyhow::Result<()> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let mut hang_up = signal(SignalKind::hangup())?;
+    let mut stop = StopSignals::new(options.until_stdin_ends)?;
     let (events, mut happened) = mpsc::unbounded_channel();
     let mut running = BTreeMap::new();
     for node in nodes {
@@ -115,31 +114,31 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
     let mut addresses = BTreeMap::new();
     loop {
         tokio::select! {
-                    event = happened.recv() => match event {
-                        Some(Event::Ready { id, line }) => {
-                            addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
-                            if addresses.len() == nodes.len() {
-                                let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
-                                let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
-        if let Some(secured) = secured { secured.print_how_to_connect(&all); }
-                            }
+            event = happened.recv() => match event {
+                Some(Event::Ready { id, line }) => {
+                    addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
+                    if addresses.len() == nodes.len() {
+                        let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
+                        let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
+                        if let Some(secured) = secured {
+                            secured.print_how_to_connect(&all);
                         }
-                        Some(Event::Ended { id, status }) => {
-                            running.remove(&id);
-                            let node = &nodes[usize::from(id) - 1];
-                            let file = shell_word(&node.properties_file().to_string_lossy());
-                            let again = format!("start it again with: ottla serve --config {file}");
-                            let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
-                            if running.is_empty() {
-                                bail!("all nodes have ended");
-                            }
-                        }
-                        None => bail!("all nodes have ended"),
-                    },
-                    _ = terminate.recv() => break,
-                    _ = interrupt.recv() => break,
-                    _ = hang_up.recv() => break,
+                    }
                 }
+                Some(Event::Ended { id, status }) => {
+                    running.remove(&id);
+                    let node = &nodes[usize::from(id) - 1];
+                    let file = shell_word(&node.properties_file().to_string_lossy());
+                    let again = format!("start it again with: ottla serve --config {file}");
+                    let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
+                    if running.is_empty() {
+                        bail!("all nodes have ended");
+                    }
+                }
+                None => bail!("all nodes have ended"),
+            },
+            () = stop.received() => break,
+        }
     }
     stop_in_turn(running, &mut happened).await;
     Ok(())
