@@ -59,11 +59,17 @@ async fn a_program_written_for_3fbdede_works() {
     release_3fbdede::check(&servers).await;
 }
 
-/// Serves `data` on free ports, with the settings that the program of b98e06e asks for.
-fn serve_b98e06e(data: &Path, options: &[&str]) -> Broker {
+/// Returns the command that serves `data` on free ports, with the settings that the program of
+/// b98e06e asks for.
+fn command_b98e06e(data: &Path, options: &[&str]) -> std::process::Command {
     let mut command = command(options);
     command.args(["--listen", "127.0.0.1:0", "--data"]).arg(data);
-    Broker::start_command(command.args(release_b98e06e::OVERRIDES.into_iter().flat_map(|setting| ["--override", setting])))
+    command.args(release_b98e06e::OVERRIDES.into_iter().flat_map(|setting| ["--override", setting]));
+    command
+}
+
+fn serve_b98e06e(data: &Path, options: &[&str]) -> Broker {
+    Broker::start_command(&mut command_b98e06e(data, options))
 }
 
 /// Returns the properties for a node without security.
@@ -103,9 +109,14 @@ async fn the_cluster_of_b98e06e_opens_whole() {
     let (_keep, directory) = copy_of("b98e06e/cluster");
     for _ in 0..OPENINGS {
         output_of(&format!("ottla check {}", directory.display())).await;
-        let cluster = serve_b98e06e(&directory, &["--nodes", "3"]);
+        let errors = tempfile::NamedTempFile::new().expect("a file");
+        let stderr = errors.reopen().expect("it opens");
+        let cluster = Broker::start_command(command_b98e06e(&directory, &["--nodes", "3"]).stderr(stderr));
         release_b98e06e::check(&anybody(&cluster), 3).await;
         assert_eq!(cluster.terminate(), Some(0));
+        // The node that stopped last is still named as the leader when it starts.
+        let errors = std::fs::read_to_string(errors.path()).expect("text");
+        assert!(!errors.contains("could not load the coordinator's partition"), "{errors}");
     }
     output_of(&format!("ottla check {}", directory.display())).await;
 }

@@ -134,6 +134,12 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 state.store(ACTIVE, Ordering::Release);
                 task.serve(jobs).await;
             }
+            // After a restart the metadata may still name the broker's last process as the leader.
+            // The registration of this one ends that leadership, and the next election loads again.
+            // Differs: Kafka logs an error whenever a load finds that the broker does not lead.
+            Ok((_, Err(ErrorCode::NotLeaderOrFollower))) => {
+                tracing::info!(partition, "not loading the coordinator's partition, because this process does not lead it");
+            }
             Ok((_, Err(error))) => tracing::error!(partition, %error, "could not load the coordinator's partition"),
             Err(panicked) => tracing::error!(partition, error = %panicked, "could not load the coordinator's partition"),
         }
