@@ -611,6 +611,9 @@ impl Context<'_> {
     fn json(&self, out: &mut String, fields: &[Field], visibility: &str) {
         let uses_version =
             fields.iter().any(|field| contains_struct(&field.type_) || self.condition(field.versions, self.message.versions).is_some());
+        // Few messages are ever printed, and the compiler generates code for an inline function only
+        // where it is used.
+        out.push_str("    #[inline]\n");
         let _ = writeln!(out, "    {visibility}fn to_json(&self, {}: i16) -> Value {{", if uses_version { "version" } else { "_version" });
         let _ = writeln!(out, "        {}map = Map::new();", if fields.is_empty() { "let " } else { "let mut " });
         for field in fields {

@@ -59,7 +59,8 @@ impl ChangeGuard {
 
     /// Returns an error if this request must not be sent.
     pub(crate) fn check<R: Request>(&self, request: &R, version: i16) -> Result<(), String> {
-        if only_reads(R::KEY) || (may_only_validate(R::KEY) && only_validates(request, version)) {
+        // The constant keeps the compiler from generating `to_json` for all other requests.
+        if only_reads(R::KEY) || (const { may_only_validate(R::KEY) } && only_validates(request, version)) {
             return Ok(());
         }
         self.allows(R::KEY)
@@ -106,7 +107,7 @@ fn only_reads(api: ApiKey) -> bool {
 }
 
 /// Returns whether requests of this kind have a field for a dry run.
-fn may_only_validate(api: ApiKey) -> bool {
+const fn may_only_validate(api: ApiKey) -> bool {
     matches!(
         api,
         ApiKey::AlterClientQuotas

@@ -57,6 +57,7 @@ impl Message for AbortTransactionRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         if !(self.reason.is_none()) {

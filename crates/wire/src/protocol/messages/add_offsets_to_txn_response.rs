@@ -49,6 +49,7 @@ impl Message for AddOffsetsToTxnResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));

@@ -107,6 +107,7 @@ impl Message for AddPartitionsToTxnRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 4 {
@@ -171,6 +172,7 @@ impl AddPartitionsToTxnTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
@@ -269,6 +271,7 @@ impl AddPartitionsToTxnTransaction {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 4 {

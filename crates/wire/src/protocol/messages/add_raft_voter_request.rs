@@ -80,6 +80,7 @@ impl Message for AddRaftVoterRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
@@ -133,6 +134,7 @@ impl Listener {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -56,6 +56,7 @@ impl Message for AlterClientQuotasRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entries".to_owned(), json::array(&self.entries, |element| element.to_json(version)));
@@ -100,6 +101,7 @@ impl EntityData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
@@ -150,6 +152,7 @@ impl EntryData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entity".to_owned(), json::array(&self.entity, |element| element.to_json(version)));
@@ -197,6 +200,7 @@ impl OpData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("key".to_owned(), Value::String(self.key.clone()));

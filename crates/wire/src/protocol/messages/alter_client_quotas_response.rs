@@ -56,6 +56,7 @@ impl Message for AlterClientQuotasResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -114,6 +115,7 @@ impl EntityData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
@@ -169,6 +171,7 @@ impl EntryData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));

@@ -67,6 +67,7 @@ impl Message for AlterPartitionReassignmentsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
@@ -117,6 +118,7 @@ impl ReassignablePartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -171,6 +173,7 @@ impl ReassignableTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

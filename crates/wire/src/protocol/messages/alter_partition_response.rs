@@ -61,6 +61,7 @@ impl Message for AlterPartitionResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -148,6 +149,7 @@ impl PartitionData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -204,6 +206,7 @@ impl TopicData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

@@ -49,6 +49,7 @@ impl Message for AlterReplicaLogDirsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("dirs".to_owned(), json::array(&self.dirs, |element| element.to_json(version)));
@@ -99,6 +100,7 @@ impl AlterReplicaLogDir {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("path".to_owned(), Value::String(self.path.clone()));
@@ -150,6 +152,7 @@ impl AlterReplicaLogDirTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -56,6 +56,7 @@ impl Message for AlterReplicaLogDirsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -114,6 +115,7 @@ impl AlterReplicaLogDirPartitionResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -169,6 +171,7 @@ impl AlterReplicaLogDirTopicResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));

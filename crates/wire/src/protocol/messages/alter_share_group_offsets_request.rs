@@ -56,6 +56,7 @@ impl Message for AlterShareGroupOffsetsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
@@ -100,6 +101,7 @@ impl AlterShareGroupOffsetsRequestPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -151,6 +153,7 @@ impl AlterShareGroupOffsetsRequestTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));

@@ -60,6 +60,7 @@ impl Message for AlterUserScramCredentialsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("deletions".to_owned(), json::array(&self.deletions, |element| element.to_json(version)));
@@ -104,6 +105,7 @@ impl ScramCredentialDeletion {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
@@ -164,6 +166,7 @@ impl ScramCredentialUpsertion {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -61,6 +61,7 @@ impl Message for ApiVersionsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {

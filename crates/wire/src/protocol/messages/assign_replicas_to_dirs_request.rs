@@ -61,6 +61,7 @@ impl Message for AssignReplicasToDirsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
@@ -109,6 +110,7 @@ impl DirectoryData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("id".to_owned(), Value::String(self.id.to_string()));
@@ -150,6 +152,7 @@ impl PartitionData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -196,6 +199,7 @@ impl TopicData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

@@ -64,6 +64,7 @@ impl Message for ClientQuotaRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entity".to_owned(), json::array(&self.entity, |element| element.to_json(version)));
@@ -110,6 +111,7 @@ impl EntityData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));

@@ -61,6 +61,7 @@ impl Message for ConfigRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));

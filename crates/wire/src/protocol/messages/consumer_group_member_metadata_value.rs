@@ -105,6 +105,7 @@ impl Message for ConsumerGroupMemberMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("instanceId".to_owned(), self.instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
@@ -171,6 +172,7 @@ impl ClassicMemberMetadata {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("sessionTimeoutMs".to_owned(), Value::from(self.session_timeout_ms));
@@ -215,6 +217,7 @@ impl ClassicProtocol {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

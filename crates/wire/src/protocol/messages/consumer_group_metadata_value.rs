@@ -60,6 +60,7 @@ impl Message for ConsumerGroupMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("epoch".to_owned(), Value::from(self.epoch));

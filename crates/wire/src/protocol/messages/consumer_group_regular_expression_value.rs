@@ -60,6 +60,7 @@ impl Message for ConsumerGroupRegularExpressionValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topics".to_owned(), json::array(&self.topics, |element| Value::String(element.clone())));

@@ -53,6 +53,7 @@ impl Message for ConsumerGroupTargetAssignmentMemberValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicPartitions".to_owned(), json::array(&self.topic_partitions, |element| element.to_json(version)));
@@ -99,6 +100,7 @@ impl TopicPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

@@ -51,6 +51,7 @@ impl Message for ConsumerProtocolAssignment {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("assignedPartitions".to_owned(), json::array(&self.assigned_partitions, |element| element.to_json(version)));
@@ -92,6 +93,7 @@ impl TopicPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));

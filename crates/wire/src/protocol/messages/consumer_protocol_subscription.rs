@@ -78,6 +78,7 @@ impl Message for ConsumerProtocolSubscription {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topics".to_owned(), json::array(&self.topics, |element| Value::String(element.clone())));
@@ -142,6 +143,7 @@ impl TopicPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {

@@ -38,6 +38,7 @@ impl Message for ControlRecordTypeSchema {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("type".to_owned(), Value::from(self.type_));

@@ -49,6 +49,7 @@ impl Message for CreateAclsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("creations".to_owned(), json::array(&self.creations, |element| element.to_json(version)));
@@ -116,6 +117,7 @@ impl AclCreation {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));

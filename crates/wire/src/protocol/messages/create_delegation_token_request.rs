@@ -78,6 +78,7 @@ impl Message for CreateDelegationTokenRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {
@@ -138,6 +139,7 @@ impl CreatableRenewers {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));

@@ -60,6 +60,7 @@ impl Message for CreatePartitionsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
@@ -105,6 +106,7 @@ impl CreatePartitionsAssignment {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("brokerIds".to_owned(), json::array(&self.broker_ids, |element| Value::from(*element)));
@@ -159,6 +161,7 @@ impl CreatePartitionsTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -57,6 +57,7 @@ impl Message for CreateTopicsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -163,6 +164,7 @@ impl CreatableTopicConfigs {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 5 {
@@ -278,6 +280,7 @@ impl CreatableTopicResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -57,6 +57,7 @@ impl Message for DefaultPrincipalData {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("type".to_owned(), Value::String(self.type_.clone()));

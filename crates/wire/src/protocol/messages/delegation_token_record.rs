@@ -76,6 +76,7 @@ impl Message for DelegationTokenRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("owner".to_owned(), Value::String(self.owner.clone()));

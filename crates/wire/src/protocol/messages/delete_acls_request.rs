@@ -49,6 +49,7 @@ impl Message for DeleteAclsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("filters".to_owned(), json::array(&self.filters, |element| element.to_json(version)));
@@ -116,6 +117,7 @@ impl DeleteAclsFilter {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceTypeFilter".to_owned(), Value::from(self.resource_type_filter));

@@ -49,6 +49,7 @@ impl Message for DeleteGroupsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupsNames".to_owned(), json::array(&self.groups_names, |element| Value::String(element.clone())));

@@ -56,6 +56,7 @@ impl Message for DeleteGroupsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -114,6 +115,7 @@ impl DeletableGroupResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));

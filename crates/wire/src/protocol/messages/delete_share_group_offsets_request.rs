@@ -56,6 +56,7 @@ impl Message for DeleteShareGroupOffsetsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
@@ -97,6 +98,7 @@ impl DeleteShareGroupOffsetsRequestTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));

@@ -75,6 +75,7 @@ impl Message for DeleteTopicsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 6 {
@@ -138,6 +139,7 @@ impl DeleteTopicState {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 6 {

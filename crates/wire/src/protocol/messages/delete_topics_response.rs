@@ -57,6 +57,7 @@ impl Message for DeleteTopicsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -141,6 +142,7 @@ impl DeletableTopicResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), self.name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));

@@ -73,6 +73,7 @@ impl Message for DescribeAclsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceTypeFilter".to_owned(), Value::from(self.resource_type_filter));

@@ -64,6 +64,7 @@ impl Message for DescribeAclsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -134,6 +135,7 @@ impl AclDescription {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("principal".to_owned(), Value::String(self.principal.clone()));
@@ -195,6 +197,7 @@ impl DescribeAclsResource {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));

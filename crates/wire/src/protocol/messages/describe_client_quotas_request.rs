@@ -56,6 +56,7 @@ impl Message for DescribeClientQuotasRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("components".to_owned(), json::array(&self.components, |element| element.to_json(version)));
@@ -108,6 +109,7 @@ impl ComponentData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));

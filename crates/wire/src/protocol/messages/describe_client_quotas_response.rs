@@ -64,6 +64,7 @@ impl Message for DescribeClientQuotasResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -125,6 +126,7 @@ impl EntityData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
@@ -179,6 +181,7 @@ impl EntryData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("entity".to_owned(), json::array(&self.entity, |element| element.to_json(version)));
@@ -223,6 +226,7 @@ impl ValueData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("key".to_owned(), Value::String(self.key.clone()));

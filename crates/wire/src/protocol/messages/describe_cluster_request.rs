@@ -71,6 +71,7 @@ impl Message for DescribeClusterRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("includeClusterAuthorizedOperations".to_owned(), Value::from(self.include_cluster_authorized_operations));

@@ -87,6 +87,7 @@ impl Message for DescribeClusterResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -174,6 +175,7 @@ impl DescribeClusterBroker {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));

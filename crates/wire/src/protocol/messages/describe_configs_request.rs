@@ -67,6 +67,7 @@ impl Message for DescribeConfigsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resources".to_owned(), json::array(&self.resources, |element| element.to_json(version)));
@@ -125,6 +126,7 @@ impl DescribeConfigsResource {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));

@@ -52,6 +52,7 @@ impl Message for DescribeDelegationTokenRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert(
@@ -102,6 +103,7 @@ impl DescribeDelegationTokenOwner {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));

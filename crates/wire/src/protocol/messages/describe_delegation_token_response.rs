@@ -61,6 +61,7 @@ impl Message for DescribeDelegationTokenResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
@@ -171,6 +172,7 @@ impl DescribedDelegationToken {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));
@@ -231,6 +233,7 @@ impl DescribedDelegationTokenRenewer {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));

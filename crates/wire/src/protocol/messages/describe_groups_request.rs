@@ -63,6 +63,7 @@ impl Message for DescribeGroupsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groups".to_owned(), json::array(&self.groups, |element| Value::String(element.clone())));

@@ -61,6 +61,7 @@ impl Message for DescribeGroupsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
@@ -166,6 +167,7 @@ impl DescribedGroup {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
@@ -248,6 +250,7 @@ impl DescribedGroupMember {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));

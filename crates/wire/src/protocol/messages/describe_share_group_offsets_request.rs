@@ -52,6 +52,7 @@ impl Message for DescribeShareGroupOffsetsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
@@ -102,6 +103,7 @@ impl DescribeShareGroupOffsetsRequestGroup {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
@@ -156,6 +158,7 @@ impl DescribeShareGroupOffsetsRequestTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));

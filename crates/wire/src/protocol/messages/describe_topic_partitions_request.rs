@@ -66,6 +66,7 @@ impl Message for DescribeTopicPartitionsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
@@ -111,6 +112,7 @@ impl Cursor {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
@@ -152,6 +154,7 @@ impl TopicRequest {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

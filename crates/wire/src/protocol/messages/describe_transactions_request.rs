@@ -49,6 +49,7 @@ impl Message for DescribeTransactionsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("transactionalIds".to_owned(), json::array(&self.transactional_ids, |element| Value::String(element.clone())));

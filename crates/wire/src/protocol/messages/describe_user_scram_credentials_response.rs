@@ -64,6 +64,7 @@ impl Message for DescribeUserScramCredentialsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -125,6 +126,7 @@ impl CredentialInfo {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("mechanism".to_owned(), Value::from(self.mechanism));
@@ -184,6 +186,7 @@ impl DescribeUserScramCredentialsResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("user".to_owned(), Value::String(self.user.clone()));

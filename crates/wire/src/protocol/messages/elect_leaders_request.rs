@@ -67,6 +67,7 @@ impl Message for ElectLeadersRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
@@ -120,6 +121,7 @@ impl TopicPartitions {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));

@@ -38,6 +38,7 @@ impl Message for EndTxnMarker {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("coordinatorEpoch".to_owned(), Value::from(self.coordinator_epoch));

@@ -58,6 +58,7 @@ impl Message for EnvelopeRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("requestData".to_owned(), json::bytes(&self.request_data));

@@ -50,6 +50,7 @@ impl Message for EnvelopeResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("responseData".to_owned(), self.response_data.as_ref().map_or(Value::Null, |value| json::bytes(value)));

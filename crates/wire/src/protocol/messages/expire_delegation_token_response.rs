@@ -57,6 +57,7 @@ impl Message for ExpireDelegationTokenResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));

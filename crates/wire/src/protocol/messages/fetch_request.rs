@@ -146,6 +146,7 @@ impl Message for FetchRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 12 && !(self.cluster_id.is_none()) {
@@ -273,6 +274,7 @@ impl FetchPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
@@ -352,6 +354,7 @@ impl FetchTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 12 {
@@ -427,6 +430,7 @@ impl ForgottenTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if (7..=12).contains(&version) {
@@ -492,6 +496,7 @@ impl ReplicaState {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 15 {

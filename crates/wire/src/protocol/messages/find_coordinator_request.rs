@@ -81,6 +81,7 @@ impl Message for FindCoordinatorRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 3 {

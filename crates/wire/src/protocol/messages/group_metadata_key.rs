@@ -40,6 +40,7 @@ impl Message for GroupMetadataKey {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("group".to_owned(), Value::String(self.group.clone()));

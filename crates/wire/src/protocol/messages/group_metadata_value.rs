@@ -77,6 +77,7 @@ impl Message for GroupMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("protocolType".to_owned(), Value::String(self.protocol_type.clone()));
@@ -163,6 +164,7 @@ impl MemberMetadata {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));

@@ -56,6 +56,7 @@ impl Message for IncrementalAlterConfigsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resources".to_owned(), json::array(&self.resources, |element| element.to_json(version)));
@@ -111,6 +112,7 @@ impl AlterConfigsResource {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
@@ -164,6 +166,7 @@ impl AlterableConfig {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

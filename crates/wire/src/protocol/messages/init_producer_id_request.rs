@@ -97,6 +97,7 @@ impl Message for InitProducerIdRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("transactionalId".to_owned(), self.transactional_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));

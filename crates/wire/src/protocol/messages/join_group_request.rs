@@ -96,6 +96,7 @@ impl Message for JoinGroupRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
@@ -155,6 +156,7 @@ impl JoinGroupRequestProtocol {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -106,6 +106,7 @@ impl Message for JoinGroupResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 2 {
@@ -187,6 +188,7 @@ impl JoinGroupResponseMember {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));

@@ -49,6 +49,7 @@ impl Message for KRaftVersionRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("version".to_owned(), Value::from(self.version));

@@ -68,6 +68,7 @@ impl Message for LeaderChangeMessage {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("version".to_owned(), Value::from(self.version));
@@ -121,6 +122,7 @@ impl Voter {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("voterId".to_owned(), Value::from(self.voter_id));

@@ -71,6 +71,7 @@ impl Message for LeaveGroupResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
@@ -164,6 +165,7 @@ impl MemberResponse {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {

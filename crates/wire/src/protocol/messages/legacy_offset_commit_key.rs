@@ -51,6 +51,7 @@ impl Message for LegacyOffsetCommitKey {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("group".to_owned(), Value::String(self.group.clone()));

@@ -51,6 +51,7 @@ impl Message for LegacyOffsetCommitValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("offset".to_owned(), Value::from(self.offset));

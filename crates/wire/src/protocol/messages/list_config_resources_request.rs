@@ -56,6 +56,7 @@ impl Message for ListConfigResourcesRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {

@@ -60,6 +60,7 @@ impl Message for ListConfigResourcesResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -121,6 +122,7 @@ impl ConfigResource {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));

@@ -73,6 +73,7 @@ impl Message for ListGroupsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 4 {

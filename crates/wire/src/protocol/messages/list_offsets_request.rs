@@ -75,6 +75,7 @@ impl Message for ListOffsetsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("replicaId".to_owned(), Value::from(self.replica_id));
@@ -132,6 +133,7 @@ impl ListOffsetsPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -186,6 +188,7 @@ impl ListOffsetsTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -52,6 +52,7 @@ impl Message for ListPartitionReassignmentsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
@@ -106,6 +107,7 @@ impl ListPartitionReassignmentsTopics {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -81,6 +81,7 @@ impl Message for ListTransactionsRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("stateFilters".to_owned(), json::array(&self.state_filters, |element| Value::String(element.clone())));

@@ -67,6 +67,7 @@ impl Message for ListTransactionsResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -133,6 +134,7 @@ impl TransactionState {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));

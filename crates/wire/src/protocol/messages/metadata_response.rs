@@ -103,6 +103,7 @@ impl Message for MetadataResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {
@@ -187,6 +188,7 @@ impl MetadataResponseBroker {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("nodeId".to_owned(), Value::from(self.node_id));
@@ -276,6 +278,7 @@ impl MetadataResponsePartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
@@ -377,6 +380,7 @@ impl MetadataResponseTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));

@@ -43,6 +43,7 @@ impl Message for NoOpRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let map = Map::new();
         Value::Object(map)

@@ -46,6 +46,7 @@ impl Message for OffsetCommitKey {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("group".to_owned(), Value::String(self.group.clone()));

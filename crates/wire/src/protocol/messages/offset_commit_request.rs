@@ -84,6 +84,7 @@ impl Message for OffsetCommitRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
@@ -155,6 +156,7 @@ impl OffsetCommitRequestPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -225,6 +227,7 @@ impl OffsetCommitRequestTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 9 {

@@ -89,6 +89,7 @@ impl Message for OffsetCommitValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("offset".to_owned(), Value::from(self.offset));

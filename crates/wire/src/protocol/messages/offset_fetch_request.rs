@@ -102,6 +102,7 @@ impl Message for OffsetFetchRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 7 {
@@ -196,6 +197,7 @@ impl OffsetFetchRequestGroup {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 8 {
@@ -274,6 +276,7 @@ impl OffsetFetchRequestTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 7 {
@@ -348,6 +351,7 @@ impl OffsetFetchRequestTopics {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if (8..=9).contains(&version) {

@@ -90,6 +90,7 @@ impl Message for OffsetFetchResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {
@@ -194,6 +195,7 @@ impl OffsetFetchResponseGroup {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 8 {
@@ -300,6 +302,7 @@ impl OffsetFetchResponsePartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 7 {
@@ -409,6 +412,7 @@ impl OffsetFetchResponsePartitions {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 8 {
@@ -491,6 +495,7 @@ impl OffsetFetchResponseTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 7 {
@@ -571,6 +576,7 @@ impl OffsetFetchResponseTopics {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if (8..=9).contains(&version) {

@@ -171,6 +171,7 @@ impl Message for PartitionChangeRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionId".to_owned(), Value::from(self.partition_id));

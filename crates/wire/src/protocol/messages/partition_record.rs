@@ -153,6 +153,7 @@ impl Message for PartitionRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionId".to_owned(), Value::from(self.partition_id));

@@ -66,6 +66,7 @@ impl Message for ProduceRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("transactionalId".to_owned(), self.transactional_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
@@ -112,6 +113,7 @@ impl PartitionProduceData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("index".to_owned(), Value::from(self.index));
@@ -175,6 +177,7 @@ impl TopicProduceData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 12 {

@@ -80,6 +80,7 @@ impl Message for ProduceResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("responses".to_owned(), json::array(&self.responses, |element| element.to_json(version)));
@@ -155,6 +156,7 @@ impl BatchIndexAndErrorMessage {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 8 {
@@ -220,6 +222,7 @@ impl LeaderIdAndEpoch {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 10 {
@@ -302,6 +305,7 @@ impl NodeEndpoint {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 10 {
@@ -413,6 +417,7 @@ impl PartitionProduceResponse {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("index".to_owned(), Value::from(self.index));
@@ -495,6 +500,7 @@ impl TopicProduceResponse {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 12 {

@@ -52,6 +52,7 @@ impl Message for ProducerIdsRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));

@@ -46,6 +46,7 @@ impl Message for ProducerSnapshot {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("crc".to_owned(), Value::from(self.crc));
@@ -110,6 +111,7 @@ impl ProducerEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("producerId".to_owned(), Value::from(self.producer_id));

@@ -67,6 +67,7 @@ impl Message for PushTelemetryRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("clientInstanceId".to_owned(), Value::String(self.client_instance_id.to_string()));

@@ -105,6 +105,7 @@ impl Message for QuorumStateData {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 0 {
@@ -169,6 +170,7 @@ impl Voter {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 0 {

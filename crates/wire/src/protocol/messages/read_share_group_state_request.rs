@@ -57,6 +57,7 @@ impl Message for ReadShareGroupStateRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
@@ -101,6 +102,7 @@ impl PartitionData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
@@ -148,6 +150,7 @@ impl ReadStateData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

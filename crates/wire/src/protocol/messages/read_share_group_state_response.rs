@@ -50,6 +50,7 @@ impl Message for ReadShareGroupStateResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
@@ -122,6 +123,7 @@ impl PartitionResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
@@ -181,6 +183,7 @@ impl ReadStateResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
@@ -237,6 +240,7 @@ impl StateBatch {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("firstOffset".to_owned(), Value::from(self.first_offset));

@@ -138,6 +138,7 @@ impl Message for RegisterBrokerRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
@@ -216,6 +217,7 @@ impl BrokerEndpoint {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
@@ -270,6 +272,7 @@ impl BrokerFeature {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

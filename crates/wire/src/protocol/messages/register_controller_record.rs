@@ -72,6 +72,7 @@ impl Message for RegisterControllerRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("controllerId".to_owned(), Value::from(self.controller_id));
@@ -131,6 +132,7 @@ impl ControllerEndpoint {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
@@ -185,6 +187,7 @@ impl ControllerFeature {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

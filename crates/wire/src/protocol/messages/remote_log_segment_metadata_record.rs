@@ -106,6 +106,7 @@ impl Message for RemoteLogSegmentMetadataRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("remoteLogSegmentId".to_owned(), self.remote_log_segment_id.to_json(version));
@@ -165,6 +166,7 @@ impl RemoteLogSegmentIdEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicIdPartition".to_owned(), self.topic_id_partition.to_json(version));
@@ -209,6 +211,7 @@ impl SegmentLeaderEpochEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
@@ -256,6 +259,7 @@ impl TopicIdPartitionEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

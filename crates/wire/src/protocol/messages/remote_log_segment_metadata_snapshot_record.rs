@@ -106,6 +106,7 @@ impl Message for RemoteLogSegmentMetadataSnapshotRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("segmentId".to_owned(), Value::String(self.segment_id.to_string()));
@@ -161,6 +162,7 @@ impl SegmentLeaderEpochEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));

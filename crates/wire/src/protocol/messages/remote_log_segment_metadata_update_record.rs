@@ -67,6 +67,7 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("remoteLogSegmentId".to_owned(), self.remote_log_segment_id.to_json(version));
@@ -118,6 +119,7 @@ impl RemoteLogSegmentIdEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicIdPartition".to_owned(), self.topic_id_partition.to_json(version));
@@ -165,6 +167,7 @@ impl TopicIdPartitionEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -62,6 +62,7 @@ impl Message for RemotePartitionDeleteMetadataRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicIdPartition".to_owned(), self.topic_id_partition.to_json(version));
@@ -111,6 +112,7 @@ impl TopicIdPartitionEntry {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -47,6 +47,7 @@ impl Message for RemoveAccessControlEntryRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("id".to_owned(), Value::String(self.id.to_string()));

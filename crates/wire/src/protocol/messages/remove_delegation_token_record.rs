@@ -46,6 +46,7 @@ impl Message for RemoveDelegationTokenRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("tokenId".to_owned(), Value::String(self.token_id.clone()));

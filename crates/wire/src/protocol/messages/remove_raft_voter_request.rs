@@ -58,6 +58,7 @@ impl Message for RemoveRaftVoterRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));

@@ -50,6 +50,7 @@ impl Message for RenewDelegationTokenRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("hmac".to_owned(), json::bytes(&self.hmac));

@@ -61,6 +61,7 @@ impl Message for RequestHeader {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("requestApiKey".to_owned(), Value::from(self.request_api_key));

@@ -46,6 +46,7 @@ impl Message for ResponseHeader {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("correlationId".to_owned(), Value::from(self.correlation_id));

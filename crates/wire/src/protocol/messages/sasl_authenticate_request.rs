@@ -47,6 +47,7 @@ impl Message for SaslAuthenticateRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("authBytes".to_owned(), json::bytes(&self.auth_bytes));

@@ -66,6 +66,7 @@ impl Message for SaslAuthenticateResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));

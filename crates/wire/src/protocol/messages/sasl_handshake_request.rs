@@ -40,6 +40,7 @@ impl Message for SaslHandshakeRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("mechanism".to_owned(), Value::String(self.mechanism.clone()));

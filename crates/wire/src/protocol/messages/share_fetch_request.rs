@@ -111,6 +111,7 @@ impl Message for ShareFetchRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), self.group_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
@@ -180,6 +181,7 @@ impl AcknowledgementBatch {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("firstOffset".to_owned(), Value::from(self.first_offset));
@@ -238,6 +240,7 @@ impl FetchPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -288,6 +291,7 @@ impl FetchTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
@@ -335,6 +339,7 @@ impl ForgottenTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

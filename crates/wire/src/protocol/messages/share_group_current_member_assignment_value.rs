@@ -65,6 +65,7 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
@@ -114,6 +115,7 @@ impl TopicPartitions {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

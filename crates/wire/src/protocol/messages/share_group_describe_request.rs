@@ -56,6 +56,7 @@ impl Message for ShareGroupDescribeRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupIds".to_owned(), json::array(&self.group_ids, |element| Value::String(element.clone())));

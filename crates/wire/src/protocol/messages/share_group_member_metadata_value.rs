@@ -64,6 +64,7 @@ impl Message for ShareGroupMemberMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));

@@ -67,6 +67,7 @@ impl Message for ShareGroupStatePartitionMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("initializingTopics".to_owned(), json::array(&self.initializing_topics, |element| element.to_json(version)));
@@ -112,6 +113,7 @@ impl TopicInfo {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
@@ -167,6 +169,7 @@ impl TopicPartitionsInfo {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

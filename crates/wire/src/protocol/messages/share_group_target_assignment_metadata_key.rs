@@ -40,6 +40,7 @@ impl Message for ShareGroupTargetAssignmentMetadataKey {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));

@@ -91,6 +91,7 @@ impl Message for ShareSnapshotValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("snapshotEpoch".to_owned(), Value::from(self.snapshot_epoch));
@@ -149,6 +150,7 @@ impl StateBatch {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("firstOffset".to_owned(), Value::from(self.first_offset));

@@ -79,6 +79,7 @@ impl Message for ShareUpdateValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("snapshotEpoch".to_owned(), Value::from(self.snapshot_epoch));
@@ -134,6 +135,7 @@ impl StateBatch {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("firstOffset".to_owned(), Value::from(self.first_offset));

@@ -102,6 +102,7 @@ impl Message for StreamsGroupCurrentMemberAssignmentValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
@@ -187,6 +188,7 @@ impl TaskIds {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));

@@ -143,6 +143,7 @@ impl Message for StreamsGroupHeartbeatRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
@@ -237,6 +238,7 @@ impl CopartitionGroup {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::from(*element)));
@@ -282,6 +284,7 @@ impl Endpoint {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("host".to_owned(), Value::String(self.host.clone()));
@@ -326,6 +329,7 @@ impl KeyValue {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("key".to_owned(), Value::String(self.key.clone()));
@@ -413,6 +417,7 @@ impl Subtopology {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
@@ -468,6 +473,7 @@ impl TaskIds {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
@@ -515,6 +521,7 @@ impl TaskOffset {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
@@ -575,6 +582,7 @@ impl TopicInfo {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
@@ -624,6 +632,7 @@ impl Topology {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("epoch".to_owned(), Value::from(self.epoch));

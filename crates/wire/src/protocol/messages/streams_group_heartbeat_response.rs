@@ -116,6 +116,7 @@ impl Message for StreamsGroupHeartbeatResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -199,6 +200,7 @@ impl Endpoint {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("host".to_owned(), Value::String(self.host.clone()));
@@ -257,6 +259,7 @@ impl EndpointToPartitions {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("userEndpoint".to_owned(), self.user_endpoint.to_json(version));
@@ -302,6 +305,7 @@ impl Status {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("statusCode".to_owned(), Value::from(self.status_code));
@@ -349,6 +353,7 @@ impl TaskIds {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
@@ -396,6 +401,7 @@ impl TopicPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));

@@ -90,6 +90,7 @@ impl Message for StreamsGroupMemberMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("instanceId".to_owned(), self.instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
@@ -141,6 +142,7 @@ impl Endpoint {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("host".to_owned(), Value::String(self.host.clone()));
@@ -185,6 +187,7 @@ impl KeyValue {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("key".to_owned(), Value::String(self.key.clone()));

@@ -83,6 +83,7 @@ impl Message for StreamsGroupMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("epoch".to_owned(), Value::from(self.epoch));
@@ -136,6 +137,7 @@ impl LastAssignmentConfig {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("key".to_owned(), Value::String(self.key.clone()));

@@ -66,6 +66,7 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("activeTasks".to_owned(), json::array(&self.active_tasks, |element| element.to_json(version)));
@@ -114,6 +115,7 @@ impl TaskIds {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));

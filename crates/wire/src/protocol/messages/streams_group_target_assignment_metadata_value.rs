@@ -64,6 +64,7 @@ impl Message for StreamsGroupTargetAssignmentMetadataValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("assignmentEpoch".to_owned(), Value::from(self.assignment_epoch));

@@ -52,6 +52,7 @@ impl Message for StreamsGroupTopologyValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("epoch".to_owned(), Value::from(self.epoch));
@@ -113,6 +114,7 @@ impl CopartitionGroup {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::from(*element)));
@@ -201,6 +203,7 @@ impl Subtopology {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
@@ -253,6 +256,7 @@ impl TopicConfig {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("key".to_owned(), Value::String(self.key.clone()));
@@ -312,6 +316,7 @@ impl TopicInfo {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

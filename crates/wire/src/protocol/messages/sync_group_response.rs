@@ -78,6 +78,7 @@ impl Message for SyncGroupResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {

@@ -40,6 +40,7 @@ impl Message for TransactionLogKey {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));

@@ -130,6 +130,7 @@ impl Message for TransactionLogValue {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
@@ -197,6 +198,7 @@ impl PartitionsSchema {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));

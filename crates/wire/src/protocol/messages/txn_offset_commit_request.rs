@@ -101,6 +101,7 @@ impl Message for TxnOffsetCommitRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
@@ -176,6 +177,7 @@ impl TxnOffsetCommitRequestPartition {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -234,6 +236,7 @@ impl TxnOffsetCommitRequestTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

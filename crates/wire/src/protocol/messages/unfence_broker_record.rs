@@ -49,6 +49,7 @@ impl Message for UnfenceBrokerRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("id".to_owned(), Value::from(self.id));

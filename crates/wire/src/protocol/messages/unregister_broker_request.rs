@@ -46,6 +46,7 @@ impl Message for UnregisterBrokerRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));

@@ -67,6 +67,7 @@ impl Message for UpdateFeaturesRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
@@ -140,6 +141,7 @@ impl FeatureUpdateKey {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("feature".to_owned(), Value::String(self.feature.clone()));

@@ -68,6 +68,7 @@ impl Message for UpdateFeaturesResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -139,6 +140,7 @@ impl UpdatableFeatureResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("feature".to_owned(), Value::String(self.feature.clone()));

@@ -73,6 +73,7 @@ impl Message for UpdateRaftVoterRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
@@ -121,6 +122,7 @@ impl KRaftVersionFeature {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
@@ -168,6 +170,7 @@ impl Listener {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

@@ -68,6 +68,7 @@ impl Message for UpdateRaftVoterResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
@@ -133,6 +134,7 @@ impl CurrentLeader {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));

@@ -60,6 +60,7 @@ impl Message for VoteRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
@@ -150,6 +151,7 @@ impl PartitionData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -213,6 +215,7 @@ impl TopicData {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));

@@ -53,6 +53,7 @@ impl Message for VotersRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("version".to_owned(), Value::from(self.version));
@@ -100,6 +101,7 @@ impl Endpoint {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
@@ -145,6 +147,7 @@ impl KRaftVersionFeature {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
@@ -204,6 +207,7 @@ impl Voter {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("voterId".to_owned(), Value::from(self.voter_id));

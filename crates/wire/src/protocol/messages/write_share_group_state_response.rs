@@ -50,6 +50,7 @@ impl Message for WriteShareGroupStateResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
@@ -102,6 +103,7 @@ impl PartitionResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
@@ -158,6 +160,7 @@ impl WriteStateResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));

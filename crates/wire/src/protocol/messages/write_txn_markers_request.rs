@@ -49,6 +49,7 @@ impl Message for WriteTxnMarkersRequest {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("markers".to_owned(), json::array(&self.markers, |element| element.to_json(version)));
@@ -119,6 +120,7 @@ impl WritableTxnMarker {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
@@ -176,6 +178,7 @@ impl WritableTxnMarkerTopic {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

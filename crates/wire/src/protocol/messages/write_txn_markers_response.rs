@@ -49,6 +49,7 @@ impl Message for WriteTxnMarkersResponse {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("markers".to_owned(), json::array(&self.markers, |element| element.to_json(version)));
@@ -98,6 +99,7 @@ impl WritableTxnMarkerPartitionResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
@@ -153,6 +155,7 @@ impl WritableTxnMarkerResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
@@ -210,6 +213,7 @@ impl WritableTxnMarkerTopicResult {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));

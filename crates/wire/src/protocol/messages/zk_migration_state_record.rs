@@ -46,6 +46,7 @@ impl Message for ZkMigrationStateRecord {
         Ok(())
     }
 
+    #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("zkMigrationState".to_owned(), Value::from(self.zk_migration_state));
