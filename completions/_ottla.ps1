@@ -681,7 +681,7 @@ $ottlaPrograms = [ordered]@{
             '--ask-first' = @{ Help = 'Ask before anything is changed; scripts need --yes'; Values = $null }
             '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
-            '--command-config' = @{ Help = 'Properties file with client settings, read anew at each call'; Values = 'files' }
+            '--command-config' = @{ Help = 'Properties file with client settings, read again at each call'; Values = 'files' }
             '--command-property' = @{ Help = 'A client property, which overrides the file''s; may be repeated'; Values = @() }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--none' = @{ Help = 'Use no profile any more'; Values = $null }
@@ -991,8 +991,8 @@ $ottlaPrograms = [ordered]@{
             '--dry-run' = @{ Help = 'Check with the cluster what --create, --alter or --delete would do, and change nothing'; Values = $null }
             '--exclude-internal' = @{ Help = 'Leave out Kafka''s own topics when listing or describing'; Values = $null }
             '--help' = @{ Help = 'Print this help'; Values = $null }
-            '--if-exists' = @{ Help = 'With --alter, --delete, --describe: a topic that does not exist is no error'; Values = $null }
-            '--if-not-exists' = @{ Help = 'With --create: a topic that exists already is no error'; Values = $null }
+            '--if-exists' = @{ Help = 'With --alter, --delete, --describe: a topic that does not exist is not an error'; Values = $null }
+            '--if-not-exists' = @{ Help = 'With --create: a topic that already exists is not an error'; Values = $null }
             '--list' = @{ Help = 'List the topics, or those that --topic names'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partition-size-limit-per-response' = @{ Help = 'The most partitions to ask for at once [default: 2000]'; Values = @() }
