@@ -170,8 +170,8 @@ mod tests {
     fn every_config_that_counts_as_applied_is_read_somewhere() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src");
         let mut files = Vec::new();
-        let other_crates = ["../../wire/src/common", "../../log/src/metadata", "../../security/src"];
-        for module in other_crates.into_iter().chain(["broker", "controller", "coordinator", "replication"]) {
+        let other_crates = ["../../wire/src/common", "../../log/src/metadata", "../../security/src", "../../coordinator/src"];
+        for module in other_crates.into_iter().chain(["broker", "controller", "replication"]) {
             sources(&root.join(module), &mut files);
         }
         files.retain(|(path, _)| !DEFINING.iter().any(|defining| path.ends_with(defining)));
