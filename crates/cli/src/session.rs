@@ -68,14 +68,16 @@ pub struct Session {
 
 impl Session {
     /// Creates a session with the streams and the environment of this process.
-    pub fn of_process(program: impl Into<String>, usage_exit: Exit) -> Session {
+    ///
+    /// It is not generic, so that the streams are compiled here and optimized for speed.
+    pub fn of_process(program: String, usage_exit: Exit) -> Session {
         let terminals =
             Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
         let environment =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect_map();
         let out = BufWriter::new(io::stdout());
         let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(Guarded::output(out)) } else { Box::new(out) };
-        let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program.into(), usage_exit);
+        let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program, usage_exit);
         // Standard error is for people even in a pipe, where it usually ends in a log.
         if terminals.stderr || !session.compat {
             session.err = Box::new(Guarded::errors(io::stderr()));
