@@ -143,6 +143,7 @@ impl GroupProtocol for ConsumerProtocol {
         self.shared.is_idle().then(leave_as_idle)
     }
 
+    #[allow(clippy::misnamed_getters, reason = "`shared.wake` wakes the task that fetches")]
     fn wake(&self) -> &Notify {
         &self.shared.group_wake
     }
