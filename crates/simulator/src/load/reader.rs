@@ -29,7 +29,7 @@ pub(super) async fn read(task: &Task) -> Result<()> {
         random.shuffle(&mut servers);
         let consumer = Consumer::new(&Task { servers: servers.join(","), ..task.clone() }.consumer_config(Some("readers"))?).await?;
         consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
-        let polls = if random.one_in(20) { 100 } else { 2 + random.below(3) };
+        let polls = if random.one_in(50) { 40 } else { 2 + random.below(3) };
         read_and_commit(&consumer, polls, &mut random).await?;
         consumer.close(Duration::from_secs(2)).await?;
     }
