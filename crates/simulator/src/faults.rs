@@ -190,8 +190,8 @@ impl Round {
 
     pub(crate) fn inflict(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
         let mut index = if world.random.one_in(4) { self.anybody(world) } else { self.victim };
-        // Only the active controller can have a tail that a snapshot must replace.
-        if fault == Fault::Ambush(Work::Installation) && world.random.one_in(2) {
+        // Only the active controller can have a tail of metadata that must go.
+        if matches!(fault, Fault::Ambush(Work::Truncation | Work::Installation)) && world.random.one_in(2) {
             index = active_controller(world).unwrap_or(index);
         }
         let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
@@ -301,7 +301,11 @@ impl Round {
             Work::Truncation | Work::Installation => {
                 // The clients still reach it, so a leader appends what the others never get.
                 self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
-                if world.random.one_in(2) {
+                // A tail goes by a truncation or by a snapshot, whichever the leader chooses.
+                if work == Work::Truncation {
+                    world.ambushes.push(Ambush::new(index, Work::Installation, &mut world.random));
+                }
+                if world.random.one_in(4) {
                     world.churn()?;
                 } else {
                     world.run_once(Role::Provisioner(world.machines[index].id()), Vec::new())?;

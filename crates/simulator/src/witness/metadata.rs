@@ -150,6 +150,16 @@ impl Metadata {
     }
 }
 
+/// Holds the end that a node names for its log against its files. A leader takes two logs for equal
+/// up to an offset at which they have the same epoch.
+pub(super) fn check_end(node: i32, directory: &Path, offset: i64, epoch: i32) -> Result<()> {
+    if let Some((_, batch)) = segments::batches(directory, offset - 1).range(..offset).next_back() {
+        let stored = BatchHeader::parse(batch)?.partition_leader_epoch;
+        require!(stored == epoch, "fetches_name_the_true_epoch", "node {node} names epoch {epoch} before {offset}, but has {stored}");
+    }
+    Ok(())
+}
+
 fn epochs_never_fall(before: &MetadataImage, after: &MetadataImage) -> Result<()> {
     for (topic, index, old, new) in super::changed_partitions(before, after) {
         let rises = new.partition_epoch > old.partition_epoch && new.leader_epoch >= old.leader_epoch + i32::from(new.leader != old.leader);

@@ -58,6 +58,8 @@ pub(crate) struct Witness {
     reports: Reports,
     /// The highest offset that each process has called committed, in the metadata and in partitions.
     metadata_claims: BTreeMap<ProcessId, i64>,
+    /// The processes that have fetched metadata.
+    metadata_fetchers: BTreeSet<ProcessId>,
     claims: BTreeMap<(Key, ProcessId), i64>,
     /// The last high watermark on each connection, where responses keep their order. The metadata log
     /// has no key.
@@ -106,6 +108,7 @@ impl Witness {
             ledgers: BTreeMap::new(),
             reports: Reports::default(),
             metadata_claims: BTreeMap::new(),
+            metadata_fetchers: BTreeSet::new(),
             claims: BTreeMap::new(),
             told: BTreeMap::new(),
             to_keep: Vec::new(),
@@ -194,6 +197,12 @@ impl Witness {
                     if offset > known {
                         self.metadata_claims.insert(node.process, offset);
                         self.replay(node, known, offset)?;
+                    }
+                }
+                // Only the first fetch is checked, because the log can change while a later one is sent.
+                Claim::MetadataEnd { offset, epoch } => {
+                    if self.metadata_fetchers.insert(node.process) {
+                        metadata::check_end(node.id, &node.metadata_log, offset, epoch)?;
                     }
                 }
                 Claim::HighWatermark { topic_id, partition, offset, log_start_offset } => {

@@ -18,6 +18,11 @@ const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 pub(super) enum Claim {
     MetadataHighWatermark(i64),
+    /// The sender's metadata log ends at this offset, with a batch of this epoch.
+    MetadataEnd {
+        offset: i64,
+        epoch: i32,
+    },
     HighWatermark {
         topic_id: Uuid,
         partition: i32,
@@ -72,7 +77,9 @@ impl Tap {
                 if let Some(key) = [ApiKey::Produce, ApiKey::Fetch].into_iter().find(is) {
                     let (version, body) = (header.request_api_version, reader.into_rest());
                     if key == ApiKey::Fetch {
-                        let replica = FetchRequest::from_bytes(body.clone(), version)?.replica_state;
+                        let FetchRequest { replica_state: replica, topics, .. } = FetchRequest::from_bytes(body.clone(), version)?;
+                        let of_metadata = topics.iter().filter(|it| it.topic_id == METADATA_TOPIC_ID).flat_map(|it| &it.partitions);
+                        claims.extend(of_metadata.map(|it| Claim::MetadataEnd { offset: it.fetch_offset, epoch: it.last_fetched_epoch }));
                         claims.extend(
                             (replica.replica_epoch >= 0)
                                 .then_some(Claim::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }),
