@@ -7,7 +7,7 @@
 //! from the time when the record was due. If it counted from the time when a late record was sent,
 //! it would not contain the delay that a slow answer causes for the following records (coordinated
 //! omission). Every latency is counted, and not only a sample. Random payloads begin like Kafka's,
-//! and repeat after four mebibytes ([`Letters`]).
+//! and repeat after four mebibytes (`Letters`).
 //!
 //! Invariant: a window is printed only if it has records, and never twice. `--print-metrics` prints
 //! the values that are counted here. Source: `org.apache.kafka.tools.ProducerPerformance`.
