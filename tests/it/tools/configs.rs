@@ -294,3 +294,11 @@ async fn the_shells_are_told_what_a_line_can_go_on_with() {
     let line = format!("kafka-configs --bootstrap-server {} --entity-type users --entity-name ", broker.address);
     assert_eq!(names("entities", &line).await, ["alice"]);
 }
+
+#[tokio::test]
+async fn a_logger_is_set_by_the_name_that_the_broker_lists() {
+    let broker = Broker::start();
+    let set = "kafka-configs --broker-logger 1 --alter --add-config ottla::coordinator=DEBUG";
+    let transcript = session(&broker, &[set, "kafka-configs --broker-logger 1 --describe"]).await;
+    assert!(transcript.contains("  ottla::coordinator=DEBUG sensitive=false"), "{transcript}");
+}

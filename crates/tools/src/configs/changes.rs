@@ -66,8 +66,9 @@ impl Changes {
             }
         }
         let names = changes.set.keys().chain(changes.appended.keys()).chain(changes.subtracted.keys());
-        if let Some(name) = names.into_iter().find(|name| !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"$._-".contains(&byte)))
-        {
+        // Differs: Kafka's tool refuses colons, which the names of ottla's loggers have.
+        let signs = if type_ == EntityType::BrokerLoggers { "$._-:" } else { "$._-" };
+        if let Some(name) = names.into_iter().find(|name| !name.chars().all(|it| it.is_ascii_alphanumeric() || signs.contains(it))) {
             return Err(Failure::new(format!("Invalid character found for config key: {name}")).into());
         }
         changes.deleted = options.values("delete-config").into_iter().flat_map(listed_names).collect();
