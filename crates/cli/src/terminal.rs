@@ -1,6 +1,6 @@
 //! Stands between a tool and a terminal, so that the terminal obeys no name, value or record.
 //!
-//! Invariant: a session writes to a terminal only through a [`Guarded`] stream, which escapes every
+//! Invariant: a session writes to a terminal only through a `Guarded` stream, which escapes every
 //! control character except line feeds and tabs. A tool needs to do nothing for that. The colours
 //! and cursor movements of the tools themselves pass because [`own`] puts them between two marks.
 //! The mark is random and never leaves the process, so no name can contain it.
