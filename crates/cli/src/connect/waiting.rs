@@ -34,6 +34,8 @@ const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A client of the library.
+// Hidden, so that the pages of the library do not list it among their traits.
+#[doc(hidden)]
 pub trait Client: Sized + 'static {
     type Error: From<ClientError>;
 
