@@ -110,7 +110,10 @@ impl<L: ReplicaLog> Partition<L> {
             match restart(log.log_end_offset(), leader_start, leader_end) {
                 Restart::TruncateTo(offset) => {
                     tracing::warn!("{topic_partition}: the leader's log ends at {offset}, before this one; cutting the rest");
-                    log.truncate_to(offset)?;
+                    // Differs: Kafka begins such a log at the leader's end, and so joins the ISR
+                    // without the leader's records.
+                    let is_nothing_left = offset <= log.log_start_offset();
+                    log.truncate_to(if is_nothing_left { offset.min(leader_start) } else { offset })?;
                 }
                 Restart::StartAt(offset) => {
                     tracing::warn!("{topic_partition}: the leader's log starts at {offset}, after the end of this one; starting there");

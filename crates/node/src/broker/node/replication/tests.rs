@@ -357,6 +357,17 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_log_that_begins_after_the_end_of_the_leaders_copies_all_of_it() {
+    let cluster = led_with(&[0, 1, 2]).await;
+    let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
+    let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::default()).expect("created");
+    own.truncate_fully_and_start_at(100).expect("emptied");
+    cluster.assign(&[1, 2]);
+    until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+    assert_eq!((own.log_start_offset(), own.size_bytes()), (0, cluster.log(1).size_bytes()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_replica_copies_the_gaps_of_a_topic_that_was_compacted_once() {
     let cluster = led_with(&[0, 5, 9]).await;
     cluster.assign(&[1, 2]);
