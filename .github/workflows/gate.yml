@@ -9,7 +9,7 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     env:
       # Nothing is built twice here, so cargo need not prepare for it.
       CARGO_INCREMENTAL: 0
