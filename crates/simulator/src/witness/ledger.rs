@@ -4,7 +4,7 @@
 //! Doubts are judged when the cluster is calm again, because the election that permits a loss may
 //! not be known yet.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::segments::{Kind, Record, Records};
 use crate::violation::Violation;
@@ -22,6 +22,8 @@ pub(super) struct Ledger {
     pub(super) deleted_below: i64,
     /// The operator has allowed that records below this offset are compacted.
     pub(super) compactable_below: i64,
+    /// Records that compaction was allowed to remove in favour of records that are lost now.
+    pub(super) superseded: BTreeSet<i64>,
     /// The first contradiction since the last calm.
     pub(super) doubt: Option<Violation>,
     /// An election since the last calm may lose records, in Apache Kafka too.
@@ -41,6 +43,10 @@ impl Ledger {
 
     /// Returns whether a replica may lack this record.
     pub(super) fn is_dispensable(&self, offset: i64, replica: &Records) -> bool {
+        offset < self.deletable_below || self.superseded.contains(&offset) || self.is_compactable(offset, replica)
+    }
+
+    fn is_compactable(&self, offset: i64, replica: &Records) -> bool {
         let record = &self.records[&offset];
         let is_replaced = || self.records.range(offset + 1..).chain(replica.range(offset + 1..)).any(|(_, later)| later.key == record.key);
         let is_compacted = || match record.kind {
@@ -50,7 +56,7 @@ impl Ledger {
             }
             Kind::Marker { .. } => true,
         };
-        offset < self.deletable_below || (offset < self.compactable_below && is_compacted())
+        offset < self.compactable_below && is_compacted()
     }
 
     /// Returns the first offset in a range at which a replica contradicts the ledger, and how.
@@ -69,15 +75,21 @@ impl Ledger {
     /// Takes a leader's records in a range as committed. Returns the first record that is lost by that.
     pub(super) fn adopt(&mut self, node: i32, replica: &Records, mut from: i64, to: i64) -> Option<(i64, Record)> {
         let mut first_lost = None;
-        // A lost record may have been the one that replaced an earlier, compacted one.
-        while let Some((offset, invariant, detail)) = self.contradiction(replica, from, to) {
+        if let Some((offset, invariant, detail)) = self.contradiction(replica, from, to) {
             self.doubt(invariant, format!("the leader {node} {detail}"));
             first_lost = Some((offset, self.records[&offset].clone()));
-            self.lost.extend(self.records.split_off(&offset));
+            self.lose_from(offset);
         }
         from = from.max(self.end());
         self.records.extend(replica.range(from..to.max(from)).map(|(&offset, record)| (offset, record.clone())));
         first_lost
+    }
+
+    /// Takes the records from `offset` on as lost.
+    pub(super) fn lose_from(&mut self, offset: i64) {
+        let compactable = self.records.range(..offset).map(|(&kept, _)| kept).filter(|&kept| self.is_compactable(kept, &Records::new()));
+        self.superseded = compactable.chain(self.superseded.range(..offset).copied()).collect();
+        self.lost.extend(self.records.split_off(&offset));
     }
 
     /// Returns the records that a reader of committed records gets.
@@ -143,6 +155,14 @@ mod tests {
         let deleted = || Ledger { deletable_below: 1, ..Default::default() };
         assert_eq!(verdict(deleted(), &[(1, "b", "2"), (2, "a", "3")]), None);
         assert_eq!(verdict(deleted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+    }
+
+    #[test]
+    fn a_loss_excuses_only_the_records_that_the_lost_ones_had_replaced() {
+        let mut ledger = Ledger { compactable_below: i64::MAX, ..Default::default() };
+        ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
+        ledger.adopt(2, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "c", "4")]), 0, 3);
+        assert_eq!([0, 1, 2].map(|offset| ledger.is_dispensable(offset, &Records::new())), [true, false, false]);
     }
 
     #[test]

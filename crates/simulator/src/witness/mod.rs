@@ -412,7 +412,7 @@ impl Witness {
                     let end = self.replica(leader, key, 0).keys().next_back().map_or(0, |last| last + 1);
                     // A lost tail that compaction could have removed too has raised no doubt.
                     if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
-                        ledger.lost.extend(ledger.records.split_off(&end));
+                        ledger.lose_from(end);
                         self.claims.retain(|(of, _), _| *of != key);
                         self.told.retain(|(_, of), _| *of != Some(key));
                     }
