@@ -9,6 +9,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::replication::follower::{EpochEnd, Position, Restart, restart, truncation_offset, up_to_epoch};
 use crate::replication::replica_log::ReplicaLog;
 use crate::storage::errors::AppendError;
+use crate::storage::log::FetchIsolation;
 
 /// What a leader responds for one partition.
 #[derive(Debug, Clone, Copy)]
@@ -101,25 +102,44 @@ impl<L: ReplicaLog> Partition<L> {
         })
     }
 
-    /// Continues where the leader's log, which has other offsets, allows it.
+    /// Returns whether this replica must ask where the leader's log starts before it fetches.
+    ///
+    /// Differs: Kafka fetches from the end of a log without records too. But such a log has no epoch
+    /// that could show that an election has lost its offsets and given them out again. It would join
+    /// the ISR without the leader's records below its end. Such an election leaves no follower in
+    /// sync or eligible, so those need not ask; and they must not move back, because they can lead.
+    pub(crate) fn must_ask_for_start(&self) -> bool {
+        let state = self.state();
+        let registration = &state.registration;
+        let is_unproven = |log: &L| log.latest_epoch().is_none() && log.log_end_offset() > 0 && has_no_records(log);
+        state.log.as_deref().is_some_and(is_unproven)
+            && !registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id)
+    }
+
+    /// Continues where the leader's log, which has other offsets, allows it. A log without records
+    /// begins at the leader's start.
     pub fn restart_as_follower(&self, leader_epoch: i32, leader_start: i64, leader_end: i64) -> Result<Position, PartitionAppendError> {
         let topic_partition = &self.topic_partition;
+        if leader_start < 0 || leader_end < 0 {
+            return Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange));
+        }
         self.follow(leader_epoch, |log| {
             self.gaps().forget_below(leader_start);
             self.gaps().set_caught_up(None);
             match restart(log.log_end_offset(), leader_start, leader_end) {
                 Restart::TruncateTo(offset) => {
                     tracing::warn!("{topic_partition}: the leader's log ends at {offset}, before this one; cutting the rest");
-                    // Differs: Kafka begins such a log at the leader's end, and so joins the ISR
-                    // without the leader's records.
-                    let is_nothing_left = offset <= log.log_start_offset();
-                    log.truncate_to(if is_nothing_left { offset.min(leader_start) } else { offset })?;
+                    log.truncate_to(offset)?;
                 }
                 Restart::StartAt(offset) => {
                     tracing::warn!("{topic_partition}: the leader's log starts at {offset}, after the end of this one; starting there");
                     log.truncate_fully_and_start_at(offset)?;
                 }
                 Restart::Continue => {}
+            }
+            if log.log_end_offset() > leader_start && has_no_records(log) {
+                tracing::info!("{topic_partition}: this log has no records; copying the leader's from its start at {leader_start}");
+                log.truncate_fully_and_start_at(leader_start)?;
             }
             Ok(())
         })
@@ -146,4 +166,10 @@ impl<L: ReplicaLog> Partition<L> {
         }
         Ok(changed?)
     }
+}
+
+/// A log can span offsets and yet have no batch, if it was cut in a gap that compaction had left.
+fn has_no_records(log: &impl ReplicaLog) -> bool {
+    let start = log.log_start_offset();
+    start == log.log_end_offset() || log.read(start, 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty())
 }

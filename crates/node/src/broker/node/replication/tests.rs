@@ -356,15 +356,54 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_log_that_begins_after_the_end_of_the_leaders_copies_all_of_it() {
-    let cluster = led_with(&[0, 1, 2]).await;
+/// Creates the log of broker 2, which is no replica yet, with nothing below `start`.
+fn log_that_starts_at(cluster: &Cluster, start: i64) -> Arc<Log> {
     let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
     let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::default()).expect("created");
-    own.truncate_fully_and_start_at(100).expect("emptied");
+    own.truncate_fully_and_start_at(start).expect("emptied");
+    own
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_without_records_copies_the_leaders_from_its_start() {
+    // Inside the leader's log, at its end, after its end, and cut in a gap.
+    for (start, end) in [(1, 1), (3, 3), (100, 100), (1, 2)] {
+        let cluster = led_with(&[0, 1, 2]).await;
+        let own = log_that_starts_at(&cluster, start);
+        append_at(&own, &[end + 1]);
+        own.truncate_to(end).expect("cut");
+        cluster.assign(&[1, 2]);
+        until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+        assert_eq!((own.log_start_offset(), bytes(&own)), (0, bytes(&cluster.log(1))), "from {start} to {end}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_of_which_a_cut_leaves_nothing_copies_the_leaders_from_its_start() {
+    let cluster = led_with(&[0, 1]).await;
+    cluster.elect(1);
+    cluster.append(1, 3, 1).expect("appended");
+    let own = log_that_starts_at(&cluster, 3);
+    append_at(&own, &[3]);
     cluster.assign(&[1, 2]);
     until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
-    assert_eq!((own.log_start_offset(), own.size_bytes()), (0, cluster.log(1).size_bytes()));
+    assert_eq!((own.log_start_offset(), bytes(&own)), (0, bytes(&cluster.log(1))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
+    for (isr, eligible) in [(vec![1, 2], vec![]), (vec![1], vec![2])] {
+        let cluster = led_with(&[0, 1, 2]).await;
+        // Its retention was quicker than the leader's.
+        let own = log_that_starts_at(&cluster, 3);
+        let (replicas, directories) = (Some(vec![1, 2]), Some(vec![Uuid::ZERO; 2]));
+        let (isr, eligible_leader_replicas) = (Some(isr), Some(eligible));
+        let change = PartitionChangeRecord { topic_id: TOPIC, replicas, directories, isr, eligible_leader_replicas, ..Default::default() };
+        cluster.publish(&[PartitionChangeRecord { partition_id: 0, ..change }.into()]);
+        cluster.append(1, 1, 1).expect("appended");
+        until("broker 2 has the new record", || own.log_end_offset() == 4).await;
+        assert_eq!(own.log_start_offset(), 3);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
