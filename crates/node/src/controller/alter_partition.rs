@@ -33,6 +33,7 @@ impl Controller {
             alter_partition_response::TopicData { topic_id: wanted.topic_id, partitions: partitions.collect(), ..Default::default() }
         });
         let response = AlterPartitionResponse { topics: topics.collect(), ..Default::default() };
+        log_refusals(broker_id, &response);
         ControllerResult { records, response }
     }
 
@@ -47,7 +48,7 @@ impl Controller {
         let index = wanted.partition_index;
         let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let (isr, recovery_state) = self.validate_isr(broker_id, partition, wanted).inspect_err(|code| {
-            tracing::info!(broker_id, topic = topic.name, index, ?wanted, ?partition, "AlterPartition refused: {}", code.name());
+            tracing::debug!(broker_id, topic = topic.name, index, ?wanted, ?partition, "AlterPartition refused: {}", code.name());
         })?;
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
@@ -114,6 +115,17 @@ impl Controller {
     fn may_be_in_sync(&self, member: &BrokerState) -> bool {
         let broker = self.image.cluster.broker(member.broker_id);
         broker.is_some_and(|broker| broker.is_active() && (member.broker_epoch == -1 || member.broker_epoch == broker.epoch))
+    }
+}
+
+/// Logs one line for all partitions whose ISR stays as it is.
+fn log_refusals(broker_id: i32, response: &AlterPartitionResponse) {
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let codes = partitions.map(|partition| ErrorCode::from_code(partition.error_code));
+    let mut refusals = codes.filter(|code| !matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected));
+    if let Some(first) = refusals.next() {
+        let partitions = 1 + refusals.count();
+        tracing::info!(cause = first.name(), partitions, "refused the ISRs that broker {broker_id} asked for");
     }
 }
 

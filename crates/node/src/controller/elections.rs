@@ -114,9 +114,8 @@ impl Controller {
                     return ControllerResult { records, response: true };
                 }
                 let error = self.elect_leader(&topic.name, index, Election::Unclean, &mut records);
-                match error.code {
-                    ErrorCode::None => tracing::info!("electing an unclean leader for {}-{index}, which had no leader", topic.name),
-                    code => tracing::debug!("could not elect an unclean leader for {}-{index}: {code}", topic.name),
+                if error.code.is_error() {
+                    tracing::debug!("could not elect an unclean leader for {}-{index}: {}", topic.name, error.code);
                 }
             }
         }

@@ -17,6 +17,7 @@ pub mod alter_partition;
 pub mod api_error;
 pub mod brokers;
 pub mod configs;
+pub(crate) mod decision;
 pub mod directories;
 pub mod elections;
 pub mod features;

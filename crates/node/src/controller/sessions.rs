@@ -128,6 +128,11 @@ impl Sessions {
         self.brokers.iter().filter_map(|(&id, session)| self.expiry_ms(id, session)).min()
     }
 
+    /// Returns `broker.session.timeout.ms`.
+    pub(super) fn timeout_ms(&self) -> u64 {
+        self.timeout_ms
+    }
+
     /// Returns an unfenced broker whose session has expired.
     pub fn stale(&self, now_ms: u64) -> Option<i32> {
         self.brokers.iter().find_map(|(&id, session)| self.expiry_ms(id, session).filter(|&at| now_ms >= at).map(|_| id))

@@ -1,3 +1,4 @@
+mod decisions;
 mod invariants;
 mod sim;
 mod tokens;

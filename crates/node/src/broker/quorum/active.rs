@@ -13,6 +13,7 @@ use super::handle::SubmittedOperation;
 use super::metadata_log::MetadataLog;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
+use crate::controller::decision::Decision;
 use crate::controller::operation::{Operation, OperationResponse, PeriodicTask};
 use crate::controller::{Controller, ControllerOptions, ControllerResult, unlimited};
 use crate::metadata::image::MetadataImage;
@@ -86,7 +87,9 @@ impl ControllerParameters {
             controller.resume_transaction();
         }
         let activation = controller.activation_records(&self.bootstrap);
+        let decision = Decision::of_activation(&controller, &activation);
         let mut active = ActiveController::new(controller, clock, leadership.epoch, self.intervals);
+        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append(activation, usize::MAX, log)?;
         // An old metadata.version does not know registrations of controllers and refuses this one.
         // The cluster works without it.
@@ -144,6 +147,8 @@ pub(super) struct ActiveController {
     /// Answers that depend on records which are not committed yet, each with the end of those
     /// records.
     responses: VecDeque<(i64, WaitingResponse)>,
+    /// The lines for the node's log that wait for their batches, each with its batch's offset.
+    decisions: VecDeque<(i64, Decision)>,
     intervals: Intervals,
     next_fencing_ms: u64,
     /// Never reached if leaders are not balanced automatically.
@@ -162,6 +167,7 @@ impl ActiveController {
             epoch,
             uncommitted: VecDeque::new(),
             responses: VecDeque::new(),
+            decisions: VecDeque::new(),
             intervals,
             next_fencing_ms: now,
             next_balance_ms: now.saturating_add(intervals.balance_ms.unwrap_or(u64::MAX)),
@@ -219,7 +225,9 @@ impl ActiveController {
         if !records.is_empty() {
             tracing::debug!(operation = operation.name(), records = records.len(), offset = log.end_offset(), "appending");
         }
+        let decision = Decision::of(&self.controller, operation, &records).map(|decision| (log.end_offset(), decision));
         self.append(records, max_batch_bytes, log)?;
+        self.decisions.extend(decision);
         Ok(response)
     }
 
@@ -299,7 +307,10 @@ impl ActiveController {
     }
 
     /// Returns the batches that are committed by now, and the answers that depend on nothing else.
+    /// Logs the decisions in those batches.
     fn take_committed(&mut self, high_watermark: i64) -> Taken {
+        let decisions = self.decisions.iter().take_while(|(offset, _)| *offset < high_watermark).count();
+        self.decisions.drain(..decisions).for_each(|(offset, decision)| decision.log(offset));
         let batches = self.uncommitted.iter().take_while(|batch| batch.base_offset < high_watermark).count();
         let responses = self.responses.iter().take_while(|(end_offset, _)| *end_offset <= high_watermark).count();
         let batches = self.uncommitted.drain(..batches).collect();
@@ -309,6 +320,10 @@ impl ActiveController {
 
     /// Ends the controller: the operations that still wait get this error.
     pub(super) fn end(self, error: ErrorCode) {
+        if let Some(&(offset, _)) = self.decisions.front() {
+            let decisions = self.decisions.len();
+            tracing::info!(decisions, offset, "this controller ends before its last decisions are committed; the next one may keep them");
+        }
         for (_, WaitingResponse { reply, .. }) in self.responses {
             let _ = reply.send(Err(error));
         }
