@@ -43,6 +43,7 @@ mod segments;
 mod snapshot_files;
 pub mod sole_node;
 mod stored;
+mod story;
 mod thread;
 
 use std::path::PathBuf;

@@ -40,6 +40,7 @@ use super::peers::{Notice, Peers};
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
 use super::stored::QUORUM_STATE;
+use super::story::Story;
 use super::{BrokerOptions, QuorumError};
 use crate::common::clock::Clock;
 use crate::common::histogram::Histogram;
@@ -103,6 +104,7 @@ pub(super) struct QuorumThread {
     /// How many leaders this node has refused because they lack committed records.
     pub(super) refused_leaders: Arc<AtomicU64>,
 
+    story: Story,
     controlling: Controlling,
     controller: ControllerParameters,
     pub(super) broker_epoch: Arc<AtomicI64>,
@@ -210,6 +212,7 @@ impl QuorumThread {
             kraft_version: Arc::new(AtomicI16::new(kraft_version)),
             failure: watch::Sender::new(None),
             refused_leaders: Arc::default(),
+            story: Story::default(),
             controlling: Controlling::No,
             controller: parts.controller,
             broker_epoch: Arc::new(AtomicI64::new(-1)),
@@ -499,6 +502,7 @@ impl QuorumThread {
     }
 
     fn handle(&mut self, event: Event) -> Result<(), QuorumError> {
+        self.story.hear(&event);
         let commands = self.engine.handle(event, self.clock.monotonic_ms());
         self.carry_out(commands)
     }
@@ -524,7 +528,8 @@ impl QuorumThread {
                     self.appended()?;
                 }
                 Command::BecameLeader { epoch, epoch_start_offset } => {
-                    tracing::info!(epoch, epoch_start_offset, "leading the metadata quorum");
+                    let cause = self.story.cause_of_election(self.node_id);
+                    tracing::info!(cause = cause.as_str(), epoch, epoch_start_offset, "leading the metadata quorum");
                     self.controlling = Controlling::Elected { epoch, epoch_start_offset, is_image_awaited: false };
                 }
                 Command::LostLeadership { epoch } => {
@@ -598,6 +603,7 @@ impl QuorumThread {
 
     /// Passes committed records to the feed, with the answers that waited for them.
     fn publish(&mut self) -> Result<(), QuorumError> {
+        self.story.tell(&self.engine);
         self.answer_voter_change();
         let Some(high_watermark) = self.engine.high_watermark() else { return Ok(()) };
         if !self.engine.is_leader() && self.first_image_offset.is_none_or(|offset| high_watermark < offset) {
