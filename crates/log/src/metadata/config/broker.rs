@@ -207,7 +207,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("num.partitions", Int, "1", AtLeast(1), Medium),
     define("log.dir", List, "/tmp/kafka-logs", NonEmptyDistinct, High),
     no_default("log.dirs", List, NonEmptyDistinctOrNull, High),
-    define("cordoned.log.dirs", List, "", AnyDistinctOrNull, Medium).per_broker().ignored("new partitions go to any log directory"),
+    define("cordoned.log.dirs", List, "", AnyDistinctOrNull, Medium).per_broker(),
     define("log.segment.bytes", Int, "1073741824", AtLeast(1048576), High).cluster_wide(),
     no_default("log.roll.ms", Long, Any, High).cluster_wide(),
     define("log.roll.hours", Int, "168", AtLeast(1), High),

@@ -30,6 +30,13 @@ const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connec
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
 
+/// The dynamic configs that a running broker does not follow, and what the log says of a change. The
+/// listeners report their own.
+const READ_AT_START: [(&str, &str); 2] = [
+    ("num.replica.fetchers", "counts only after a restart of this broker"),
+    ("num.recovery.threads.per.data.dir", "counts only after a restart of this broker, and only in its properties file"),
+];
+
 /// A part of the node that can refuse a change of the configs.
 pub(crate) trait Reconfigurable: std::fmt::Debug + Send + Sync {
     fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String>;
@@ -263,7 +270,13 @@ impl Publisher for DynamicConfig {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        self.update(image);
+        let old = self.current();
+        if self.update(image) && old.is_broker() {
+            let new = self.current();
+            for (name, advice) in READ_AT_START.into_iter().filter(|(name, _)| old.long(name) != new.long(name)) {
+                tracing::warn!("{name}={} {advice}", new.long(name));
+            }
+        }
         for resource in delta.changed_configs() {
             for (name, text) in image.configs.resource(resource).into_iter().flat_map(|set| set.iter()) {
                 self.mention(resource, name, text);
