@@ -14,10 +14,10 @@ use std::time::Duration;
 use super::config::BrokerConfig;
 use crate::client::conn::{ConnectionOptions, RequestError};
 use crate::client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
+use crate::client::troubles::Troubles;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::MetadataImage;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::Request;
+use crate::protocol::codec::{Message as _, Request};
 use crate::protocol::error_code::ErrorCode;
 
 /// How long it may take to connect to another broker.
@@ -32,6 +32,7 @@ pub(crate) struct InterBroker {
     request_timeout: Duration,
     metadata: Arc<MetadataCache>,
     connections: NodeConnections,
+    troubles: Troubles,
 }
 
 /// The place of a partition's leader.
@@ -58,6 +59,7 @@ impl InterBroker {
             request_timeout,
             metadata,
             connections: NodeConnections::with_credentials(options, credentials),
+            troubles: Troubles::default(),
         })
     }
 
@@ -80,7 +82,28 @@ impl InterBroker {
             answer = self.connections.call(Purpose::Coordination(R::KEY), address, request, self.request_timeout) => answer,
             () = self.fenced(broker) => return Err(ErrorCode::NetworkException),
         };
-        answer.map_err(|error| report_failure(broker, R::KEY, &error))
+        let response = answer.map_err(|error| self.report_failure(broker, address, &error))?;
+        let mut is_denied = false;
+        response.each_error_code(&mut |code| is_denied |= code == ErrorCode::ClusterAuthorizationFailed.code());
+        if is_denied {
+            self.note_trouble(broker, address, "it denies this node CLUSTER_ACTION");
+        } else {
+            self.troubles.succeeded(address);
+        }
+        Ok(response)
+    }
+
+    /// Logs why a request to another broker has failed, and returns the error code for it.
+    fn report_failure(&self, broker: i32, address: (&str, u16), error: &NodeError) -> ErrorCode {
+        self.note_trouble(broker, address, &error.to_string());
+        match error {
+            NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => ErrorCode::UnsupportedVersion,
+            _ => ErrorCode::NetworkException,
+        }
+    }
+
+    fn note_trouble(&self, broker: i32, address: (&str, u16), cause: &str) {
+        self.troubles.failed(address, format!("this broker cannot work with broker {broker}: {cause}"));
     }
 
     /// Waits until a broker is fenced or has no address any more.
@@ -99,15 +122,6 @@ impl InterBroker {
     fn address<'a>(&self, image: &'a MetadataImage, broker: i32) -> Option<(&'a str, u16)> {
         let endpoint = image.cluster.broker(broker).filter(|broker| !broker.fenced)?.listener(&self.listener_name)?;
         Some((endpoint.host.as_str(), endpoint.port))
-    }
-}
-
-/// Logs why a request to another broker has failed, and returns the error code for it.
-fn report_failure(broker: i32, api: ApiKey, error: &NodeError) -> ErrorCode {
-    tracing::debug!(broker, api = api.name(), %error, "a request to another broker failed");
-    match error {
-        NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => ErrorCode::UnsupportedVersion,
-        _ => ErrorCode::NetworkException,
     }
 }
 

@@ -26,6 +26,7 @@ use super::leader_session::PartitionKey;
 use super::partition::Partition;
 use crate::client::conn::Connection;
 use crate::client::nodes::{NodeConnections, Purpose};
+use crate::client::troubles::Troubles;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -178,12 +179,14 @@ struct Fetcher {
     copies: Copies,
     /// The number of requests in a row that failed as a whole.
     failures: u32,
+    /// Present while the leader is of no use.
+    troubles: Option<Troubles>,
 }
 
 impl Fetcher {
     fn new((leader, number): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
         let copies = Copies::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
-        Fetcher { leader, number, context, inbox, copies, failures: 0 }
+        Fetcher { leader, number, context, inbox, copies, failures: 0, troubles: None }
     }
 
     async fn run(mut self) {
@@ -271,8 +274,24 @@ impl Fetcher {
             1 => info!("could not fetch from broker {}, trying again: {reason}", self.leader),
             _ => debug!("could not fetch from broker {}: {reason}", self.leader),
         }
+        self.note(Some(reason));
         let pause_ms = backoff_ms(self.failures, self.context.config.replica_fetch_backoff_ms);
         let _ = tokio::time::timeout(Duration::from_millis(pause_ms), self.inbox.more()).await;
+    }
+
+    /// Has the log say why the leader is of no use if that lasts, and when it is over.
+    fn note(&mut self, cause: Option<&str>) {
+        if cause.is_none() && self.troubles.is_none() {
+            return;
+        }
+        let (leader, image) = (self.leader, self.context.host.image());
+        let endpoint = image.cluster.broker(leader).and_then(|broker| broker.listener(&self.context.config.inter_broker_listener_name));
+        let address = endpoint.map_or(("", 0), |endpoint| (endpoint.host.as_str(), endpoint.port));
+        if let Some(cause) = cause {
+            self.troubles.get_or_insert_default().failed(address, format!("this broker cannot copy from broker {leader}: {cause}"));
+        } else if let Some(troubles) = self.troubles.take() {
+            troubles.succeeded(address);
+        }
     }
 
     async fn process(&mut self, response: FetchResponse) {
@@ -281,6 +300,10 @@ impl Fetcher {
             return self.pause(error.name()).await;
         }
         self.failures = 0;
+        // A leader that denies this broker does so for each partition.
+        let first = response.responses.first().and_then(|topic| topic.partitions.first());
+        let is_denied = first.is_some_and(|data| data.error_code == ErrorCode::TopicAuthorizationFailed.code());
+        self.note(is_denied.then_some("it denies this node CLUSTER_ACTION"));
         self.copies.session.confirm(response.session_id);
         let clock = Arc::clone(&self.context.host.clock);
         let mut begun_ms = clock.monotonic_ms();

@@ -63,8 +63,10 @@ fn take_response(host: &Host, changes: &Changes, response: &AlterPartitionRespon
         None => true,
     };
     let repeated: Vec<_> = changes.iter().filter(repeats).collect();
+    if let Some((first, _)) = repeated.first() {
+        warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller has not changed some ISRs, asking again");
+    }
     for (partition, _) in &repeated {
-        warn!("{}: the controller has not changed the ISR, asking again", partition.topic_partition());
         host.want_isr_change(partition.topic_partition());
     }
     !repeated.is_empty()

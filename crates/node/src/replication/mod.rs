@@ -17,6 +17,7 @@
 
 pub mod append_queue;
 mod copies;
+mod fencing;
 pub mod fetcher;
 pub mod follower;
 mod gaps;

@@ -15,8 +15,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
+use super::fencing;
 use super::fetcher::Fetchers;
 use super::group_commit::GroupCommit;
 use super::host::Host;
@@ -171,12 +172,17 @@ impl Replicas {
         if !self.log_dirs.has_offline_directory() {
             return;
         }
+        let mut partitions = 0_usize;
         for partition in self.partitions() {
             if partition.log().is_ok() && self.log_dirs.log(partition.topic_partition()).is_none() {
-                warn!("{} is offline with its log directory", partition.topic_partition());
+                debug!("{} is offline with its log directory", partition.topic_partition());
                 partition.set_offline();
                 self.assign_fetchers([&partition]);
+                partitions += 1;
             }
+        }
+        if partitions > 0 {
+            warn!(partitions, "replicas have gone offline with their log directory; kafka-log-dirs shows which directory has failed");
         }
     }
 
@@ -217,6 +223,10 @@ impl Replicas {
         self.loaded.store(true, Ordering::SeqCst);
         self.assign_fetchers(&partitions);
         info!("serving {} partitions", partitions.len());
+        let offline = partitions.iter().filter(|partition| partition.log().is_err()).count();
+        if offline > 0 {
+            warn!(partitions = offline, "replicas are offline without their logs; kafka-log-dirs shows whether a directory has failed");
+        }
     }
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &MetadataImage) {
@@ -307,7 +317,10 @@ impl Replicas {
     ) -> Option<Arc<Log>> {
         let assigned = assigned_directory(registration, self.host.broker_id);
         if self.log_dirs.may_be_offline(assigned) {
-            warn!("{topic_partition} is offline with its log directory");
+            // The start has one warning for all of them.
+            if self.loaded.load(Ordering::SeqCst) {
+                warn!("{topic_partition} is offline with its log directory");
+            }
             return None;
         }
         // The controller learns of a new or moved log a moment later, so before the start the log may
@@ -391,6 +404,9 @@ impl Publisher for Replicas {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let registration_changed = self.host.set_image(image);
         if self.loaded.load(Ordering::SeqCst) {
+            if self.host.is_registered() {
+                fencing::report(self.host.broker_id, delta, image);
+            }
             self.apply_delta(delta, image);
             if registration_changed {
                 self.take_roles_again();

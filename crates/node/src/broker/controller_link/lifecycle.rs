@@ -240,9 +240,7 @@ impl Task {
         match code {
             ErrorCode::None if response.is_fenced => FENCED_INTERVAL,
             ErrorCode::None => {
-                if self.state.send_if_modified(|state| std::mem::replace(state, State::Running) != State::Running) {
-                    info!("the controller has unfenced this broker");
-                }
+                self.state.send_if_modified(|state| std::mem::replace(state, State::Running) != State::Running);
                 self.options.heartbeat_interval
             }
             // No controller could be reached for a while. The session may run out soon.

@@ -18,6 +18,7 @@ use super::envelope;
 use crate::broker::request_context::{ListenerKind, RequestContext};
 use crate::client::conn::{Connection, ConnectionOptions, RequestError};
 use crate::client::nodes::{NodeConnections, NodeError, Purpose};
+use crate::client::troubles::Troubles;
 use crate::common::topic_name::CLUSTER_METADATA;
 use crate::controller::refusal::Refuse;
 use crate::protocol::api_key::ApiKey;
@@ -97,6 +98,8 @@ pub(crate) struct ControllerLink {
     pub(crate) connections: Arc<NodeConnections>,
     /// The last connection to an active controller in another process.
     last_connection: Arc<Mutex<Option<Connection>>>,
+    /// A quorum epoch, and the troubles with its leader.
+    troubles: Arc<Mutex<(i32, Troubles)>>,
     /// The offset of the last record that this node has published.
     pub(crate) published_offset: watch::Receiver<i64>,
     /// How long a request without a time limit of its own is tried.
@@ -134,6 +137,7 @@ impl ControllerLink {
             leader,
             connections,
             last_connection: Arc::default(),
+            troubles: Arc::default(),
             published_offset,
             time_limit: TIME_LIMIT,
             response_limit: SOCKET_TIMEOUT,
@@ -162,7 +166,9 @@ impl ControllerLink {
                 return Some(request.refuse(ErrorCode::NotController));
             }
             if let Some((host, port)) = &leader.address {
-                match self.ask((host, *port), request, &leader, search.deadline).await {
+                let answered = self.ask((host, *port), request, &leader, search.deadline).await;
+                self.note(&leader, (host, *port), answered.as_ref().err());
+                match answered {
                     Ok(response) => return Some(response),
                     Err(Unanswered::Refused(code)) => return Some(request.refuse(code)),
                     Err(Unanswered::Lost(reason)) => log_lost(Q::KEY, leader.id, &reason),
@@ -172,6 +178,25 @@ impl ControllerLink {
                 return Some(request.refuse(ErrorCode::RequestTimedOut));
             }
         }
+    }
+
+    /// Has the log say why the active controller is of no use if that lasts, and when it is over.
+    fn note(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&Unanswered>) {
+        // A client chooses its own time limit, and learns of the failure. A controller that has been
+        // replaced does not matter any more.
+        if self.client.is_some() || *self.leader.borrow() != *asked {
+            return;
+        }
+        let mut known = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.0 != asked.epoch {
+            *known = (asked.epoch, Troubles::default());
+        }
+        let cause = match failure {
+            None => return known.1.succeeded(address),
+            Some(Unanswered::Lost(reason)) => reason.as_str(),
+            Some(Unanswered::Refused(code)) => code.name(),
+        };
+        known.1.failed(address, format!("this node cannot work with the active controller, node {}: {cause}", asked.id));
     }
 
     /// Makes one attempt.

@@ -11,6 +11,7 @@ mod housekeeping;
 mod load_bar;
 pub(crate) mod loggers;
 mod parts;
+mod pauses;
 pub(crate) mod replica_moves;
 mod replication;
 pub mod serve;

@@ -21,7 +21,7 @@ use tracing::{error, info, warn};
 use super::broker_role::{BrokerParts, BrokerRole};
 use super::parts::{NodeParts, format_options, metadata_only_dir};
 pub use super::start_error::StartError;
-use super::{directories, founding, full_disks};
+use super::{directories, founding, full_disks, pauses};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::context::{Node, Role};
 use crate::broker::delegation_tokens;
@@ -60,8 +60,8 @@ pub struct Server {
     address: String,
     /// Serves the controllers' listeners.
     controllers: JoinHandle<()>,
-    /// Serves the metrics, closes connections above the limit, reloads certificates and removes
-    /// expired tokens, until the node has ended.
+    /// Serves the metrics, closes connections above the limit, reloads certificates, reports
+    /// pauses and removes expired tokens, until the node has ended.
     _chores: JoinSet<()>,
 }
 
@@ -159,6 +159,7 @@ impl Server {
         let admissions = Admissions::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
         chores.spawn(boxed(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock)));
         chores.spawn(boxed(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions))));
+        chores.spawn(boxed(pauses::report()));
         chores.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
         let role = Role::Controller(Arc::clone(&node));
         let controllers = tokio::spawn(boxed(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions))));

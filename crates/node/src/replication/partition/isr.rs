@@ -64,7 +64,7 @@ impl<L: ReplicaLog> Partition<L> {
                         return false;
                     }
                     followers.end_change();
-                    tracing::info!("{}: the ISR is {:?}", self.topic_partition, accepted.isr);
+                    tracing::debug!("{}: the ISR is {:?}", self.topic_partition, accepted.isr);
                     state.registration = Arc::new(PartitionRegistration {
                         isr: accepted.isr,
                         partition_epoch: accepted.partition_epoch,
