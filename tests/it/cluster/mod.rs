@@ -8,6 +8,7 @@ mod placement;
 mod probes;
 mod secured;
 mod start;
+mod story;
 mod tokens;
 
 use std::collections::BTreeMap;

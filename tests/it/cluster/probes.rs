@@ -15,7 +15,7 @@ fn with_metrics(node: &Node) -> String {
     address
 }
 
-struct Waiting(Child);
+pub(super) struct Waiting(pub(super) Child);
 
 impl Drop for Waiting {
     fn drop(&mut self) {
