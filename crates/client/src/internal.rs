@@ -1,4 +1,12 @@
 //! What ottla's other crates need from the client. It is not part of the API, and may change in any
 //! release.
 
+use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
+
+/// Makes one attempt to connect to a node, at any address that its name has.
+pub async fn connect(host: &str, port: u16, options: &ConnectionOptions, credentials: &Credentials) -> Result<Connection, ConnectFailures> {
+    let servers = [(host.to_owned(), port)];
+    let (connection, _) = crate::pool::connect_any(&servers, options, credentials).await?;
+    Ok(connection)
+}

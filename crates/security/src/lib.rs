@@ -16,6 +16,8 @@ pub mod acl;
 mod ber;
 pub mod certificates;
 pub mod delegation_token;
+#[doc(hidden)]
+pub mod internal;
 pub mod jaas;
 mod java_class;
 mod java_properties;

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
@@ -90,6 +91,10 @@ impl TlsStream {
             tokio_rustls::TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(BULK_BYTES)),
         }
         TlsStream(Box::new(stream))
+    }
+
+    pub(crate) fn peer_certificates(&self) -> &[CertificateDer<'static>] {
+        self.0.get_ref().1.peer_certificates().unwrap_or_default()
     }
 
     /// Returns the principal of the client's certificate.

@@ -7,15 +7,16 @@ use std::time::{Duration, Instant};
 
 use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 
 use super::explain::explain;
 use super::fitness::Duties;
 use super::material::Material;
 use super::protocols::Protocols;
+use super::server::CertificateInfo;
 use super::verifier::ServerVerifier;
 use crate::settings::{SettingError, Settings};
-use crate::x509::certificate::Side;
+use crate::x509::certificate::{Certificate, Side};
 use crate::x509::trust::Trust;
 
 /// The least time between two looks at the files.
@@ -108,6 +109,23 @@ impl ClientTls {
 
     pub(super) fn config_for_any_host(&self) -> Arc<ClientConfig> {
         self.build(&self.loaded(), false)
+    }
+
+    /// Describes the chain that a server has presented, the trusted authority above it, and this
+    /// client's own chain. If the truststore has an authority and its renewal, the later one counts.
+    pub(crate) fn certificates(&self, presented: &[CertificateDer<'static>]) -> Vec<CertificateInfo> {
+        let info = |store: &'static str, it: &Certificate| CertificateInfo {
+            store,
+            subject: it.subject.text().to_owned(),
+            not_after_ms: it.not_after * 1000,
+        };
+        let loaded = self.loaded();
+        let chain: Vec<Certificate> = presented.iter().filter_map(|der| Certificate::parse(der)).collect();
+        let issuers = loaded.trust.certificates.iter().filter(|trusted| chain.iter().any(|it| it.issuer.text() == trusted.subject.text()));
+        let mut all: Vec<CertificateInfo> = chain.iter().map(|it| info("peer", it)).collect();
+        all.extend(issuers.max_by_key(|it| it.not_after).map(|it| info("truststore", it)));
+        all.extend(loaded.material.keys.content.0.iter().flat_map(|identity| &identity.chain).map(|it| info("keystore", it)));
+        all
     }
 
     /// Returns what the user should know about settings that were accepted.
