@@ -48,6 +48,7 @@ mod certificates;
 mod check;
 mod environment;
 mod generate;
+mod health;
 mod links;
 mod names;
 mod overview;
@@ -198,6 +199,7 @@ const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
     BuiltIn { command: generate::completion_command, run: generate::completion },
     BuiltIn { command: generate::command, run: generate::run },
+    BuiltIn { command: health::command, run: |session, words, _| health::run(session, words) },
     BuiltIn { command: links::command, run: |session, words, _| links::run(session, words) },
     BuiltIn { command: profile::command, run: |session, words, _| profile::run(session, words) },
     BuiltIn { command: quickstart::command, run: |session, words, _| quickstart::run(session, words) },

@@ -31,6 +31,7 @@ const EVERYDAY: &[(&str, &[(&str, &str)])] = &[
     (
         "Clusters",
         &[
+            ("health", "Say what is wrong with a cluster, and what to do"),
             ("profile", "Keep clusters under names, and choose one"),
             ("cluster", "Show a cluster's id and the addresses of its nodes"),
             ("configs", "Show and change the configs of topics, brokers and users"),
@@ -46,7 +47,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Records", &["console-share-consumer", "get-offsets", "delete-records"]),
     ("Topics and brokers", &["configs", "log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
     ("Groups and transactions", &["groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
-    ("The cluster", &["cluster", "features", "metadata-quorum", "broker-api-versions"]),
+    ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
     ("Security", &["certificates", "acls", "delegation-tokens"]),
     ("Nodes and their files", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
     (
@@ -76,6 +77,7 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["offset", "offsets"], "get-offsets"),
     (&["context", "ctx"], "profile"),
     (&["brokers", "nodes"], "cluster"),
+    (&["status", "doctor"], "health"),
     (&["list", "ls"], "topics --list"),
 ];
 

@@ -30,8 +30,8 @@ fn batch_of_now(mut builder: BatchBuilder, value: &str) -> Bytes {
 pub(crate) struct Producer<'a> {
     connection: &'a mut Connection,
     id: &'static str,
-    producer_id: i64,
-    epoch: i16,
+    pub(crate) producer_id: i64,
+    pub(crate) epoch: i16,
     sequence: i32,
     /// With transaction.version 2.
     bumps_epoch: bool,

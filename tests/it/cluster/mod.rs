@@ -4,6 +4,7 @@
 mod coordinators;
 mod failover;
 mod flush;
+mod health;
 mod placement;
 mod probes;
 mod secured;

@@ -25,6 +25,7 @@ mod generated;
 mod get_offsets;
 mod groups;
 mod guesses;
+mod health;
 mod leader_election;
 mod log_dirs;
 mod looking;

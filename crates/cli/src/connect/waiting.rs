@@ -3,8 +3,8 @@
 //! Scripts start a tool beside a broker and rely on it to wait, as Kafka's tools do. The library
 //! fails at once, because a program can decide for itself whether to try again.
 //!
-//! Invariant: only this file connects a tool's clients. Completions are the exception, because they
-//! must never wait.
+//! Invariant: only this file connects a tool's clients. Completions and `ottla health` are the
+//! exceptions, because they must answer at once.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};

@@ -86,7 +86,7 @@ fn values_of(arg: &Arg) -> Values {
         }
         ("group" | "application-id", _) => Values::Names("groups"),
         ("user", _) => Values::Names("users"),
-        ("broker" | "broker-logger", _) => Values::Names("brokers"),
+        ("broker" | "broker-logger" | "can-stop", _) => Values::Names("brokers"),
         ("client-metrics", _) => Values::Names("client-metrics"),
         ("entity-name", _) => Values::Names("entities"),
         ("delete-config", _) => Values::Names("configs"),

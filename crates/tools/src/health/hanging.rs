@@ -1,0 +1,138 @@
+//! Finds the transactions that are open in a partition although no coordinator will end them. The
+//! rule is that of `kafka-transactions find-hanging` (KIP-664), but all leaders are asked at the same
+//! time, and one that fails does not end the search.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_wire::internal::Collect;
+use tokio::task::JoinSet;
+
+use super::facts::{Broker, Facts, Gap, Known};
+use super::request::{BATCH, UNUSED_NAME, accepted, ask};
+use crate::client::conn::Connection;
+use crate::common::topic_name::TRANSACTION_STATE;
+use crate::common::topic_partition::{TopicPartition, by_topic};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::describe_producers_request::TopicRequest;
+use crate::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest};
+
+/// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
+const OLD_AFTER_MS: i64 = 15 * 60_000;
+
+/// A transaction that is open in a partition.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Open {
+    partition: TopicPartition,
+    leader: i32,
+    producer_id: i64,
+    start_offset: i64,
+}
+
+/// Returns the partition of each hanging transaction, and why there may be more.
+pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Facts) -> (Vec<TopicPartition>, Option<Gap>) {
+    let all = by_topic(facts.partitions().map(|(topic, it)| (it.leader_id, (topic.name.as_str(), it.partition_index))));
+    let (mut suspects, gap) = old_transactions(connections, all, facts.now_ms).await;
+    if suspects.is_empty() {
+        return (Vec::new(), gap);
+    }
+    match coordinated(connections, facts, &suspects).await {
+        Ok(live) => suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone()))),
+        Err(gap) => return (Vec::new(), Some(gap)),
+    }
+    // Records may carry old times, so a suspect may simply have ended before its coordinator was
+    // asked.
+    let again = by_topic(suspects.iter().map(|open| (open.leader, (open.partition.topic.as_str(), open.partition.partition))));
+    let (still_open, later_gap) = old_transactions(connections, again, facts.now_ms).await;
+    (suspects.intersection(&still_open).map(|open| open.partition.clone()).collect(), gap.or(later_gap))
+}
+
+/// Asks each leader for the old transactions in these partitions.
+async fn old_transactions(
+    connections: &BTreeMap<i32, Connection>,
+    by_leader: BTreeMap<i32, Vec<(&str, i32)>>,
+    now_ms: i64,
+) -> (BTreeSet<Open>, Option<Gap>) {
+    let (mut found, mut gap) = (BTreeSet::new(), None);
+    let mut tasks = JoinSet::new();
+    for (leader, partitions) in by_leader {
+        let Some(connection) = connections.get(&leader) else {
+            gap = Some(Gap::passing("some partitions have no leader that answers"));
+            continue;
+        };
+        let mut requests = Vec::new();
+        for batch in partitions.chunks(BATCH) {
+            let mut request = DescribeProducersRequest::default();
+            for (name, partition_indexes) in by_topic(batch.iter().copied()) {
+                request.topics.push(TopicRequest { name: name.to_owned(), partition_indexes, ..Default::default() });
+            }
+            requests.push(request);
+        }
+        tasks.spawn(ask_leader(connection.clone(), leader, requests, now_ms));
+    }
+    for (open, of_leader) in tasks.join_all().await {
+        found.extend(open);
+        gap = gap.or(of_leader);
+    }
+    (found, gap)
+}
+
+async fn ask_leader(connection: Connection, leader: i32, requests: Vec<DescribeProducersRequest>, now_ms: i64) -> (Vec<Open>, Option<Gap>) {
+    let (mut found, mut gap) = (Vec::new(), None);
+    for request in requests {
+        let response = match ask(&connection, &request).await {
+            Ok(response) => response,
+            Err(gap) => return (found, Some(gap)),
+        };
+        for topic in response.topics {
+            for partition in topic.partitions {
+                gap = gap.or_else(|| accepted(partition.error_code, "Read on some topics").err());
+                for producer in partition.active_producers {
+                    let (producer_id, start_offset) = (producer.producer_id, producer.current_txn_start_offset);
+                    if start_offset >= 0 && now_ms.saturating_sub(producer.last_timestamp) > OLD_AFTER_MS {
+                        let partition = TopicPartition::new(topic.name.clone(), partition.partition_index);
+                        found.push(Open { partition, leader, producer_id, start_offset });
+                    }
+                }
+            }
+        }
+    }
+    (found, gap)
+}
+
+/// Returns the producers and partitions in which a coordinator will end a suspect's transaction. It
+/// fails unless every coordinator tells all, because the user may abort what is missing here.
+async fn coordinated(
+    connections: &BTreeMap<i32, Connection>,
+    facts: &Facts,
+    suspects: &BTreeSet<Open>,
+) -> Known<BTreeSet<(i64, TopicPartition)>> {
+    const RIGHT: &str = "Describe on all transactional ids";
+    if facts.brokers.values().any(|broker| matches!(broker, Broker::Unreachable(_)))
+        || facts.partitions().any(|(topic, it)| topic.name == TRANSACTION_STATE && !connections.contains_key(&it.leader_id))
+    {
+        return Err(Gap::passing("a transaction coordinator does not answer"));
+    }
+    let producer_ids: BTreeSet<i64> = suspects.iter().map(|open| open.producer_id).collect_set();
+    let list = ListTransactionsRequest { producer_id_filters: producer_ids.into_iter().collect(), ..Default::default() };
+    let mut live = BTreeSet::new();
+    for connection in connections.values() {
+        let listed = ask(connection, &list).await?;
+        accepted(listed.error_code, RIGHT)?;
+        let mut transactional_ids: Vec<String> = listed.transaction_states.into_iter().map(|it| it.transactional_id).collect();
+        transactional_ids.push(UNUSED_NAME.to_owned());
+        let described = ask(connection, &DescribeTransactionsRequest { transactional_ids, ..Default::default() }).await?;
+        for state in described.transaction_states {
+            match ErrorCode::from_code(state.error_code) {
+                ErrorCode::TransactionalIdNotFound => {}
+                code if state.transactional_id == UNUSED_NAME && code != ErrorCode::TransactionalIdAuthorizationFailed => {}
+                _ => accepted(state.error_code, RIGHT)?,
+            }
+            for topic in state.topics {
+                for partition in topic.partitions {
+                    live.insert((state.producer_id, TopicPartition::new(topic.topic.clone(), partition)));
+                }
+            }
+        }
+    }
+    Ok(live)
+}

@@ -1,0 +1,175 @@
+//! `ottla health` says on one screen what is wrong with a cluster and what to do, or whether a node
+//! can be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
+//!
+//! `gather` and `hanging` ask the cluster for [`facts`]. `judge` and `can_stop` turn these into a
+//! [`report`] without any I/O, and `screen` prints it.
+//!
+//! Invariant: what the cluster does not tell is reported as not checked, and never as good.
+
+mod can_stop;
+mod facts;
+mod gather;
+mod hanging;
+mod judge;
+mod report;
+mod request;
+mod screen;
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Command;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::args::{self, Options, connection_args, flag, optional_value, value};
+use crate::client::ClientConfig;
+use crate::exit::{Exit, Usage, is_broken_pipe};
+use crate::output::{Format, print_json};
+use crate::session::{Session, runtime};
+use crate::{connect, time};
+use report::{Report, Status};
+
+/// How long a node may take for an answer, unless `--timeout` says otherwise.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// The limit of `--wait` without a value.
+const DEFAULT_WAIT: Duration = Duration::from_secs(600);
+/// A voter that was stopped just before this command looks alive until it has been silent for
+/// [`facts::SILENT_AFTER_MS`]. So `--can-stop` trusts only a look that begins this late.
+const SETTLE: Duration = Duration::from_secs(3);
+/// The exit code if no problem was found, but something could not be checked.
+const NOT_CHECKED: Exit = Exit(3);
+
+pub(super) fn command() -> Command {
+    let command = args::command("health", "Say what is wrong with a cluster, and what to do")
+        .args([
+            optional_value("wait", "DURATION", "Look again until there is no problem, at most this long, as in 90s [default: 10m]"),
+            value("can-stop", "NODE", "Only say whether partitions and quorum can do without the node with this id"),
+            flag("fail-on-warning", "Count warnings as problems, such as a certificate that expires soon"),
+        ])
+        .args(connection_args())
+        .arg(args::wait_limit("The most time that a node may take for an answer [default: 5000]").help_heading("Connection"))
+        .after_help(
+            "Exit codes:\n  \
+             0  No problem, or the node can be stopped\n  \
+             1  A problem, or the node cannot be stopped\n  \
+             2  A mistake in the arguments\n  \
+             3  No problem was found, but something could not be checked\n\n\
+             Examples:\n  \
+             ottla health --bootstrap-server localhost:9092\n  \
+             ottla health --profile prod --can-stop 2 --wait 5m",
+        );
+    args::with_general_args(command)
+}
+
+/// What the user has asked for.
+struct Question {
+    can_stop: Option<i32>,
+    /// Zero without `--wait`.
+    wait: Duration,
+    fails_on_warning: bool,
+    answer_within: Duration,
+}
+
+impl Question {
+    fn read(options: &Options) -> Result<Question, Usage> {
+        if let Some(word) = options.stray().first() {
+            return Err(Usage(format!("unexpected argument '{word}'")));
+        }
+        options.conflict("can-stop", &["fail-on-warning"])?;
+        let wait = match options.value("wait")? {
+            None => Duration::ZERO,
+            Some("") => DEFAULT_WAIT,
+            Some(text) => Duration::from_millis(time::duration_ms(text).map_err(|why| Usage(format!("--wait: {why}")))?.unsigned_abs()),
+        };
+        Ok(Question {
+            can_stop: options.parsed("can-stop")?,
+            wait,
+            fails_on_warning: options.has("fail-on-warning"),
+            answer_within: options.wait_limit()?.unwrap_or(ANSWER_WITHIN),
+        })
+    }
+}
+
+pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
+    let words = args::utf8(words.iter().cloned())?;
+    session.hide_secrets_of(&words);
+    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
+    session.choose(&options);
+    if options.has("help") {
+        return super::help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return super::version(session);
+    }
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+    let question = Question::read(&options)?;
+    connect::require_servers(session, &options)?;
+    let config = connect::admin_config(session, &options, None)?.with_call_timeout(question.answer_within);
+    session.log_to_stderr();
+    let runtime = runtime()?;
+    let report = runtime.block_on(answer(session, &config, &question));
+    // This does not wait for names that are still being resolved.
+    runtime.shutdown_background();
+    let report = report?;
+    match print(session, &report) {
+        // Other tools succeed when their reader is gone. Here success would say "healthy".
+        Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
+        printed => printed?,
+    }
+    Ok(match report.status() {
+        Status::Problem => Exit::FAILURE,
+        Status::Unknown => NOT_CHECKED,
+        Status::NotApplicable | Status::Ok | Status::Warning => Exit::SUCCESS,
+    })
+}
+
+/// Looks at the cluster until waiting cannot improve the report, or the time is over.
+async fn answer(session: &mut Session, config: &ClientConfig, question: &Question) -> anyhow::Result<Report> {
+    let began = Instant::now();
+    let mut told = "";
+    loop {
+        let look = Instant::now();
+        let gathering = gather::facts(config, question.answer_within, question.can_stop.is_none());
+        let mut report = match (session.with_progress("Asking the nodes", gathering).await?, question.can_stop) {
+            (Ok(facts), None) => judge::cluster(&facts),
+            (Ok(facts), Some(node)) => can_stop::judge(&facts, node),
+            (Err(unreachable), node) => judge::unreachable(&unreachable, node),
+        };
+        if question.fails_on_warning {
+            report.count_warnings_as_problems();
+        }
+        let Some((kind, obstacle)) = report.obstacle() else {
+            if question.can_stop.is_some() && report.status() == Status::Ok && look < began + SETTLE {
+                sleep_until(began + SETTLE).await;
+                continue;
+            }
+            return Ok(report);
+        };
+        let left = question.wait.saturating_sub(began.elapsed());
+        if left.is_zero() {
+            return Ok(report);
+        }
+        if kind != told && !session.quiet() {
+            session.warn(format_args!("waiting: {obstacle}"));
+            told = kind;
+        }
+        // A large cluster takes longer to answer, and is asked less often.
+        sleep(look.elapsed().clamp(Duration::from_millis(500), Duration::from_secs(5)).min(left)).await;
+    }
+}
+
+fn print(session: &mut Session, report: &Report) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        print_json(session, &report.to_json())?;
+    } else {
+        for line in screen::lines(report, session.width(), session.color()) {
+            writeln!(session.out, "{line}")?;
+        }
+    }
+    Ok(session.out.flush()?)
+}

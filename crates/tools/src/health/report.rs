@@ -1,0 +1,181 @@
+//! The result of one look at a cluster: its checks, their findings, and their form in JSON.
+
+use std::fmt::{self, Display};
+
+use serde_json::{Value, json};
+
+use super::facts::Gap;
+use crate::exit::excerpt;
+
+/// How many items of a finding the JSON names.
+const KEPT_ITEMS: usize = 100;
+
+/// From the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Status {
+    /// There is nothing to check, such as certificates without TLS.
+    NotApplicable,
+    Ok,
+    /// The cluster works, but somebody should act.
+    Warning,
+    /// Something could not be checked.
+    Unknown,
+    Problem,
+}
+
+impl Status {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Status::NotApplicable => "n/a",
+            Status::Ok => "ok",
+            Status::Warning => "warning",
+            Status::Unknown => "unknown",
+            Status::Problem => "problem",
+        }
+    }
+}
+
+pub(super) struct Report {
+    pub(super) cluster_id: Option<String>,
+    /// The node of `--can-stop`.
+    pub(super) node: Option<i32>,
+    pub(super) checks: Vec<Check>,
+}
+
+impl Report {
+    pub(super) fn status(&self) -> Status {
+        self.checks.iter().map(Check::status).max().unwrap_or(Status::Unknown)
+    }
+
+    pub(super) fn count_warnings_as_problems(&mut self) {
+        for finding in self.checks.iter_mut().flat_map(|check| &mut check.findings) {
+            finding.severity = Status::Problem;
+        }
+    }
+
+    /// Returns the kind and the text of the first thing that `--wait` waits for.
+    pub(super) fn obstacle(&self) -> Option<(&'static str, &str)> {
+        let problem = self.checks.iter().flat_map(|check| &check.findings).find(|finding| finding.severity == Status::Problem);
+        let gap = self.checks.iter().flat_map(|check| &check.gaps).find(|gap| gap.may_pass);
+        problem.map(|it| (it.kind, it.message.as_str())).or(gap.map(|it| ("notChecked", it.reason.as_str())))
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let checks: Vec<Value> = self.checks.iter().map(Check::to_json).collect();
+        let mut report = json!({"status": self.status().name(), "clusterId": self.cluster_id, "checks": checks});
+        if let Some(node) = self.node {
+            report["nodeId"] = json!(node);
+            report["canStop"] = json!(self.status() == Status::Ok);
+        }
+        report
+    }
+}
+
+/// One subject, such as the disks.
+pub(super) struct Check {
+    pub(super) name: &'static str,
+    /// What holds if there are no findings and no gaps.
+    pub(super) summary: String,
+    pub(super) applies: bool,
+    /// The worst come first.
+    pub(super) findings: Vec<Finding>,
+    pub(super) gaps: Vec<Gap>,
+}
+
+/// One kind of trouble, with all that have it.
+pub(super) struct Finding {
+    pub(super) severity: Status,
+    /// A name for programs.
+    pub(super) kind: &'static str,
+    pub(super) message: String,
+    pub(super) advice: String,
+    pub(super) items: Items,
+}
+
+impl Check {
+    pub(super) fn new(name: &'static str) -> Check {
+        Check { name, summary: String::new(), applies: true, findings: Vec::new(), gaps: Vec::new() }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        let of_gaps = (!self.gaps.is_empty()).then_some(Status::Unknown);
+        let worst = self.findings.iter().map(|finding| finding.severity).max().max(of_gaps);
+        worst.unwrap_or(if self.applies { Status::Ok } else { Status::NotApplicable })
+    }
+
+    /// Adds a problem that is not a list of items.
+    pub(super) fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
+        self.findings.push(Finding { severity: Status::Problem, kind, message, advice: advice.to_owned(), items: Items::of("") });
+    }
+
+    /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.
+    pub(super) fn list(&mut self, severity: Status, kind: &'static str, items: Items, state: &str, advice: &str) {
+        if items.count > 0 {
+            let message = format!("{} {state}: {items}", counted(items.count, items.noun));
+            self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items });
+        }
+    }
+
+    /// Notes that a part was not checked. Many brokers or topics usually fail alike, so only the
+    /// first reasons are kept.
+    pub(super) fn skip(&mut self, gap: Option<&Gap>) {
+        if let Some(gap) = gap.filter(|gap| self.gaps.len() < 3 && !self.gaps.contains(gap)) {
+            self.gaps.push(gap.clone());
+        }
+    }
+
+    fn to_json(&self) -> Value {
+        let findings: Vec<Value> = self.findings.iter().map(Finding::to_json).collect();
+        let reasons: Vec<&str> = self.gaps.iter().map(|gap| gap.reason.as_str()).collect();
+        let summary = (self.status() <= Status::Ok).then_some(&self.summary);
+        json!({"name": self.name, "status": self.status().name(), "summary": summary, "findings": findings, "notChecked": reasons})
+    }
+}
+
+impl Finding {
+    fn to_json(&self) -> Value {
+        json!({
+            "kind": self.kind,
+            "severity": self.severity.name(),
+            "message": self.message,
+            "advice": self.advice,
+            "count": self.items.count,
+            "items": self.items.first,
+        })
+    }
+}
+
+/// Counts things, and keeps the names of the first ones.
+pub(super) struct Items {
+    noun: &'static str,
+    pub(super) count: usize,
+    first: Vec<String>,
+}
+
+impl Items {
+    pub(super) fn of(noun: &'static str) -> Items {
+        Items { noun, count: 0, first: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, name: fmt::Arguments<'_>) {
+        self.count += 1;
+        if self.first.len() < KEPT_ITEMS {
+            self.first.push(name.to_string());
+        }
+    }
+}
+
+impl Display for Items {
+    /// Writes the first name, and up to two more if they are short.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown = (2..=3).take_while(|count| self.first.iter().take(*count).map(String::len).sum::<usize>() <= 72).last().unwrap_or(1);
+        let names: Vec<String> = self.first.iter().take(shown).map(excerpt).collect();
+        f.write_str(&names.join(", "))?;
+        if self.count > shown { write!(f, " and {} more", self.count - shown) } else { Ok(()) }
+    }
+}
+
+/// Returns "1 broker" or "2 brokers".
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,37 @@
+//! Sends one request without retries, and turns its failure into the reason why something is not
+//! checked. The admin client would retry until its time is over, and so hide what is wrong.
+
+use super::facts::{Gap, Known};
+use crate::client::conn::Connection;
+use crate::protocol::codec::Request;
+use crate::protocol::error_code::ErrorCode;
+
+/// The largest number of topics or partitions in one request, so that a node of any size can answer
+/// in time.
+pub(super) const BATCH: usize = 5_000;
+
+/// A name that no topic and no transaction is expected to have. Only a user who may describe all
+/// names learns that it does not exist.
+pub(super) const UNUSED_NAME: &str = "ottla-health-unused-name";
+
+pub(super) async fn ask<R: Request>(connection: &Connection, request: &R) -> Known<R::Response> {
+    connection.send(request).await.map_err(|error| {
+        if error.is_unsupported_version() {
+            Gap::lasting(format!("the brokers do not serve {}", R::KEY.name()))
+        } else {
+            Gap::passing(error.to_string())
+        }
+    })
+}
+
+/// Checks an error code of a response. `right` is what the request needs.
+pub(super) fn accepted(code: i16, right: &str) -> Known<()> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok(()),
+        ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed => {
+            Err(Gap::lasting(format!("this user lacks {right}")))
+        }
+        ErrorCode::UnsupportedVersion => Err(Gap::lasting("the cluster does not serve the request")),
+        other => Err(Gap::passing(format!("a broker answered {}", other.name()))),
+    }
+}

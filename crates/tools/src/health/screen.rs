@@ -1,0 +1,102 @@
+//! Lays a report out as text that fits on one screen, however much is wrong.
+
+use super::report::{Check, Report, Status};
+use crate::output::{Cut, Tone, cut, paint, printable, wrapped};
+
+/// A screen has 24 lines, and the last one is for the prompt.
+const MAX_LINES: usize = 23;
+const NAME_COLUMNS: usize = 17;
+const STATUS_COLUMNS: usize = 9;
+
+/// How much of each check is shown.
+struct Detail {
+    /// The number of findings and gaps.
+    entries: usize,
+    /// The number of findings that get their advice.
+    advised: usize,
+    /// The number of lines of each text.
+    lines: usize,
+}
+
+const ALL: usize = usize::MAX;
+const WHOLE: Detail = Detail { entries: ALL, advised: ALL, lines: ALL };
+/// Each is shorter than the one before it. The last takes at most two lines for a check.
+const SHORTER: [Detail; 4] = [
+    Detail { entries: ALL, advised: 1, lines: 2 },
+    Detail { entries: ALL, advised: 1, lines: 1 },
+    Detail { entries: 3, advised: 1, lines: 1 },
+    Detail { entries: 1, advised: 1, lines: 1 },
+];
+
+/// Returns the lines of the report. Without a `width`, no text is wrapped.
+pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<String> {
+    let room = width.map_or(ALL, |width| width.saturating_sub(NAME_COLUMNS + STATUS_COLUMNS).max(20));
+    let render = |detail: &Detail| {
+        let mut lines = vec![paint(&verdict(report), tone(report.status()), color), String::new()];
+        for check in &report.checks {
+            add_check(&mut lines, check, detail, room, color);
+        }
+        lines
+    };
+    let mut lines = render(&WHOLE);
+    for detail in &SHORTER {
+        if lines.len() <= MAX_LINES {
+            break;
+        }
+        lines = render(detail);
+        lines.push("This is shortened to one screen; --output json has all findings.".to_owned());
+    }
+    lines
+}
+
+fn verdict(report: &Report) -> String {
+    match (report.node, report.status()) {
+        (None, Status::Problem) => "The cluster has problems.".to_owned(),
+        (None, Status::Unknown) => "No problem was found, but not everything could be checked.".to_owned(),
+        (None, Status::Warning) => "The cluster works, but needs attention.".to_owned(),
+        (None, _) => "The cluster is healthy.".to_owned(),
+        (Some(node), Status::Ok) => format!("Node {node} can be stopped."),
+        (Some(node), Status::Unknown) => format!("It is not known whether node {node} can be stopped."),
+        (Some(node), _) => format!("Do not stop node {node} now."),
+    }
+}
+
+fn tone(status: Status) -> Tone {
+    match status {
+        Status::NotApplicable => Tone::Quiet,
+        Status::Ok => Tone::Good,
+        Status::Warning | Status::Unknown => Tone::Warning,
+        Status::Problem => Tone::Bad,
+    }
+}
+
+fn add_check(lines: &mut Vec<String>, check: &Check, detail: &Detail, room: usize, color: bool) {
+    // Advice has no status.
+    let mut texts: Vec<(Option<Status>, String)> = Vec::new();
+    for (number, finding) in check.findings.iter().enumerate().take(detail.entries) {
+        texts.push((Some(finding.severity), finding.message.clone()));
+        if number < detail.advised {
+            texts.push((None, format!("→ {}", finding.advice)));
+        }
+    }
+    for gap in check.gaps.iter().take(detail.entries.saturating_sub(check.findings.len())) {
+        texts.push((Some(Status::Unknown), format!("not checked, because {}", gap.reason)));
+    }
+    if texts.is_empty() {
+        texts.push((Some(check.status()), check.summary.clone()));
+    }
+    let mut name = check.name;
+    for (mut status, text) in texts {
+        let mut parts = wrapped(&printable(&text), room);
+        if parts.len() > detail.lines {
+            let rest = parts.split_off(detail.lines - 1).join(" ");
+            parts.push(rest);
+        }
+        for part in parts {
+            let (label, tone) = status.take().map_or(("", Tone::Normal), |status| (status.name(), tone(status)));
+            let label = paint(&format!("{label:<STATUS_COLUMNS$}"), tone, color);
+            lines.push(format!("{name:<NAME_COLUMNS$}{label}{}", cut(&part, room, Cut::End)));
+            name = "";
+        }
+    }
+}

@@ -1,0 +1,256 @@
+use std::collections::BTreeMap;
+
+use ottla_security::tls::CertificateInfo;
+
+use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable};
+use super::report::{Report, Status};
+use super::{can_stop, judge, screen};
+use crate::common::topic_partition::TopicPartition;
+use crate::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use crate::protocol::messages::metadata_response::MetadataResponsePartition;
+
+const NOW_MS: i64 = 1_800_000_000_000;
+const DAY_MS: i64 = 86_400_000;
+const GIB: i64 = 1 << 30;
+
+fn disk(total_bytes: i64, usable_bytes: i64) -> Disk {
+    Disk { path: "/data".to_owned(), is_offline: false, total_bytes, usable_bytes }
+}
+
+fn with_disks(disks: Known<Vec<Disk>>) -> Broker {
+    Broker::Running { disks, certificates: None }
+}
+
+fn with_certificate(subject: &str, days: i64) -> Broker {
+    let certificate = CertificateInfo { store: "peer", subject: subject.to_owned(), not_after_ms: NOW_MS + days * DAY_MS };
+    Broker::Running { disks: Ok(vec![disk(100, 50)]), certificates: Some(Ok(vec![certificate])) }
+}
+
+fn refusing() -> Broker {
+    Broker::Unreachable(Unreachable { reason: "connection refused".to_owned(), has_expired: false })
+}
+
+fn voter(replica_id: i32, log_end_offset: i64, fetched_ago_ms: i64, caught_up_ago_ms: i64) -> ReplicaState {
+    let (last_fetch_timestamp, last_caught_up_timestamp) = (NOW_MS - fetched_ago_ms, NOW_MS - caught_up_ago_ms);
+    ReplicaState { replica_id, log_end_offset, last_fetch_timestamp, last_caught_up_timestamp, ..Default::default() }
+}
+
+/// Returns a quorum whose leader is the first voter.
+fn quorum(current_voters: Vec<ReplicaState>) -> Quorum {
+    Quorum::of(PartitionData { leader_id: current_voters[0].replica_id, high_watermark: 100, current_voters, ..Default::default() })
+}
+
+/// Returns a topic with these replicas and ISRs. The first in an ISR is the leader.
+fn topic(name: &str, partitions: &[(&[i32], &[i32])]) -> Topic {
+    let mut topic = Topic { name: name.to_owned(), min_isr: Ok(2), partitions: Vec::new() };
+    for (partition_index, (replicas, isr)) in (0..).zip(partitions) {
+        topic.partitions.push(MetadataResponsePartition {
+            partition_index,
+            leader_id: isr.first().copied().unwrap_or(-1),
+            replica_nodes: replicas.to_vec(),
+            isr_nodes: isr.to_vec(),
+            ..Default::default()
+        });
+    }
+    topic
+}
+
+const ALL: &[i32] = &[1, 2, 3];
+
+/// Returns three nodes that are brokers and voters, and have nothing wrong.
+fn healthy() -> Facts {
+    Facts {
+        now_ms: NOW_MS,
+        cluster_id: None,
+        brokers: BTreeMap::from([1, 2, 3].map(|id| (id, with_disks(Ok(vec![disk(100, 50)]))))),
+        unlisted_brokers: None,
+        quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 400, 400), voter(3, 99, 400, 900)]),
+        topics: vec![topic("t", &[(ALL, ALL)])],
+        unlisted_topics: None,
+        adding: Ok(Adding::new()),
+        hanging: Vec::new(),
+        unlisted_hanging: None,
+    }
+}
+
+fn messages(report: &Report) -> Vec<&str> {
+    report.checks.iter().flat_map(|check| &check.findings).map(|finding| finding.message.as_str()).collect()
+}
+
+fn kinds(report: &Report) -> Vec<&'static str> {
+    report.checks.iter().flat_map(|check| &check.findings).map(|finding| finding.kind).collect()
+}
+
+#[test]
+fn a_healthy_cluster_has_a_line_for_each_check() {
+    assert_eq!(
+        screen::lines(&judge::cluster(&healthy()), Some(80), false),
+        [
+            "The cluster is healthy.",
+            "",
+            "nodes            ok       3 brokers running, none fenced",
+            "quorum           ok       node 1 leads, 3 voters up to date",
+            "partitions       ok       1 partition in sync",
+            "disks            ok       3 disks online, the fullest at 50 %",
+            "certificates     n/a      not checked, because this listener has no TLS",
+            "transactions     ok       none hangs",
+            "internal topics  ok       none exists yet",
+        ]
+    );
+}
+
+#[test]
+fn a_partition_counts_once_under_its_worst_state() {
+    let mut facts = healthy();
+    facts.topics = vec![topic("t", &[(ALL, &[]), (ALL, &[1]), (ALL, &[1, 2]), (ALL, ALL), (&[1], &[1])])];
+    assert_eq!(
+        messages(&judge::cluster(&facts)),
+        ["1 partition offline: t-0", "1 partition below min.insync.replicas: t-1", "1 partition under-replicated: t-2"]
+    );
+}
+
+#[test]
+fn a_replica_that_a_move_adds_is_not_missing() {
+    let mut facts = healthy();
+    facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (ALL, &[1, 3])])];
+    facts.adding = Ok(Adding::from([("t".to_owned(), BTreeMap::from([(0, vec![3]), (1, vec![3])]))]));
+    assert_eq!(messages(&judge::cluster(&facts)), ["1 partition under-replicated: t-1"]);
+}
+
+#[test]
+fn without_a_majority_the_isr_of_dead_brokers_is_not_believed() {
+    let mut facts = healthy();
+    facts.brokers.extend([(2, refusing()), (3, refusing())]);
+    facts.quorum = quorum(vec![voter(2, -1, 0, 0), voter(1, -1, 0, 0), voter(3, -1, 0, 0)]);
+    facts.topics = vec![topic("t", &[(ALL, ALL), (ALL, &[2, 3, 1])])];
+    assert_eq!(kinds(&judge::cluster(&facts)), ["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]);
+}
+
+#[test]
+fn voters_are_judged_by_the_clock_of_their_leader() {
+    let mut facts = healthy();
+    facts.now_ms += DAY_MS;
+    facts.quorum = quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 7_000, 7_000), voter(3, 40, 100, 6_000)]);
+    assert_eq!(messages(&judge::cluster(&facts)), ["1 voter silent: 2 (for 7 s)", "1 voter behind: 3 (by 60 records)"]);
+}
+
+#[test]
+fn a_disk_is_a_warning_before_it_is_a_problem() {
+    for (disk, status, expected) in [
+        (disk(100 * GIB, 11 * GIB), Status::Ok, None),
+        (disk(100 * GIB, 10 * GIB), Status::Warning, Some("diskNearlyFull")),
+        (disk(100 * GIB, GIB - 1), Status::Problem, Some("diskFull")),
+        (Disk { is_offline: true, ..disk(-1, -1) }, Status::Problem, Some("diskOffline")),
+        (disk(-1, -1), Status::Unknown, None),
+    ] {
+        let mut facts = healthy();
+        facts.brokers.insert(2, with_disks(Ok(vec![disk])));
+        let report = judge::cluster(&facts);
+        assert_eq!((report.status(), kinds(&report).pop()), (status, expected));
+    }
+}
+
+#[test]
+fn a_certificate_that_brokers_share_is_named_once() {
+    let mut facts = healthy();
+    facts.brokers.extend([(1, with_certificate("CN=a", 29)), (2, with_certificate("CN=a", 29)), (3, with_certificate("CN=b", 31))]);
+    let mut report = judge::cluster(&facts);
+    assert_eq!(messages(&report), ["1 certificate expiring within 30 days: CN=a of broker 1 (2027-02-13T08:00:00Z)"]);
+    assert_eq!((report.status(), report.obstacle()), (Status::Warning, None));
+    report.count_warnings_as_problems();
+    assert_eq!(report.status(), Status::Problem);
+
+    facts.brokers.insert(3, Broker::Unreachable(Unreachable { reason: "expired".to_owned(), has_expired: true }));
+    assert!(kinds(&judge::cluster(&facts)).contains(&"certificateExpired"));
+}
+
+#[test]
+fn internal_topics_need_no_more_replicas_than_there_are_brokers() {
+    let mut facts = healthy();
+    facts.topics = vec![topic("__consumer_offsets", &[(&[1], &[1])]), topic("t", &[(&[1], &[1])])];
+    assert_eq!(messages(&judge::cluster(&facts)), ["1 topic with fewer than 3 replicas: __consumer_offsets (1)"]);
+    facts.brokers.retain(|id, _| *id == 1);
+    assert_eq!(judge::cluster(&facts).status(), Status::Ok);
+}
+
+#[test]
+fn what_was_not_told_is_never_ok() {
+    fn gap() -> Gap {
+        Gap::lasting("of a reason")
+    }
+    let changes: [fn(&mut Facts); 6] = [
+        |facts| facts.unlisted_brokers = Some(gap()),
+        |facts| facts.unlisted_topics = Some(gap()),
+        |facts| facts.unlisted_hanging = Some(gap()),
+        |facts| facts.quorum = Quorum::Unknown(gap()),
+        |facts| facts.brokers.extend([(1, with_disks(Err(gap())))]),
+        |facts| facts.brokers.extend([(1, Broker::Running { disks: Ok(Vec::new()), certificates: Some(Err(gap())) })]),
+    ];
+    for change in changes {
+        let mut facts = healthy();
+        change(&mut facts);
+        let report = judge::cluster(&facts);
+        assert_eq!((report.status(), report.obstacle()), (Status::Unknown, None));
+        assert!(screen::lines(&report, None, false).iter().any(|line| line.ends_with("not checked, because of a reason")));
+    }
+    let passing = judge::cluster(&Facts { unlisted_hanging: Some(Gap::passing("loading")), ..healthy() });
+    assert_eq!(passing.obstacle(), Some(("notChecked", "loading")));
+    let old = ReplicaState { last_fetch_timestamp: -1, ..voter(1, 100, 0, 0) };
+    assert!(matches!(quorum(vec![old]), Quorum::Unknown(_)));
+}
+
+#[test]
+fn a_node_can_stop_unless_that_makes_something_worse() {
+    let mut facts = healthy();
+    assert_eq!(can_stop::judge(&facts, 2).status(), Status::Ok);
+    assert_eq!(kinds(&can_stop::judge(&facts, 9)), ["unknownNode"]);
+
+    facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (&[1], &[1])])];
+    assert_eq!(kinds(&can_stop::judge(&facts, 1)), ["wouldGoOffline", "wouldFallBelowMinIsr"]);
+    assert_eq!(messages(&can_stop::judge(&facts, 2)), ["1 partition would fall below min.insync.replicas: t-0"]);
+    assert_eq!(can_stop::judge(&facts, 3).status(), Status::Ok);
+
+    facts.topics[0].min_isr = Err(Gap::lasting("of a right"));
+    assert_eq!(can_stop::judge(&facts, 2).status(), Status::Unknown);
+}
+
+#[test]
+fn a_node_that_has_just_died_is_not_counted_on() {
+    let mut facts = healthy();
+    facts.brokers.insert(3, refusing());
+    assert_eq!(kinds(&can_stop::judge(&facts, 2)), ["wouldLoseMajority", "wouldFallBelowMinIsr"]);
+    assert_eq!(can_stop::judge(&facts, 3).status(), Status::Ok);
+}
+
+#[test]
+fn a_controller_can_stop_if_a_majority_is_left_up_to_date() {
+    for third in [voter(13, 100, 9_000, 9_000), voter(13, 5, 0, 9_000)] {
+        let facts = Facts { quorum: quorum(vec![voter(11, 100, 0, 0), voter(12, 100, 0, 0), third]), ..healthy() };
+        let statuses = [11, 12, 13, 1].map(|node| can_stop::judge(&facts, node).status());
+        assert_eq!(statuses, [Status::Problem, Status::Problem, Status::Ok, Status::Ok]);
+    }
+    let leaderless = Facts { quorum: Quorum::Leaderless(String::new()), ..healthy() };
+    assert_eq!(kinds(&can_stop::judge(&leaderless, 1)), ["noQuorumLeader"]);
+}
+
+#[test]
+fn all_that_can_be_wrong_with_200_000_partitions_fits_on_one_screen() {
+    let mut facts = healthy();
+    let states: [(&[i32], &[i32]); 4] = [(ALL, &[]), (ALL, &[1]), (ALL, &[1, 2]), (ALL, &[])];
+    facts.topics = vec![topic(&"long\n\u{1b}".repeat(40), &states.repeat(50_000)), topic("__transaction_state", &[(&[1], &[1])])];
+    facts.brokers.extend((10..100).map(|id| (id, if id < 50 { refusing() } else { Broker::Fenced })));
+    facts.brokers.extend([(4, with_certificate("CN=a", -1)), (5, with_certificate("CN=b", 1))]);
+    facts.brokers.insert(6, with_disks(Ok(vec![disk(100, 0), disk(100 * GIB, 5 * GIB), Disk { is_offline: true, ..disk(1, 1) }])));
+    facts.quorum = quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 7_000, 7_000), voter(3, 40, 100, 6_000)]);
+    facts.hanging = vec![TopicPartition::new("t", 0); 1000];
+    let report = judge::cluster(&facts);
+    assert_eq!(kinds(&report).len(), 14);
+    for width in [Some(80), None] {
+        let lines = screen::lines(&report, width, false);
+        assert!(lines.len() < 24 && lines.iter().any(|line| line.contains("100000 partitions offline")), "{lines:#?}");
+        assert!(lines.iter().all(|line| line.chars().count() <= width.unwrap_or(1000) && !line.contains(char::is_control)), "{lines:#?}");
+    }
+    let json = report.to_json();
+    let offline = &json["checks"][2]["findings"][0];
+    assert_eq!((offline["count"].as_u64(), offline["items"].as_array().map(Vec::len)), (Some(100_000), Some(100)));
+}

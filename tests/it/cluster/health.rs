@@ -1,0 +1,69 @@
+//! `ottla health` while nodes die and come back.
+
+use super::*;
+use crate::tools::call;
+
+/// Returns the exit code, and the kinds of the problems.
+async fn health(cluster: &Cluster, options: &str) -> (Option<i32>, Vec<String>) {
+    let output = call(&format!("ottla health --bootstrap-server {} --output json {options}", cluster.bootstrap())).output().await;
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    let findings = report["checks"].as_array().expect("checks").iter().flat_map(|check| check["findings"].as_array().expect("findings"));
+    let kinds = findings.filter(|it| it["severity"] == "problem").map(|it| it["kind"].as_str().expect("a kind").to_owned()).collect();
+    (output.status.code(), kinds)
+}
+
+/// Looks until exactly these problems are found. Every look on the way must find some.
+async fn comes_to(cluster: &Cluster, options: &str, expected: &[&str]) {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let (code, kinds) = health(cluster, options).await;
+        assert_eq!(code, Some(1), "{options}: {kinds:?}");
+        if kinds == expected {
+            return;
+        }
+        assert!(Instant::now() < end, "{options}: {kinds:?}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test]
+async fn it_follows_the_loss_of_a_node_and_of_the_majority() {
+    let mut cluster = Cluster::start();
+    cluster.create("t", 3).await;
+    cluster.whole("t").await;
+    assert_eq!(health(&cluster, "--wait 60s").await, (Some(0), Vec::new()));
+
+    cluster.take(3).kill();
+    comes_to(&cluster, "--can-stop 2", &["wouldLoseMajority", "wouldFallBelowMinIsr"]).await;
+    comes_to(&cluster, "--quiet", &["brokerFenced", "voterSilent", "underReplicated"]).await;
+    assert_eq!(health(&cluster, "--wait 200ms").await.0, Some(1));
+
+    cluster.start_nodes(&[3]);
+    assert_eq!(health(&cluster, "--can-stop 2 --wait 60s").await, (Some(0), Vec::new()));
+
+    // Nodes 1 and 2 both lead a partition, and nobody is left to elect other leaders.
+    cluster.take(2).kill();
+    cluster.take(3).kill();
+    comes_to(&cluster, "--timeout 1500", &["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]).await;
+}
+
+#[tokio::test]
+async fn a_replica_that_a_move_adds_is_not_a_problem() {
+    let mut cluster = Cluster::start();
+    let servers = cluster.bootstrap();
+    tool("kafka-topics", &["--bootstrap-server", &servers, "--create", "--topic", "t", "--replica-assignment", "1:2"]);
+    // The new replica is on a dead broker, so the move cannot end.
+    cluster.take(3).kill();
+    comes_to(&cluster, "--quiet", &["brokerFenced", "voterSilent"]).await;
+    let partition = ottla::client::TopicPartition::new("t", 0);
+    let targets = BTreeMap::from([(partition.clone(), Some(vec![1, 2, 3]))]);
+    cluster.admin().await.alter_partition_reassignments(&targets).await.remove(&partition).expect("an outcome").expect("begun");
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let output = call(&format!("ottla health --bootstrap-server {servers}")).output().await;
+        if String::from_utf8_lossy(&output.stdout).contains("ok       1 partition in sync, 1 being moved") {
+            break;
+        }
+        assert!(Instant::now() < end, "{output:?}");
+    }
+}
