@@ -112,7 +112,7 @@ impl ClientTls {
     }
 
     /// Describes the chain that a server has presented, the trusted authority above it, and this
-    /// client's own chain. If the truststore has an authority and its renewal, the later one counts.
+    /// client's own chain. Of an authority and its renewal, the later one counts.
     pub(crate) fn certificates(&self, presented: &[CertificateDer<'static>]) -> Vec<CertificateInfo> {
         let info = |store: &'static str, it: &Certificate| CertificateInfo {
             store,

@@ -196,7 +196,7 @@ impl Visits {
     }
 
     /// Fetches all topics from the broker that has read most of the metadata log, because one that
-    /// is cut off from the controller would describe the past. Returns that broker's connection too.
+    /// is cut off from the controller would describe the past. Also returns that connection.
     async fn newest_metadata(&mut self, quorum: &Quorum) -> Result<(Connection, MetadataResponse), Unreachable> {
         let progress = |id: i32| if let Quorum::Led(leader) = quorum { leader.log_end_offset(id) } else { None };
         let open = self.connections.iter().filter(|(_, connection)| !connection.is_closed());

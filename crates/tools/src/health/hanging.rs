@@ -1,6 +1,6 @@
 //! Finds the transactions that are open in a partition although no coordinator will end them. The
-//! rule is that of `kafka-transactions find-hanging` (KIP-664), but all leaders are asked at the same
-//! time, and one that fails does not end the search.
+//! rule is that of `kafka-transactions find-hanging` (KIP-664), but all leaders are asked at once,
+//! and one that fails does not end the search.
 
 use std::collections::{BTreeMap, BTreeSet};
 
