@@ -1,6 +1,7 @@
 //! A quorum of several replicas without I/O: engines, logs in memory, and a network that delays,
 //! loses and cuts. Replicas crash with what they have not synced, come back, and once in a history
-//! with an empty disk. Voters are added and removed.
+//! with an empty disk. Voters are added and removed. Some histories begin with kraft.version 0 and
+//! upgrade it.
 //!
 //! Each invariant is a function and is checked when it could break. At the end of a history all
 //! faults are healed, and then the replicas must agree on one leader and one log within a bounded
@@ -18,7 +19,7 @@ use super::log::{MemoryLog, RaftLog};
 use super::quorum_state::QuorumState;
 use super::reconfiguration::VoterChange;
 use super::snapshot::SnapshotId;
-use super::voters::{ReplicaKey, Voter, VoterHistory, VoterSet};
+use super::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterHistory, VoterSet};
 use crate::common::histories;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
@@ -40,6 +41,7 @@ enum Message {
     FetchAnswered(FetchAsked, FetchAnswer),
     FetchSnapshot(SnapshotId),
     SnapshotFetched(SnapshotId),
+    Report(Voter),
     LeaderAnnounced { epoch: i32 },
     LeaderResigned { epoch: i32, successors: Vec<ReplicaKey> },
     AnnouncementAnswered { error: ErrorCode, epoch: i32, leader_id: Option<i32> },
@@ -128,10 +130,10 @@ struct Sim {
     /// By time, then in the order in which they were scheduled.
     happenings: BTreeMap<(u64, u64), Happening>,
     scheduled: u64,
-    /// The first voters.
-    voters: VoterSet,
-    /// The voters in each snapshot.
-    snapshot_voters: BTreeMap<SnapshotId, VoterSet>,
+    /// The first kraft.version and the first voters.
+    first: (i16, VoterSet),
+    /// The same in each snapshot.
+    snapshot_voters: BTreeMap<SnapshotId, (i16, VoterSet)>,
     replicas: BTreeMap<i32, Replica>,
     /// Links from one replica to another that are cut.
     cut: BTreeSet<(i32, i32)>,
@@ -140,6 +142,8 @@ struct Sim {
     written: u64,
     /// How often voters have changed.
     changes: u64,
+    /// How often a leader has begun to upgrade kraft.version.
+    upgrades: u64,
     leaders: BTreeMap<i32, i32>,
     votes: BTreeMap<(ReplicaKey, i32), ReplicaKey>,
     /// Every batch that was ever told to be committed, by base offset.
@@ -161,10 +165,11 @@ fn entries(log: &MemoryLog) -> impl Iterator<Item = Entry> + '_ {
 }
 
 impl Sim {
-    fn new(seed: u64, broken: Option<BrokenDisk>) -> Sim {
+    fn new(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) -> Sim {
         let mut random = Random::new(seed);
         let ids: Vec<i32> = if random.one_in(4) { (1..=5).collect() } else { (1..=3).collect() };
-        let voters = VoterSet::new(ids.iter().map(|&id| Voter { key: key(id), endpoints: Vec::new(), kraft_versions: (0, 1) }));
+        let named = |id| if kraft_version == 0 { ReplicaKey { id, directory_id: Uuid::ZERO } } else { key(id) };
+        let voters = VoterSet::new(ids.iter().map(|&id| Voter { key: named(id), endpoints: Vec::new(), kraft_versions: (0, 1) }));
         let replicas = ids.iter().copied().chain([OBSERVER]).map(|id| (id, Replica::new(key(id)))).collect();
         let mut sim = Sim {
             random,
@@ -172,7 +177,7 @@ impl Sim {
             now_ms: 0,
             happenings: BTreeMap::new(),
             scheduled: 0,
-            voters,
+            first: (kraft_version, voters),
             snapshot_voters: BTreeMap::new(),
             replicas,
             cut: BTreeSet::new(),
@@ -180,6 +185,7 @@ impl Sim {
             has_lost_a_disk: false,
             written: 0,
             changes: 0,
+            upgrades: 0,
             leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
             committed: BTreeMap::new(),
@@ -204,7 +210,8 @@ impl Sim {
         let replica = self.replicas.get_mut(&id).expect("a replica");
         let mut voters = VoterHistory::default();
         let latest = replica.snapshots.last().copied().unwrap_or(SnapshotId { end_offset: 0, epoch: 0 });
-        voters.load_snapshot(latest.end_offset, 1, Some(self.snapshot_voters.get(&latest).unwrap_or(&self.voters).clone()));
+        let (kraft_version, set) = self.snapshot_voters.get(&latest).unwrap_or(&self.first).clone();
+        voters.load_snapshot(latest.end_offset, kraft_version, Some(set));
         replica.log.batches().for_each(|batch| note_voters(&mut voters, batch));
         let log_end = LogEnd { last_epoch: replica.log.last_epoch().max(latest.epoch), end_offset: replica.log.end_offset() };
         let mut engine = Engine::new(RaftOptions::new(replica.key), replica.quorum_state, log_end, voters, Random::new(seed), self.now_ms);
@@ -346,7 +353,11 @@ impl Sim {
                 let number = *fetches;
                 let (error, epoch, leader_id) = (answer.error, answer.epoch, answer.leader_id);
                 let commands = engine.take_fetched(&asked, answer, log, now_ms).expect("nothing committed is cut off");
+                let (is_static, local) = (engine.voters().kraft_version() == 0, engine.local());
                 self.carry_out(to, commands);
+                if is_static && self.random.one_in(5) {
+                    self.send(to, from, Message::Report(Voter { key: local, endpoints: Vec::new(), kraft_versions: KRAFT_VERSIONS }));
+                }
                 if error == ErrorCode::NotLeaderOrFollower && epoch == asked.epoch {
                     match leader_id {
                         None => self.handle(to, Event::NoLeaderKnownTo { voter_id: from, epoch }),
@@ -363,12 +374,16 @@ impl Sim {
                 }
             }
             Message::SnapshotFetched(id) => {
-                let voters = (1, self.snapshot_voters.get(&id).cloned());
-                let commands = engine.install_snapshot(id, voters, log, now_ms).expect("installed");
+                let (kraft_version, voters) = self.snapshot_voters[&id].clone();
+                let commands = engine.install_snapshot(id, (kraft_version, Some(voters)), log, now_ms).expect("installed");
                 if log.start_offset() == id.end_offset && !snapshots.contains(&id) {
                     *snapshots = vec![id];
                 }
                 self.carry_out(to, commands);
+            }
+            Message::Report(voter) => {
+                // The sender may be an observer, and the receiver may not lead.
+                let _ = engine.note_reported_voter(voter);
             }
             Message::LeaderAnnounced { epoch } => {
                 self.handle(to, Event::LeaderAnnounced { leader_id: from, epoch });
@@ -433,7 +448,8 @@ impl Sim {
         let Some(last) = entries(&replica.log).find(|entry| entry.last_offset + 1 == replica.high_watermark) else { return };
         let snapshot = SnapshotId { end_offset: replica.high_watermark, epoch: last.epoch };
         if replica.snapshots.last().is_none_or(|latest| latest.end_offset < snapshot.end_offset) {
-            let voters = replica.engine.as_ref().and_then(|engine| engine.voters().at(snapshot.end_offset - 1).1).expect("voters").clone();
+            let (kraft_version, voters) = replica.engine.as_ref().expect("it runs").voters().at(snapshot.end_offset - 1);
+            let voters = (kraft_version, voters.expect("voters").clone());
             let first = self.snapshot_voters.entry(snapshot).or_insert_with(|| voters.clone());
             assert_eq!(*first, voters, "replica {id} has other voters at {snapshot:?}");
             replica.snapshots.push(snapshot);
@@ -442,6 +458,21 @@ impl Sim {
                 replica.log.delete_before(snapshot.end_offset).expect("deleted");
             }
             replica.tell_snapshots();
+        }
+    }
+
+    /// Asks all leaders to upgrade kraft.version. Half of those that do so die at once.
+    fn upgrade(&mut self) {
+        let ids: Vec<i32> = self.replicas.keys().copied().collect();
+        for id in ids {
+            let engine = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut());
+            let Some(Ok(commands)) = engine.map(Engine::upgrade_kraft_version) else { continue };
+            self.upgrades += 1;
+            self.carry_out(id, commands);
+            if self.random.one_in(2) {
+                let delay_ms = self.random.below(40);
+                self.after(delay_ms, Happening::Crash(id));
+            }
         }
     }
 
@@ -506,7 +537,8 @@ impl Sim {
                     .filter(|(a, b)| half.contains(a) != half.contains(b))
                     .collect();
             }
-            6 if !self.has_lost_a_disk && id != OBSERVER => {
+            // A voter that the configuration names would vote again with its empty disk.
+            6 if !self.has_lost_a_disk && id != OBSERVER && self.first.0 > 0 => {
                 self.has_lost_a_disk = true;
                 self.crash(id);
                 let key = ReplicaKey { id, directory_id: Uuid::from_u128(900) };
@@ -551,6 +583,7 @@ impl Sim {
                 }
                 Happening::ChangeVoters if self.is_healed => {}
                 Happening::ChangeVoters => {
+                    self.upgrade();
                     self.change_voters();
                     let delay_ms = self.random.below(5_000);
                     self.after(delay_ms, Happening::ChangeVoters);
@@ -630,7 +663,7 @@ impl Sim {
         let has_it = |voter: &&Voter| {
             let replica = &self.replicas[&voter.key.id];
             let is_in_log = || replica.log.durable_end_offset() > last.last_offset && entries(&replica.log).any(|entry| entry == last);
-            replica.key == voter.key && (replica.log.start_offset() > last.last_offset || is_in_log())
+            voter.key.matches(replica.key) && (replica.log.start_offset() > last.last_offset || is_in_log())
         };
         let on_disk = voters.iter().filter(has_it).count();
         // The disk that was lost may have been one of the majority.
@@ -640,27 +673,46 @@ impl Sim {
 }
 
 /// Plays one history with faults, then without, until the replicas agree.
-fn play(seed: u64, broken: Option<BrokenDisk>) {
-    let mut sim = Sim::new(seed, broken);
+fn play(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
+    let mut sim = Sim::new(seed, kraft_version, broken);
     sim.run_until(FAULTY_MS, |_| false);
     sim.heal();
     let end_offset = sim.replicas.values().map(|replica| replica.log.end_offset()).max().unwrap_or(0);
     let deadline_ms = sim.now_ms + SETTLING_MS;
     sim.run_until(deadline_ms, |sim| sim.has_settled(end_offset));
     assert!(sim.has_settled(end_offset), "no agreement {SETTLING_MS} ms after the last fault");
+    let engines = sim.replicas.values().filter_map(|replica| replica.engine.as_ref());
+    let voters: Vec<_> = engines.map(|engine| (engine.voters().kraft_version(), engine.voters().latest())).collect();
+    assert!(voters.iter().all(|known| *known == voters[0]), "the replicas know different voters: {voters:?}");
 }
 
 #[test]
 fn replicas_agree_in_random_histories() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories";
-    histories::play(test, HISTORIES, |seed| play(seed, None));
+    histories::play(test, HISTORIES, |seed| play(seed, 1, None));
+}
+
+#[test]
+fn replicas_agree_in_random_histories_with_an_upgrade() {
+    let test = "raft::cluster_sim::replicas_agree_in_random_histories_with_an_upgrade";
+    histories::play(test, HISTORIES / 2, |seed| play(seed, 0, None));
+}
+
+#[test]
+fn an_upgrade_is_lost_and_repeated_in_the_histories() {
+    let is_repeated = |seed| {
+        let mut sim = Sim::new(seed, 0, None);
+        sim.run_until(FAULTY_MS, |_| false);
+        sim.upgrades > 1 && sim.changes > 0
+    };
+    assert!((0..2 * HISTORIES).any(is_repeated));
 }
 
 /// The invariants are worth something only if a broken promise breaks them.
 #[test]
 fn a_disk_that_breaks_its_promise_is_found_in_random_histories() {
     for broken in [BrokenDisk::ForgetsVotes, BrokenDisk::LosesSyncedRecords] {
-        let is_found = |seed| std::panic::catch_unwind(|| play(seed, Some(broken))).is_err();
+        let is_found = |seed| std::panic::catch_unwind(|| play(seed, 1, Some(broken))).is_err();
         assert!((0..20 * HISTORIES).any(is_found), "{broken:?} makes no difference");
     }
 }
@@ -668,7 +720,7 @@ fn a_disk_that_breaks_its_promise_is_found_in_random_histories() {
 #[test]
 fn voters_change_in_the_histories() {
     let changes = |seed| {
-        let mut sim = Sim::new(seed, None);
+        let mut sim = Sim::new(seed, 1, None);
         sim.run_until(FAULTY_MS, |_| false);
         sim.changes
     };

@@ -4,7 +4,7 @@
 //!
 //! The shell carries out the commands in their order, and each before it hands in the next event. A
 //! command to persist comes before what relies on it. Changes of the voter set are in
-//! [`super::reconfiguration`].
+//! [`super::reconfiguration`], and the upgrade of kraft.version is in `upgrade.rs`.
 //!
 //! "Committed" means here: synced to the disks of a majority of the voters, in this leader's epoch
 //! or before a record that is. The high watermark is the first offset that is not committed.

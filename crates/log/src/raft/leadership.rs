@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::voters::{ReplicaKey, Voter, VoterSet};
+use crate::common::uuid::Uuid;
 
 /// An observer that has not fetched for this long is forgotten.
 const OBSERVER_SESSION_TIMEOUT_MS: u64 = 300_000;
@@ -33,6 +34,10 @@ pub struct Leadership {
     /// The replicas that have fetched: voters under the key that the voter set has for them, and
     /// observers.
     progress: BTreeMap<ReplicaKey, Progress>,
+    /// What the voters have said about themselves under kraft.version 0, by node.
+    reports: BTreeMap<i32, Voter>,
+    /// The directory with which each voter has fetched last, where the voter set does not name it.
+    directories: BTreeMap<i32, Uuid>,
     /// When the leadership began; monotonic.
     since_ms: u64,
     /// When the voters that do not fetch are told next who leads; monotonic.
@@ -41,7 +46,15 @@ pub struct Leadership {
 
 impl Leadership {
     pub fn new(epoch_start_offset: i64, granting: BTreeSet<i32>, now_ms: u64) -> Leadership {
-        Leadership { epoch_start_offset, granting, progress: BTreeMap::new(), since_ms: now_ms, announce_deadline_ms: now_ms }
+        Leadership {
+            epoch_start_offset,
+            granting,
+            progress: BTreeMap::new(),
+            reports: BTreeMap::new(),
+            directories: BTreeMap::new(),
+            since_ms: now_ms,
+            announce_deadline_ms: now_ms,
+        }
     }
 
     /// Returns the progress of a replica; that of an unknown one is empty.
@@ -54,6 +67,9 @@ impl Leadership {
     pub fn fetched(&mut self, voters: &VoterSet, from: ReplicaKey, fetch_offset: i64, end_offset: i64, now_ms: u64) {
         let is_voter = voters.contains(from);
         let key = voters.get(from.id).filter(|_| is_voter).map_or(from, |voter| voter.key);
+        if key != from {
+            self.directories.insert(from.id, from.directory_id);
+        }
         let progress = self.progress.entry(key).or_default();
         progress.end_offset = Some(fetch_offset);
         progress.last_fetch_ms = Some(now_ms);
@@ -66,6 +82,28 @@ impl Leadership {
     pub fn heard_from(&mut self, voters: &VoterSet, from: ReplicaKey, now_ms: u64) {
         if let Some(voter) = voters.get(from.id).filter(|voter| voter.key.matches(from)) {
             self.progress.entry(voter.key).or_default().last_fetch_ms = Some(now_ms);
+        }
+    }
+
+    /// Notes what a voter says about itself.
+    pub(super) fn note_report(&mut self, voter: Voter) {
+        self.reports.insert(voter.key.id, voter);
+    }
+
+    /// Returns what a voter has said about itself, unless it fetches with another directory now.
+    ///
+    /// Differs: Kafka would make the lost disk a voter until the new one has reported.
+    pub(super) fn report_of(&self, id: i32) -> Option<&Voter> {
+        self.reports.get(&id).filter(|voter| self.directories.get(&id).is_none_or(|&directory| directory == voter.key.directory_id))
+    }
+
+    /// Keeps the progress of the voters when their keys get directories. Otherwise the leader would
+    /// miss their fetches, and resign.
+    pub(super) fn rename_voters(&mut self, before: &VoterSet, after: &VoterSet) {
+        for (old, new) in before.iter().zip(after.iter()) {
+            if let Some(progress) = self.progress.remove(&old.key) {
+                self.progress.insert(new.key, progress);
+            }
         }
     }
 
@@ -132,7 +170,6 @@ fn is_of(voter: &Voter, replica: ReplicaKey) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::uuid::Uuid;
 
     fn key(id: i32, directory: u128) -> ReplicaKey {
         ReplicaKey { id, directory_id: Uuid::from_u128(directory) }

@@ -18,6 +18,7 @@ pub mod quorum_state;
 pub mod reconfiguration;
 pub mod snapshot;
 pub mod state;
+mod upgrade;
 pub mod voters;
 
 #[cfg(test)]

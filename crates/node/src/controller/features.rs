@@ -3,8 +3,9 @@
 //! Sources: Kafka's `FeatureControlManager`, and `ConfigurationControlManager.updateFeatures` for
 //! what eligible leader replicas need.
 //!
-//! Differs: the level of kraft.version is chosen when a directory is formatted. An upgrade of it is
-//! refused.
+//! The level of kraft.version is in control records, which the driver has the Raft layer write
+//! (`Controller::prepare_kraft_upgrade`). Differs: Kafka writes them even if another feature of
+//! the same request is refused.
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,15 @@ impl Controller {
         }
     }
 
+    /// Notes whether the Raft layer can upgrade kraft.version now. Returns whether the driver must
+    /// let it do so before it executes `request`.
+    pub(crate) fn prepare_kraft_upgrade(&mut self, request: &UpdateFeaturesRequest, possible: Result<(), String>) -> bool {
+        self.kraft_upgrade = possible;
+        let update = request.feature_updates.iter().rfind(|update| update.feature == features::KRAFT_VERSION);
+        let is_asked = update.is_some_and(|update| update.max_version_level > self.kraft_version);
+        is_asked && !request.validate_only && self.try_update_features(request).is_ok()
+    }
+
     fn try_update_features(&self, request: &UpdateFeaturesRequest) -> Result<Vec<VersionedRecord>, ApiError> {
         // If a request changes a feature several times, the last change counts.
         let updates: BTreeMap<&str, (i16, i8)> = request
@@ -67,7 +77,7 @@ impl Controller {
             self.validate_update(name, level, upgrade_type)?;
             match name {
                 features::METADATA_VERSION => self.validate_metadata_version(level, upgrade_type)?,
-                // The feature already has this level, so there is nothing to write.
+                // The Raft layer writes this level.
                 features::KRAFT_VERSION => continue,
                 _ => validate_dependencies(name, level, proposed_metadata_version)?,
             }
@@ -109,10 +119,10 @@ impl Controller {
         if name == features::KRAFT_VERSION && level < current {
             return refuse(&"Can't downgrade the version of this feature.");
         }
-        if name == features::KRAFT_VERSION && level > current {
-            return refuse(&"This controller cannot upgrade the version of this feature.");
+        match &self.kraft_upgrade {
+            Err(reason) if name == features::KRAFT_VERSION && level > current => refuse(reason),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Returns the reason why a node of the cluster cannot work with this level of a feature, if

@@ -115,6 +115,8 @@ pub struct Controller {
     sessions: sessions::Sessions,
     /// The finalized kraft.version. The Raft layer knows it, and the image does not contain it.
     kraft_version: i16,
+    /// Whether the Raft layer can upgrade kraft.version now, or why not.
+    kraft_upgrade: Result<(), String>,
     now_ms: u64,
     next_offset: i64,
 }
@@ -146,6 +148,7 @@ impl Controller {
             registration_offsets: BTreeMap::new(),
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
             kraft_version: 0,
+            kraft_upgrade: Err("This controller cannot upgrade the version of this feature.".to_owned()),
             now_ms: 0,
             next_offset: 0,
         }

@@ -30,7 +30,10 @@ fn vote(epoch: i32, leader_id: Option<i32>, granted: bool) -> VoteAnswer {
 
 /// Node 1, elected by node 2 at the returned time, with its first batch in a log.
 fn leader_of_three() -> (Engine, MemoryLog, u64) {
-    let mut engine = engine(1, &[1, 2, 3], None, EMPTY);
+    elect(engine(1, &[1, 2, 3], None, EMPTY))
+}
+
+fn elect(mut engine: Engine) -> (Engine, MemoryLog, u64) {
     let now = engine.next_deadline_ms().expect("an election timeout");
     engine.handle(Event::Tick, now);
     engine.handle(Event::VoteAnswered { from: 2, epoch: 0, pre_vote: true, answer: vote(0, None, true) }, now);
@@ -404,6 +407,59 @@ fn one_voter_changes_at_a_time() {
     let (_, commands) = engine.change_voters(VoterChange::Add(voter(4)), now).expect("it follows");
     commit_with_node_2(&mut engine, &mut log, commands, now);
     assert_eq!(engine.high_watermark(), Some(log.end_offset()));
+}
+
+fn voter_at(key: ReplicaKey, host: &str) -> Voter {
+    let endpoint = VoterEndpoint { name: "CONTROLLER".to_owned(), host: host.to_owned(), port: 9093 };
+    Voter { key, endpoints: vec![endpoint], kraft_versions: (0, 1) }
+}
+
+/// As [`leader_of_three`], with kraft.version 0 and a report of node 2.
+fn static_leader_of_three() -> (Engine, MemoryLog, u64) {
+    let configured = [1, 2, 3].map(|id| voter_at(ReplicaKey { id, directory_id: Uuid::ZERO }, &format!("kafka-{id}")));
+    let mut voters = VoterHistory::default();
+    voters.load_snapshot(0, 0, Some(VoterSet::new(configured)));
+    let (mut engine, log, now) = elect(Engine::new(RaftOptions::new(key(1)), None, EMPTY, voters, Random::new(1), 0));
+    engine.note_reported_voter(voter_at(key(2), "kafka-2")).expect("a voter");
+    (engine, log, now)
+}
+
+#[test]
+fn an_upgrade_writes_what_the_voters_have_reported() {
+    let (mut engine, mut log, elected) = static_leader_of_three();
+    engine.note_reported_voter(voter_at(key(3), "kafka-3")).expect("a voter");
+    let now = elected + 10_000;
+    commit_with_node_2(&mut engine, &mut log, Vec::new(), now);
+    let commands = engine.upgrade_kraft_version().expect("upgraded");
+    let voters = VoterSet::new([1, 2, 3].map(|id| voter_at(key(id), &format!("kafka-{id}"))));
+    assert_eq!(commands, [Command::AppendControl { epoch: 1, records: vec![RaftRecord::KRaftVersion(1), RaftRecord::Voters(voters)] }]);
+    engine.handle(Event::Tick, now);
+    assert!(engine.is_leader(), "the last fetch of node 2 still counts");
+    assert!(engine.upgrade_kraft_version().is_err(), "once is enough");
+    assert_eq!(engine.change_voters(VoterChange::Remove(key(3)), now), Err(VoterChangeRefusal::NotReady), "the upgrade is not final");
+    commit_with_node_2(&mut engine, &mut log, commands, now);
+    engine.change_voters(VoterChange::Remove(key(3)), now).expect("removed");
+}
+
+#[test]
+fn a_refused_upgrade_names_the_voter() {
+    let (mut engine, log, now) = static_leader_of_three();
+    assert_eq!(engine.note_reported_voter(voter_at(key(4), "kafka-4")), Err(VoterChangeRefusal::NotFound));
+    let refusal = engine.upgrade_kraft_version().expect_err("refused");
+    assert!(refusal.starts_with("Voter 3 has not reported"), "{refusal}");
+    let lost_disk = ReplicaKey { id: 3, directory_id: Uuid::from_u128(900) };
+    engine.answer_fetch(fetch(key(3), 1, 0, 0), &log, now).expect("read");
+    for (report, reason) in [
+        (Voter { kraft_versions: (0, 0), ..voter_at(key(3), "kafka-3") }, "Voter 3 only supports versions 0-0"),
+        (voter_at(key(3), "localhost"), "Voter 3 advertises localhost:9093"),
+        (voter_at(key(3), "kafka-2"), "Voter 3 advertises kafka-2:9093"),
+        (voter_at(lost_disk, "kafka-3"), "Voter 3 has not reported"),
+    ] {
+        engine.note_reported_voter(report).expect("a voter");
+        let refusal = engine.upgrade_kraft_version().expect_err("refused");
+        assert!(refusal.starts_with(reason), "{refusal}");
+    }
+    assert_eq!(engine.voters().kraft_version(), 0);
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //! kraft.version that it supports (KIP-853). Sources: `KafkaRaftClient.handleUpdateVoterRequest`,
 //! `UpdateVoterHandler`.
 //!
-//! Differs: with kraft.version 0 Kafka's leader remembers what the voters say, for the upgrade to
-//! kraft.version 1. This one refuses, because the voters are in the configuration then.
+//! Under kraft.version 0 the leader writes nothing. It remembers what the voter says, for the upgrade
+//! to kraft.version 1.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
@@ -36,7 +36,13 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
         return Err(ErrorCode::InvalidRequest);
     }
     let endpoints = request.listeners.iter().map(|it| VoterEndpoint { name: it.name.clone(), host: it.host.clone(), port: it.port });
+    let mut endpoints: Vec<VoterEndpoint> = endpoints.collect();
+    // The nodes reach a voter at its first endpoint, so that must be the listener which they use.
+    if let Some(default) = quorum.voters.get(quorum.leader_id).and_then(|leader| leader.endpoints.first()) {
+        let at = endpoints.iter().position(|endpoint| endpoint.name.eq_ignore_ascii_case(&default.name));
+        endpoints.swap(0, at.ok_or(ErrorCode::InvalidRequest)?);
+    }
     let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
-    let voter = Voter { key, endpoints: endpoints.collect(), kraft_versions: (min, max) };
+    let voter = Voter { key, endpoints, kraft_versions: (min, max) };
     node.controller.change_voters(VoterChange::Update(voter), false).await.map_err(|(code, _)| code)
 }

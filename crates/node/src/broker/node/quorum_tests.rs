@@ -2,6 +2,7 @@
 //! were away, records that never became committed.
 
 mod faults;
+mod upgrade;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};

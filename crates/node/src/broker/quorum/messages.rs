@@ -114,6 +114,10 @@ pub(super) enum AnswerContent {
     Announcement(LeaderAnswer),
     /// The answer to this node's resignation; `None` if the node could not be reached.
     Resignation(Option<LeaderAnswer>),
+    /// The leader of this epoch has taken this voter's UpdateRaftVoter, or will never take one.
+    VoterUpdate {
+        epoch: i32,
+    },
     /// The answer to the fetch with this number.
     Fetch {
         number: u64,

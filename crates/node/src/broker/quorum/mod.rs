@@ -98,8 +98,8 @@ pub struct QuorumOptions {
     pub metadata_log_dir: PathBuf,
     /// Whether the node has the controller's role, and so may vote and lead.
     pub is_controller: bool,
-    /// `controller.quorum.voters`, which only clusters of kraft.version 0 obey; empty if it is not
-    /// set.
+    /// `controller.quorum.voters`, which decides who votes only under kraft.version 0; empty if it
+    /// is not set.
     pub static_voters: VoterSet,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,

@@ -22,7 +22,7 @@ use crate::client::nodes::{NodeConnections, NodeError, Purpose};
 use crate::client::troubles::Troubles;
 use crate::protocol::codec::{Message as _, Request};
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::VoteRequest;
+use crate::protocol::messages::{UpdateRaftVoterRequest, VoteRequest};
 use crate::raft::election::{VoteAnswer, VoteAsked};
 use crate::raft::fetching::FetchAsked;
 use crate::raft::snapshot::SnapshotId;
@@ -137,9 +137,23 @@ impl Peers {
         });
     }
 
-    /// Asks the leader to correct the address of this voter.
-    pub(super) fn update_voter(&self, leader: Address, epoch: i32) {
-        self.send(leader, forms::update_voter_request(&self.line.options, epoch));
+    /// Tells the leader this voter's directory, address and levels of kraft.version.
+    pub(super) fn update_voter(&self, (host, port): Address, epoch: i32) {
+        let line = Arc::clone(&self.line);
+        self.runtime.spawn(async move {
+            let Ok(connection) = line.connections.connection(Purpose::Votes, &host, port).await else { return };
+            let mut error = ErrorCode::UnsupportedVersion;
+            if connection.version_of::<UpdateRaftVoterRequest>().is_ok() {
+                let request = forms::update_voter_request(&line.options, epoch);
+                let Some(response) = line.call(Purpose::Votes, (&host, port), &request).await else { return };
+                error = ErrorCode::from_code(response.error_code);
+            }
+            match error {
+                // A leader of an older release cannot upgrade kraft.version, and needs no report.
+                ErrorCode::None | ErrorCode::UnsupportedVersion => line.tell(None, AnswerContent::VoterUpdate { epoch }),
+                _ => tracing::info!(error = error.name(), "the leader does not take this voter's address and directory yet"),
+            }
+        });
     }
 
     /// Asks the leader to make this node a voter.

@@ -92,6 +92,9 @@ impl StoredQuorum {
         if whole.voters.latest().is_none() {
             let voters = configured_voters(options, &whole, was_voter)?;
             whole.voters.load_snapshot(start_offset, 0, voters);
+        } else if whole.voters.at(start_offset - 1).1.is_none() && !options.static_voters.is_empty() {
+            // The log upgrades kraft.version. If a leader cuts that off, these voters hold again.
+            whole.voters.add_voters(start_offset - 1, options.static_voters.clone());
         }
         check_voters(options, local, &whole)?;
         if whole.voters.latest().is_some_and(|voters| voters.is_only(local)) {

@@ -16,6 +16,7 @@ mod answering;
 mod following;
 mod refusing;
 mod search;
+mod upgrade;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
@@ -123,6 +124,8 @@ pub(super) struct QuorumThread {
     /// When this node next asks the leader to correct what the voters say about it, in monotonic
     /// milliseconds.
     next_vote_check_ms: u64,
+    /// How often this node has asked for pre-votes since it last had a leader.
+    rounds_without_leader: u64,
     /// The last leader that another node named, and its address.
     named_leader: Option<(i32, Address)>,
     fetching: Fetching,
@@ -222,6 +225,7 @@ impl QuorumThread {
             is_controller: parts.is_controller,
             auto_join: parts.auto_join,
             next_vote_check_ms: now,
+            rounds_without_leader: 0,
             named_leader: None,
             fetching: Fetching::default(),
             waiting_fetches: Vec::new(),
@@ -368,6 +372,9 @@ impl QuorumThread {
     }
 
     fn receive(&mut self, message: Message) -> Result<(), QuorumError> {
+        if let Message::Operation(submitted) = &message {
+            self.maybe_upgrade_kraft_version(&submitted.operation)?;
+        }
         match message {
             Message::Operation(submitted) => match &mut self.controlling {
                 Controlling::Active(active) if self.closing.is_none() => {
@@ -525,6 +532,7 @@ impl QuorumThread {
                 }
                 Command::BecameLeader { epoch, epoch_start_offset } => {
                     tracing::info!(epoch, epoch_start_offset, "leading the metadata quorum");
+                    self.rounds_without_leader = 0;
                     self.controlling = Controlling::Elected { epoch, epoch_start_offset, is_image_awaited: false };
                 }
                 Command::LostLeadership { epoch } => {
@@ -534,6 +542,7 @@ impl QuorumThread {
                 Command::HighWatermark(offset) => self.log.note_high_watermark(offset),
                 Command::FetchSnapshot(id) => self.begin_snapshot(id)?,
                 Command::RequestVotes { epoch, pre_vote, log_end } => {
+                    self.rounds_without_leader += u64::from(pre_vote);
                     let candidate = self.engine.local();
                     for voter in self.engine.other_voters() {
                         let asked = VoteAsked { epoch, candidate, voter: Some(voter), log_end, pre_vote };
@@ -563,7 +572,13 @@ impl QuorumThread {
     }
 
     fn notify(&mut self, voter: ReplicaKey, notice: Notice) {
-        let address = self.address_of(voter.id);
+        // Differs: Kafka ignores controller.quorum.voters once the log names the voters. But only a
+        // leader can correct the log, so every second election tries the configured address. A node
+        // with another directory refuses the request.
+        let is_turn_of_config = self.rounds_without_leader > 0 && self.rounds_without_leader.is_multiple_of(2);
+        let configured =
+            self.static_voters.as_ref().filter(|_| is_turn_of_config).and_then(|voters| voters.get(voter.id)?.endpoints.first());
+        let address = configured.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| self.address_of(voter.id));
         if let (Some(peers), Some(address)) = (&mut self.peers, address) {
             let patience = if matches!(notice, Notice::Resigned { .. }) { Duration::ZERO } else { self.election_timeout };
             peers.notify(voter, address, notice, patience);

@@ -8,7 +8,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::raft::engine::Event;
 use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
 use crate::raft::log::RaftLog;
-use crate::raft::reconfiguration::VoterChangeRefusal;
+use crate::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
 
 /// The longest that a fetch may wait, whatever it asks for.
 const MAX_WAIT_MS: u64 = 30_000;
@@ -63,6 +63,9 @@ impl QuorumThread {
                 let event = Event::LeaderResigned { leader_id: announcement.leader_id, epoch: announcement.epoch, successors };
                 let error = self.hear_of_leader(&announcement, event)?;
                 self.reply_with_leader(reply, error);
+            }
+            PeerRequest::ChangeVoters { change: VoterChange::Update(voter), reply, .. } if self.engine.voters().kraft_version() == 0 => {
+                let _ = reply.send(self.engine.note_reported_voter(voter));
             }
             PeerRequest::ChangeVoters { change, waits_for_commit, reply } => {
                 match self.engine.change_voters(change, self.clock.monotonic_ms()) {

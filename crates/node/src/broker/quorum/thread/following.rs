@@ -37,6 +37,8 @@ pub(super) struct Fetching {
     /// When the next fetch may be sent, in monotonic milliseconds.
     next_ms: u64,
     snapshot: Option<PartialSnapshot>,
+    /// Whether this leader has answered this voter's UpdateRaftVoter.
+    has_updated_leader: bool,
 }
 
 impl QuorumThread {
@@ -47,6 +49,7 @@ impl QuorumThread {
             // The answer to the last fetch says nothing about the new leader.
             let Fetching { number, search, .. } = self.fetching;
             self.fetching = Fetching { target, number: number + 1, search: search.restarted(), ..Fetching::default() };
+            self.next_vote_check_ms = 0;
         }
         let Some((target, epoch)) = target else { return };
         let now = self.clock.monotonic_ms();
@@ -62,7 +65,12 @@ impl QuorumThread {
             let endpoint = voter.endpoints.first()?;
             Some((Some(voter.key.id), (endpoint.host.clone(), endpoint.port)))
         });
-        let servers = voters.chain(self.bootstrap_servers.iter().map(|address| (None, address.clone())));
+        // After an upgrade of kraft.version the configured voters still help to find the leader.
+        let in_log = |id: i32| self.engine.voters().latest()?.get(id)?.endpoints.first();
+        let configured = self.static_voters.iter().flat_map(VoterSet::iter).filter(|voter| voter.key.id != self.node_id);
+        let configured = configured.filter(|voter| in_log(voter.key.id) != voter.endpoints.first());
+        let configured = configured.filter_map(|voter| voter.endpoints.first()).map(|endpoint| (endpoint.host.clone(), endpoint.port));
+        let servers = voters.chain(self.bootstrap_servers.iter().cloned().chain(configured).map(|address| (None, address)));
         let (Some(((asked, address), is_leader)), Some(peers)) = (self.fetching.search.next(leader, servers), &self.peers) else {
             self.fetching.next_ms = now + MAX_BACKOFF_MS;
             return;
@@ -94,6 +102,10 @@ impl QuorumThread {
                     closing.unanswered = closing.unanswered.map(|unanswered| unanswered.saturating_sub(1));
                 }
                 answer.map_or(Ok(()), |answer| self.hear_from(answer))
+            }
+            AnswerContent::VoterUpdate { epoch } => {
+                self.fetching.has_updated_leader |= epoch == self.engine.epoch();
+                Ok(())
             }
             AnswerContent::Fetch { number, .. } | AnswerContent::SnapshotPart { number, .. } if number != self.fetching.number => Ok(()),
             AnswerContent::Fetch { asked, answer, .. } => self.take_fetched(&asked, answer),
@@ -142,6 +154,7 @@ impl QuorumThread {
                     self.fetch_failed();
                 } else if !has_failed {
                     self.fetching.failures = 0;
+                    self.rounds_without_leader = 0;
                     self.first_image_offset = self.first_image_offset.or(high_watermark);
                     if has_records {
                         self.check_own_vote();
@@ -165,13 +178,17 @@ impl QuorumThread {
     }
 
     /// Asks the leader to correct the voters (KIP-853) if they name another address for this node, or
-    /// if this node is to join them by itself.
+    /// if this node is to join them by itself. Under kraft.version 0 a voter reports to every leader,
+    /// which needs that for an upgrade.
     fn check_own_vote(&mut self) {
         let now = self.clock.monotonic_ms();
         if now < self.next_vote_check_ms {
             return;
         }
-        let correction = own_vote_correction(self.engine.voters(), self.engine.local(), &self.endpoint, self.auto_join);
+        let correction = match self.engine.voters().kraft_version() {
+            0 => (self.is_controller && self.engine.is_voter() && !self.fetching.has_updated_leader).then_some(Correction::Update),
+            _ => own_vote_correction(self.engine.voters(), self.engine.local(), &self.endpoint, self.auto_join),
+        };
         let leader = self.engine.leader_id().and_then(|id| self.address_of(id));
         let (Some(peers), Some(leader)) = (&self.peers, leader) else { return };
         match correction {
@@ -285,7 +302,7 @@ fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Optio
 /// What the leader must correct in the voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Correction {
-    /// This voter listens elsewhere.
+    /// This voter listens elsewhere, or the leader does not know its directory.
     Update,
     /// This node had another disk when it became a voter.
     Remove(ReplicaKey),
@@ -295,7 +312,7 @@ enum Correction {
 
 /// Returns what is wrong with the voters for the node `local`, which listens at `endpoint`.
 fn own_vote_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<Correction> {
-    let set = voters.latest().filter(|_| voters.kraft_version() > 0)?;
+    let set = voters.latest()?;
     match set.get(local.id) {
         Some(voter) if voter.key == local => (!voter.endpoints.contains(endpoint)).then_some(Correction::Update),
         _ if !auto_join => None,

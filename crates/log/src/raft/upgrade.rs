@@ -1,0 +1,119 @@
+//! The upgrade of kraft.version from 0 to 1, which moves the voters from the configuration into the
+//! log (KIP-853, KAFKA-16538).
+//!
+//! The configuration does not name directories, so each voter reports its own to every new leader.
+//! The upgrade is one control batch with the level and the reported voters. Like any change of the
+//! voters, it holds from when it is appended, and a truncation takes it back.
+//!
+//! Invariant: the same nodes vote before and after, so all majorities overlap. Sources: Kafka's
+//! `LeaderState.maybeAppendUpgradedKRaftVersion`, `UpdateVoterHandler`.
+
+use std::net::IpAddr;
+
+use super::control::RaftRecord;
+use super::engine::{Command, Engine};
+use super::reconfiguration::VoterChangeRefusal;
+use super::state::EpochState;
+use super::voters::{KRAFT_VERSIONS, Voter, VoterSet};
+
+/// The level from which the voters are in the log.
+const DYNAMIC: i16 = 1;
+
+impl Engine {
+    /// Remembers for this epoch what a voter of kraft.version 0 says about itself.
+    #[doc(hidden)]
+    pub fn note_reported_voter(&mut self, voter: Voter) -> Result<(), VoterChangeRefusal> {
+        let EpochState::Leader(leadership) = &mut self.state else { return Err(VoterChangeRefusal::NotLeader) };
+        if !self.voters.latest().is_some_and(|voters| voters.contains(voter.key)) {
+            return Err(VoterChangeRefusal::NotFound);
+        }
+        leadership.note_report(voter);
+        Ok(())
+    }
+
+    /// Returns the voters that an upgrade would write now, or why there can be none.
+    #[doc(hidden)]
+    pub fn upgraded_voters(&self) -> Result<VoterSet, String> {
+        let EpochState::Leader(leadership) = &self.state else { return Err("This controller does not lead the quorum.".to_owned()) };
+        if self.voters.kraft_version() >= DYNAMIC {
+            return Err("The voters are in the metadata log already.".to_owned());
+        }
+        let (mut upgraded, mut silent) = (VoterSet::default(), Vec::new());
+        for configured in self.voter_set().iter() {
+            let voter = if configured.key.id == self.options.local.id {
+                let endpoints = self.local_endpoints.as_ref().unwrap_or(&configured.endpoints).clone();
+                Some(Voter { key: self.options.local, endpoints, kraft_versions: KRAFT_VERSIONS })
+            } else {
+                leadership.report_of(configured.key.id).cloned()
+            };
+            match voter {
+                Some(voter) => {
+                    check_support(&voter)?;
+                    // The only voter corrects its own address at each start.
+                    if !self.is_only_voter() {
+                        check_address(&voter, configured, &upgraded)?;
+                    }
+                    upgraded.insert(voter);
+                }
+                None => silent.push(configured.key.id.to_string()),
+            }
+        }
+        if silent.is_empty() {
+            return Ok(upgraded);
+        }
+        let (noun, verb) = if silent.len() == 1 { ("Voter", "has") } else { ("Voters", "have") };
+        Err(format!(
+            "{noun} {} {verb} not reported to the active controller. Every voter must run, with a release that can upgrade \
+             kraft.version; try again some seconds after the last one has started.",
+            silent.join(", ")
+        ))
+    }
+
+    /// Upgrades kraft.version to 1. The upgrade is final once its batch is committed.
+    #[doc(hidden)]
+    pub fn upgrade_kraft_version(&mut self) -> Result<Vec<Command>, String> {
+        let (configured, voters) = (self.voter_set(), self.upgraded_voters()?);
+        if let EpochState::Leader(leadership) = &mut self.state {
+            leadership.rename_voters(&configured, &voters);
+        }
+        let offset = self.log_end.end_offset;
+        self.voters.add_kraft_version(offset, DYNAMIC);
+        self.voters.add_voters(offset + 1, voters.clone());
+        Ok(vec![Command::AppendControl { epoch: self.epoch, records: vec![RaftRecord::KRaftVersion(DYNAMIC), RaftRecord::Voters(voters)] }])
+    }
+}
+
+/// Checks that a voter can work under kraft.version 1.
+fn check_support(voter: &Voter) -> Result<(), String> {
+    let (id, (min, max)) = (voter.key.id, voter.kraft_versions);
+    if !(min..=max).contains(&DYNAMIC) {
+        return Err(format!("Voter {id} only supports versions {min}-{max}."));
+    }
+    if voter.key.directory_id.is_zero() {
+        return Err(format!("Voter {id} has no directory.id in its meta.properties."));
+    }
+    Ok(())
+}
+
+/// Checks that the address of `voter` can replace that of `configured`, beside `others`.
+///
+/// Differs: Kafka writes any address. The configuration has hidden a wrong one so far, and with it
+/// in the log the voters could not reach each other at the next election.
+fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result<(), String> {
+    let Some(endpoint) = voter.endpoints.first() else { return Ok(()) };
+    let is_shared = others.iter().any(|other| other.endpoints.first() == Some(endpoint));
+    let is_hidden = is_local(&endpoint.host) && configured.endpoints.first().is_some_and(|known| !is_local(&known.host));
+    if is_shared || is_hidden {
+        return Err(format!(
+            "Voter {} advertises {}:{}, where other nodes cannot reach it. Put its address into its advertised.listeners as {}://HOST:PORT, \
+             and restart it.",
+            voter.key.id, endpoint.host, endpoint.port, endpoint.name
+        ));
+    }
+    Ok(())
+}
+
+/// Returns whether a host means another machine on each machine.
+fn is_local(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || address.is_unspecified())
+}
