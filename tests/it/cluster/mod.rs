@@ -9,6 +9,7 @@ mod probes;
 mod secured;
 mod start;
 mod tokens;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

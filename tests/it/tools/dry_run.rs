@@ -217,7 +217,7 @@ const CHANGES: &[&str] = &[
     "kafka-leader-election --election-type preferred --all-topic-partitions",
     "kafka-leader-election --election-type unclean --topic t",
     "kafka-metadata-quorum add-controller --command-config CONTROLLER",
-    "kafka-metadata-quorum remove-controller --controller-id 1 --controller-directory-id DIRECTORY",
+    "kafka-metadata-quorum remove-controller --controller-id 1 --controller-directory-id DIRECTORY --force",
     "kafka-reassign-partitions --execute --topic t --to-brokers 1",
     "kafka-reassign-partitions --execute --reassignment-json-file PLAN",
     "kafka-reassign-partitions --cancel --reassignment-json-file PLAN",

@@ -2,10 +2,11 @@
 //! controllers.
 //!
 //! Beyond Kafka: `describe` without options shows the status, `remove-controller` asks on a
-//! terminal, and `--dry-run` also checks the quorum. Source:
+//! terminal, and both changes first check the quorum, also with `--dry-run`. Source:
 //! `org.apache.kafka.tools.MetadataQuorumCommand`.
 
 mod describe;
+mod majority;
 mod voters;
 
 use std::path::Path;
@@ -23,8 +24,8 @@ const COMMANDS: Commands = Commands {
     shared: &["bootstrap-server", "bootstrap-controller", "command-config"],
     commands: &[
         ToolCommand { name: "describe", options: &["status", "replication", "human-readable"] },
-        ToolCommand { name: "add-controller", options: &["dry-run"] },
-        ToolCommand { name: "remove-controller", options: &["controller-id", "controller-directory-id", "dry-run"] },
+        ToolCommand { name: "add-controller", options: &["dry-run", "force"] },
+        ToolCommand { name: "remove-controller", options: &["controller-id", "controller-directory-id", "dry-run", "force"] },
     ],
 };
 
@@ -39,6 +40,7 @@ fn command() -> Command {
             value("controller-directory-id", "ID", "The id of its metadata directory, as describe shows it (remove-controller; -d)")
                 .alias("d"),
             flag("dry-run", "Only say what would be done (add-controller, remove-controller)"),
+            flag("force", "Change the voters even if no majority of them runs afterwards (add-controller, remove-controller)"),
         ])
         .args(connection_args())
         .arg(bootstrap_controller())

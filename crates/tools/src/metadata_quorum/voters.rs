@@ -7,8 +7,9 @@ use std::io::Write;
 
 use serde_json::json;
 
+use super::majority;
 use crate::args::Options;
-use crate::client::admin::{Admin, QuorumInfo, QuorumListener};
+use crate::client::admin::{Admin, QuorumInfo, QuorumListener, QuorumReplica};
 use crate::common::config_providers;
 use crate::common::uuid::Uuid;
 use crate::connect::{self, ConnectError};
@@ -111,17 +112,44 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     // no warnings.
     let config = connect::admin_builder(session, options, properties)?.build().map_err(ConnectError::from)?;
     connect::with_client(session, &config, async |session, admin| {
-        if dry_run {
-            let quorum = admin.describe_metadata_quorum().await?;
-            if quorum.voters.iter().any(|voter| voter.replica_id == controller.id) {
-                return Err(Failure::new(format!("controller {} is a voter already", controller.id)).into());
-            }
-        } else {
+        if !session.compat() {
+            check_addition(session, admin, &controller, options).await?;
+        }
+        if !dry_run {
             let adding = admin.add_raft_voter(controller.id, controller.directory_id, &controller.listeners);
             session.with_progress("Adding the controller", adding).await?;
         }
         said(session, &controller, dry_run)
     })
+}
+
+/// Checks that the quorum can take the controller, and goes on with it.
+async fn check_addition(session: &mut Session, admin: &Admin, controller: &Controller, options: &Options) -> anyhow::Result<()> {
+    let (id, quorum) = (controller.id, dynamic_quorum(admin).await?);
+    let is_voter = quorum.voters.iter().any(|voter| voter.replica_id == id);
+    let observer = quorum.observers.iter().find(|it| (it.replica_id, it.replica_directory_id) == (id, controller.directory_id));
+    match observer {
+        Some(observer) if !is_voter && !options.has("force") => {
+            let voters: Vec<&QuorumReplica> = quorum.voters.iter().chain([observer]).collect();
+            majority::require(session, admin, &quorum, &voters, &format!("adding controller {id}")).await?;
+        }
+        // The leader itself refuses a voter, and a controller that has never fetched.
+        _ if !options.has("dry-run") => {}
+        _ if is_voter => return Err(Failure::new(format!("controller {id} is a voter already")).into()),
+        None => session.warn(format_args!("controller {id} does not follow the leader yet; start it before you add it")),
+        Some(_) => {}
+    }
+    Ok(())
+}
+
+/// Describes the quorum, unless its voters cannot change. Only then do they lack directories.
+async fn dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
+    let quorum = admin.describe_metadata_quorum().await?;
+    if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.replica_directory_id.is_zero()) {
+        let failure = Failure::new("the voters cannot change while controller.quorum.voters decides who they are");
+        return Err(failure.advise("run 'kafka-features upgrade --feature kraft.version=1' first").into());
+    }
+    Ok(quorum)
 }
 
 fn said(session: &mut Session, controller: &Controller, dry_run: bool) -> anyhow::Result<Exit> {
@@ -151,7 +179,7 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
         return removed(session, id, directory_id, true);
     }
     connect::with_admin(session, options, "removeRaftVoter", async |session, admin| {
-        if !session.compat() && !is_meant(session, admin, id, directory_id, dry_run).await? {
+        if !session.compat() && !is_meant(session, admin, id, directory_id, options).await? {
             return Ok(Exit::FAILURE);
         }
         if !dry_run {
@@ -161,9 +189,11 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
     })
 }
 
-/// Checks that this voter exists, and asks the user before it loses its vote.
-async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, dry_run: bool) -> anyhow::Result<bool> {
-    let QuorumInfo { voters, leader_id, .. } = admin.describe_metadata_quorum().await?;
+/// Checks that this voter exists and that the others can do without it, and asks the user before it
+/// loses its vote.
+async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
+    let quorum = dynamic_quorum(admin).await?;
+    let voters = &quorum.voters;
     let ids = voters.iter().map(|voter| voter.replica_id.to_string()).collect::<Vec<_>>().join(", ");
     match voters.iter().find(|voter| voter.replica_id == id) {
         None => return Err(Failure::new(format!("controller {id} is not a voter; the voters are {ids}")).into()),
@@ -171,10 +201,19 @@ async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: U
             let actual = voter.replica_directory_id;
             return Err(Failure::new(format!("the directory id of controller {id} is {actual}, not {directory_id}")).into());
         }
-        Some(_) if dry_run => return Ok(true),
         Some(_) => {}
     }
-    let leads = if leader_id == id { ", which leads it," } else { "" };
+    if !options.has("force") {
+        let others: Vec<&QuorumReplica> = voters.iter().filter(|voter| voter.replica_id != id).collect();
+        if others.is_empty() {
+            return Err(Failure::new(format!("controller {id} is the only voter")).advise("add another one first").into());
+        }
+        majority::require(session, admin, &quorum, &others, &format!("removing controller {id}")).await?;
+    }
+    if options.has("dry-run") {
+        return Ok(true);
+    }
+    let leads = if quorum.leader_id == id { ", which leads it," } else { "" };
     session.confirm(&format!("Remove controller {id}{leads} from the quorum of {ids}?"), false)
 }
 
