@@ -104,13 +104,16 @@ impl Controller {
     /// changed in the meantime.
     pub fn elect_unclean_leaders(&mut self) -> ControllerResult<bool> {
         let mut records = Vec::new();
-        for topic in self.image.topics.iter() {
-            let mut leaderless = topic.partitions.iter().filter(|(_, partition)| !partition.has_leader()).peekable();
+        let (first_topic, first_index) = std::mem::take(&mut self.next_to_elect_uncleanly);
+        for topic in self.image.topics.iter_from(&first_topic) {
+            let from = if topic.name == first_topic { first_index } else { 0 };
+            let mut leaderless = topic.partitions.range(from..).filter(|(_, partition)| !partition.has_leader()).peekable();
             if leaderless.peek().is_none() || !self.unclean_election(&topic.name) {
                 continue;
             }
             for (&index, _) in leaderless {
                 if records.len() >= MAX_ELECTIONS_PER_PASS {
+                    self.next_to_elect_uncleanly = (topic.name.clone(), index);
                     return ControllerResult { records, response: true };
                 }
                 let error = self.elect_leader(&topic.name, index, Election::Unclean, &mut records);
@@ -127,12 +130,15 @@ impl Controller {
     /// partitions to change.
     pub fn balance_leaders(&mut self) -> ControllerResult<bool> {
         let mut records = Vec::new();
-        let unbalanced = self.image.topics.iter().flat_map(|topic| {
-            let partitions = topic.partitions.iter().filter(|(_, partition)| partition.leader != partition.preferred_replica());
+        let (first_topic, first_index) = std::mem::take(&mut self.next_to_balance);
+        let unbalanced = self.image.topics.iter_from(&first_topic).flat_map(|topic| {
+            let from = if topic.name == first_topic { first_index } else { 0 };
+            let partitions = topic.partitions.range(from..).filter(|(_, partition)| partition.leader != partition.preferred_replica());
             partitions.map(move |(&index, partition)| (topic, index, partition))
         });
         for (topic, index, partition) in unbalanced {
             if records.len() >= MAX_ELECTIONS_PER_PASS {
+                self.next_to_balance = (topic.name.clone(), index);
                 return ControllerResult { records, response: true };
             }
             let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);

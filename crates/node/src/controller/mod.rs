@@ -117,6 +117,10 @@ pub struct Controller {
     kraft_version: i16,
     /// Whether the Raft layer can upgrade kraft.version now, or why not.
     kraft_upgrade: Result<(), String>,
+    /// The topic and partition with which the next pass of each periodic election goes on. Without
+    /// them every pass would read all partitions that the earlier ones have done.
+    next_to_balance: (String, i32),
+    next_to_elect_uncleanly: (String, i32),
     now_ms: u64,
     next_offset: i64,
 }
@@ -149,6 +153,8 @@ impl Controller {
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
             kraft_version: 0,
             kraft_upgrade: Err("This controller cannot upgrade the version of this feature.".to_owned()),
+            next_to_balance: Default::default(),
+            next_to_elect_uncleanly: Default::default(),
             now_ms: 0,
             next_offset: 0,
         }

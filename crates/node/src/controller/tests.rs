@@ -564,6 +564,28 @@ fn preferred_leaders_are_put_back() {
 }
 
 #[test]
+fn a_pass_of_balancing_goes_on_where_the_last_one_ended() {
+    let mut cluster = Cluster::new(&[1, 2]);
+    let assignments: Vec<(i32, &[i32])> = (0..600).map(|index| (index, &[1, 2][..])).collect();
+    let unbalance = |cluster: &mut Cluster, name: &str, count: i32| {
+        let topic_id = cluster.controller.image().topics.topic(name).expect("a topic").id;
+        let change = |partition_id| PartitionChangeRecord { topic_id, partition_id, leader: 2, ..Default::default() };
+        cluster.apply(&(0..count).map(|index| VersionedRecord::new(change(index), 2)).collect::<Vec<_>>());
+    };
+    for name in ["a", "b", "c"] {
+        cluster.create_one(assigned(name, &assignments));
+        unbalance(&mut cluster, name, 600);
+    }
+    assert!(cluster.run(Controller::balance_leaders));
+    unbalance(&mut cluster, "a", 1);
+    assert!(!cluster.run(Controller::balance_leaders));
+    assert!((0..600).all(|index| cluster.partition("b", index).leader == 1 && cluster.partition("c", index).leader == 1));
+    assert_eq!(cluster.partition("a", 0).leader, 2, "the second pass does not look at it again");
+    assert!(!cluster.run(Controller::balance_leaders));
+    assert_eq!(cluster.partition("a", 0).leader, 1);
+}
+
+#[test]
 fn an_unregistered_broker_leaves_no_trace() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(assigned("a", &[(0, &[2, 1])]));

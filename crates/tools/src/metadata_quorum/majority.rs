@@ -27,14 +27,18 @@ pub(super) async fn require(
     // The times are those of the leader's clock, and the leader's own is the newest.
     let described_ms = replicas(quorum).filter_map(|replica| replica.last_fetch_timestamp).max().unwrap_or(0);
     let since_ms = described_ms.saturating_add(HELD_FETCH_MS);
-    let mut silent = silent_voters(quorum, voters, since_ms);
-    for _ in 0..LOOKS {
-        if has_majority(voters.len(), silent.len()) {
-            break;
+    let watching = async {
+        let mut silent = silent_voters(quorum, voters, since_ms);
+        for _ in 0..LOOKS {
+            if has_majority(voters.len(), silent.len()) {
+                break;
+            }
+            tokio::time::sleep(PAUSE).await;
+            silent = silent_voters(&admin.describe_metadata_quorum().await?, voters, since_ms);
         }
-        session.with_progress("Checking which controllers run", tokio::time::sleep(PAUSE)).await;
-        silent = silent_voters(&admin.describe_metadata_quorum().await?, voters, since_ms);
-    }
+        anyhow::Ok(silent)
+    };
+    let silent = session.with_progress("Checking which controllers run", watching).await?;
     if has_majority(voters.len(), silent.len()) {
         return Ok(());
     }

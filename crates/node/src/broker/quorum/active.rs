@@ -25,6 +25,8 @@ use crate::raft::log::{RaftLog, RaftLogError};
 
 /// The largest batch that one operation may write. Raft's batches have the same limit.
 const MAX_BATCH_BYTES: usize = 8 << 20;
+/// The most records in one batch of an operation that may write several.
+const MAX_DIVIDED_RECORDS: usize = 20_000;
 /// How long a periodic task waits after its records found no space on the disk.
 const RETRY_MS: u64 = 1000;
 
@@ -203,10 +205,10 @@ impl ActiveController {
     }
 
     /// Lets the controller decide about `operation`, and appends the resulting records in one batch
-    /// of at most `max_batch_bytes`.
+    /// of at most `max_batch_bytes`, or in several if the operation [`is_divisible`].
     ///
-    /// If the error concerns the records themselves or the space for them, nothing has changed. Any
-    /// other error is fatal.
+    /// If the error concerns the records themselves or the space for them, their batch has changed
+    /// nothing. Any other error is fatal.
     pub(super) fn execute(
         &mut self,
         operation: &Operation,
@@ -219,7 +221,11 @@ impl ActiveController {
         if !records.is_empty() {
             tracing::debug!(operation = operation.name(), records = records.len(), offset = log.end_offset(), "appending");
         }
-        self.append(records, max_batch_bytes, log)?;
+        let together = if is_divisible(operation) { MAX_DIVIDED_RECORDS } else { usize::MAX };
+        let mut records = records.into_iter();
+        while !records.as_slice().is_empty() {
+            self.append(records.by_ref().take(together).collect(), max_batch_bytes, log)?;
+        }
         Ok(response)
     }
 
@@ -313,6 +319,19 @@ impl ActiveController {
             let _ = reply.send(Err(error));
         }
     }
+}
+
+/// Returns whether an operation writes a record for each partition of a broker. These may be too many
+/// for one batch, and each is valid without the others. Source: Kafka's `ControllerResult.isAtomic`.
+fn is_divisible(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::BrokerHeartbeat(_)
+            | Operation::BrokerRegistration(_)
+            | Operation::EndSession(_)
+            | Operation::UnregisterBroker(_)
+            | Operation::Periodic(PeriodicTask::FenceStaleBroker)
+    )
 }
 
 /// Ignores the one append error that a node survives: the disk had no space for the log.

@@ -115,6 +115,21 @@ async fn an_answer_comes_after_its_publication() {
 }
 
 #[tokio::test]
+async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let node = Node::start(dir.path(), 1, SnapshotPolicy::default(), -1).expect("started");
+    for name in ["a", "b", "c"] {
+        assert_eq!(node.create(name, 7000).await, ErrorCode::None);
+    }
+    node.handle.controlled_shutdown().await.expect("handed over");
+    node.handle.close().await;
+    assert!(node.cache.image().topics.iter().flat_map(|topic| topic.partitions.values()).all(|partition| !partition.has_leader()));
+    let log = std::fs::read(dir.path().join(METADATA_DIR).join("00000000000000000000.log")).expect("read").into();
+    let batches = crate::raft::control::read_batches(&log).map(|batch| batch.expect("it is whole"));
+    assert_eq!(batches.map(|batch| batch.last_offset + 1 - batch.base_offset).max(), Some(20_000));
+}
+
+#[tokio::test]
 async fn operations_that_come_together_are_all_answered() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let node = Arc::new(Node::start(dir.path(), 2, SnapshotPolicy::default(), -1).expect("started"));
