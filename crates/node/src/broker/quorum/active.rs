@@ -326,7 +326,8 @@ impl ActiveController {
 fn is_divisible(operation: &Operation) -> bool {
     matches!(
         operation,
-        Operation::BrokerHeartbeat(_)
+        Operation::AssignReplicasToDirs(_)
+            | Operation::BrokerHeartbeat(_)
             | Operation::BrokerRegistration(_)
             | Operation::EndSession(_)
             | Operation::UnregisterBroker(_)

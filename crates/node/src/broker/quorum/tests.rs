@@ -124,7 +124,7 @@ async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
     node.handle.controlled_shutdown().await.expect("handed over");
     node.handle.close().await;
     assert!(node.cache.image().topics.iter().flat_map(|topic| topic.partitions.values()).all(|partition| !partition.has_leader()));
-    let log = std::fs::read(dir.path().join(METADATA_DIR).join("00000000000000000000.log")).expect("read").into();
+    let log = bytes::Bytes::from(std::fs::read(dir.path().join(METADATA_DIR).join("00000000000000000000.log")).expect("read"));
     let batches = crate::raft::control::read_batches(&log).map(|batch| batch.expect("it is whole"));
     assert_eq!(batches.map(|batch| batch.last_offset + 1 - batch.base_offset).max(), Some(20_000));
 }
