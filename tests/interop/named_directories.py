@@ -13,6 +13,7 @@ SCRIPTS = {
         "--only ottla --parts creation --partitions 10 --rounds 1",
         "medians of 1",
     ),
+    "benches/controller-failover": ("--partitions 1000 --rounds 1", "medians of 1"),
     "benches/flush": ("--only ottla --seconds 0.5 --warm-up 0.5", "records/s|is in memory"),
 }
 
