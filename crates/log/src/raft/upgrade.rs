@@ -113,7 +113,7 @@ fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result
     Ok(())
 }
 
-/// Returns whether a host means another machine on each machine.
+/// Returns whether a host is a name for the machine that uses it.
 fn is_local(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || address.is_unspecified())
 }

@@ -2,8 +2,8 @@
 //! kraft.version that it supports (KIP-853). Sources: `KafkaRaftClient.handleUpdateVoterRequest`,
 //! `UpdateVoterHandler`.
 //!
-//! Under kraft.version 0 the leader writes nothing. It remembers what the voter says, for the upgrade
-//! to kraft.version 1.
+//! Under kraft.version 0 the leader writes nothing. It remembers what the voter says, for the
+//! upgrade to kraft.version 1.
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;

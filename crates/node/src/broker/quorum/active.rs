@@ -321,8 +321,9 @@ impl ActiveController {
     }
 }
 
-/// Returns whether an operation writes a record for each partition of a broker. These may be too many
-/// for one batch, and each is valid without the others. Source: Kafka's `ControllerResult.isAtomic`.
+/// Returns whether an operation writes a record for each partition of a broker. These may be too
+/// many for one batch, and each is valid without the others. Source: Kafka's
+/// `ControllerResult.isAtomic`.
 fn is_divisible(operation: &Operation) -> bool {
     matches!(
         operation,

@@ -178,8 +178,8 @@ impl QuorumThread {
     }
 
     /// Asks the leader to correct the voters (KIP-853) if they name another address for this node, or
-    /// if this node is to join them by itself. Under kraft.version 0 a voter reports to every leader,
-    /// which needs that for an upgrade.
+    /// if this node is to join them by itself. Under kraft.version 0 a voter reports to every
+    /// leader, which needs that for an upgrade.
     fn check_own_vote(&mut self) {
         let now = self.clock.monotonic_ms();
         if now < self.next_vote_check_ms {
