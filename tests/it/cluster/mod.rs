@@ -11,6 +11,7 @@ mod secured;
 mod start;
 mod story;
 mod tokens;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
