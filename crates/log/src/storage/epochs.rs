@@ -47,6 +47,21 @@ impl LeaderEpochs {
         Ok(epochs)
     }
 
+    pub(super) fn without_entries(&self) -> LeaderEpochs {
+        LeaderEpochs { path: self.path.clone(), entries: Vec::new(), is_unwritten: false, has_gone_entries: false }
+    }
+
+    /// Adds the entries of `earlier` that begin before the first one here.
+    pub(super) fn prepend(&mut self, mut earlier: LeaderEpochs) {
+        earlier.drop_from(self.earliest().map_or(i64::MAX, |(_, start)| start));
+        if !earlier.entries.is_empty() {
+            for (epoch, start_offset) in std::mem::replace(&mut self.entries, earlier.entries) {
+                self.insert(epoch, start_offset);
+            }
+            self.is_unwritten = true;
+        }
+    }
+
     pub(super) fn latest(&self) -> Option<(i32, i64)> {
         self.entries.last().copied()
     }

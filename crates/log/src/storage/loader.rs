@@ -86,6 +86,24 @@ pub(super) fn load(options: &LogOptions) -> Result<Loaded, StorageError> {
         .load()
 }
 
+/// Adds the epochs of the records before the first entry. Deleted records come back when the log
+/// start offset was lost, but their entries do not.
+///
+/// Differs: Kafka leaves such records without an epoch. Then no leader can tell that they have
+/// diverged, and the replica keeps them in the place of the leader's.
+fn complete_epochs(epochs: &mut LeaderEpochs, segments: &Segments, log_start_offset: i64) -> Result<(), StorageError> {
+    let Some((_, known_from)) = epochs.earliest().filter(|&(_, offset)| offset > log_start_offset) else { return Ok(()) };
+    let mut earlier = epochs.without_entries();
+    for segment in segments.range(..known_from).map(|(_, segment)| segment) {
+        // A compacted log can begin with a gap, which needs no epoch.
+        if segment.translate_offset(log_start_offset, segment.size_bytes())?.is_some_and(|batch| batch.base_offset < known_from) {
+            segment.collect_epochs(&mut earlier)?;
+        }
+    }
+    epochs.prepend(earlier);
+    Ok(())
+}
+
 struct LogLoader<'a> {
     options: &'a LogOptions,
     now_ms: i64,
@@ -177,6 +195,7 @@ impl LogLoader<'_> {
         let log_end_offset = log_end_offset.unwrap_or(self.options.log_start_offset);
         let first_base_offset = segments.keys().next().copied().unwrap_or(0);
         let log_start_offset = self.options.log_start_offset.max(first_base_offset);
+        complete_epochs(&mut epochs, &segments, log_start_offset)?;
         epochs.end_at(log_end_offset)?;
         epochs.truncate_from_start(self.options.log_start_offset)?;
         epochs.write_news()?;

@@ -2,7 +2,7 @@
 //! responses. Pure but for the logs; [`super::fetcher`] has the tasks and connections. Source:
 //! `AbstractFetcherThread`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tracing::{debug, warn};
@@ -23,9 +23,6 @@ struct Followed {
     leader_epoch: i32,
     /// The follower had all committed records after the last response, so it is not throttled.
     is_in_sync: bool,
-    /// The log is known to continue the leader's. This is decided once, before the first fetch and
-    /// after each cut, because from then on the leader may be adding the replica to the ISR.
-    is_start_settled: bool,
     /// The number of failures in a row.
     failures: u32,
 }
@@ -65,8 +62,6 @@ pub(crate) struct Copies {
     retries: BTreeMap<PartitionKey, u64>,
     /// The partitions whose position must not be reported before a sync.
     syncing: Vec<PartitionKey>,
-    /// The partitions that are not fetched before the leader has said where its log starts.
-    unstarted: BTreeSet<PartitionKey>,
 }
 
 impl Copies {
@@ -79,14 +74,13 @@ impl Copies {
             session: LeaderSession::default(),
             retries: BTreeMap::new(),
             syncing: Vec::new(),
-            unstarted: BTreeSet::new(),
         }
     }
 
     /// Copies a partition while it has this leader epoch.
     pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
         self.leave(key);
-        self.followed.insert(key, Followed { partition, leader_epoch, is_in_sync: false, is_start_settled: false, failures: 0 });
+        self.followed.insert(key, Followed { partition, leader_epoch, is_in_sync: false, failures: 0 });
         self.begin(key);
     }
 
@@ -105,26 +99,17 @@ impl Copies {
     pub(crate) fn leave(&mut self, key: PartitionKey) {
         self.followed.remove(&key);
         self.retries.remove(&key);
-        self.unstarted.remove(&key);
         self.session.forget(key);
     }
 
-    /// Returns the partitions that wait for [`Copies::restart`] before they are fetched.
-    pub(crate) fn take_unstarted(&mut self) -> Vec<PartitionKey> {
-        std::mem::take(&mut self.unstarted).into_iter().collect()
-    }
-
     /// Begins again with the partitions whose pause is over, and returns the milliseconds until the
-    /// next needs the fetcher.
+    /// next.
     pub(crate) fn retry(&mut self) -> Option<u64> {
         let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<PartitionKey> = self.retries.iter().filter(|&(_, &at_ms)| at_ms <= now_ms).map(|(&key, _)| key).collect();
         for key in due {
             self.retries.remove(&key);
             self.begin(key);
-        }
-        if !self.unstarted.is_empty() {
-            return Some(0);
         }
         self.retries.values().min().map(|&at_ms| at_ms.saturating_sub(now_ms))
     }
@@ -171,20 +156,18 @@ impl Copies {
     /// Goes on after the log was cut.
     pub(crate) fn changed(&mut self, key: PartitionKey, position: Result<Position, PartitionAppendError>) {
         let asked = self.session.position(key);
-        self.followed.entry(key).and_modify(|followed| followed.is_start_settled = false);
         self.settle(key, changed_from(asked, position));
     }
 
-    /// Goes on with a partition whose offsets the leader may not share. The leader has said where
+    /// Goes on with a partition whose offsets the leader does not share. The leader has said where
     /// its log begins and ends.
     pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
-        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let (Some(followed), Some(asked)) = (self.followed.get(&key), self.session.position(key)) else { return };
         let restarted = match (start, end) {
-            (Ok(start), Ok(end)) => followed.partition.restart_as_follower(followed.leader_epoch, start, end),
+            (Ok(start), Ok(end)) => changed_from(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end)),
             (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
         };
-        followed.is_start_settled = restarted.is_ok();
-        self.settle(key, changed_from(self.session.position(key), restarted));
+        self.settle(key, restarted);
     }
 
     /// Goes on with a partition from its new position, later if there was an error, or not at all if
@@ -193,11 +176,7 @@ impl Copies {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let error = match result {
             Ok(position) => {
-                if !followed.is_start_settled && followed.partition.must_ask_for_start() {
-                    self.unstarted.insert(key);
-                    return self.session.forget(key);
-                }
-                (followed.is_start_settled, followed.failures) = (true, 0);
+                followed.failures = 0;
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
                 if followed.is_throttled(host) && host.follower_throttle.is_exceeded(now_ms) {

@@ -190,10 +190,6 @@ impl Fetcher {
         let inbox = Arc::clone(&self.inbox);
         loop {
             self.take_changes();
-            let unstarted = self.copies.take_unstarted();
-            if !unstarted.is_empty() {
-                self.restart(unstarted).await;
-            }
             let until_retry = self.copies.retry().map(Duration::from_millis);
             self.copies.synced().await;
             if self.copies.session.is_empty() {
@@ -322,7 +318,7 @@ impl Fetcher {
         }
     }
 
-    /// Finds out where the leader's logs begin and end whose offsets the followers may not share.
+    /// Finds out where the leader's logs begin and end whose offsets the followers do not share.
     async fn restart(&mut self, keys: Vec<PartitionKey>) {
         let ends = self.list_offsets(&keys, LATEST_TIMESTAMP).await;
         let starts = self.list_offsets(&keys, EARLIEST_TIMESTAMP).await;

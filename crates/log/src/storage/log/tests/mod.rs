@@ -656,6 +656,26 @@ fn leader_epochs_that_cannot_be_understood_are_read_from_the_log() {
 }
 
 #[test]
+fn deleted_records_that_come_back_get_their_epochs_again() {
+    for (had_clean_shutdown, deleted_below) in [(true, 4), (false, 4), (true, 3), (false, 1)] {
+        let fixture = Fixture::new(LogConfig::default());
+        let log = fixture.open();
+        for epoch in [2, 2, 5, 5] {
+            log.append_as_leader(&plain_batch(START_MS, &["a"]), epoch, AppendOrigin::Client).expect("appended");
+        }
+        log.update_high_watermark(4);
+        log.maybe_increment_log_start_offset(deleted_below).expect("moved");
+        log.close().expect("closed");
+        let path = log.dir().join(checkpoint::LEADER_EPOCH_CHECKPOINT);
+        drop(log);
+        // The checkpoint with the new start was never written.
+        let log = Log::open(LogOptions { had_clean_shutdown, recovery_point: 4, ..fixture.options() }).expect("opened");
+        assert_eq!((log.log_start_offset(), log.latest_epoch()), (0, Some(5)));
+        assert_eq!(checkpoint::read_epochs(&path).expect("read"), [(2, 0), (5, 2)]);
+    }
+}
+
+#[test]
 fn leader_epochs_that_recovery_finds_are_on_disk_though_nothing_is_appended() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
