@@ -122,7 +122,10 @@ impl World<'_> {
     }
 
     pub(crate) fn delete_records(&mut self, topic: &str, partition: i32) -> Result<()> {
-        if let Some(offset) = self.witness.image().topics.topic(topic).and_then(|it| self.witness.allow_deletion((it.id, partition))) {
+        let of_all = self.random.below(2) == 0;
+        if let Some(offset) =
+            self.witness.image().topics.topic(topic).and_then(|it| self.witness.allow_deletion((it.id, partition), of_all))
+        {
             let file = self.file(&[json!({ "topic": topic, "partition": partition, "offset": offset })])?;
             self.ask("delete-records", &format!("--offset-json-file {file}"))?;
         }

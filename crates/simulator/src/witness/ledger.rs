@@ -20,6 +20,8 @@ pub(super) struct Ledger {
     pub(super) deletable_below: i64,
     /// The highest log start offset that a node has told.
     pub(super) deleted_below: i64,
+    /// The log start offset that a node has told last.
+    pub(super) log_start_offset: i64,
     /// The operator has allowed that records below this offset are compacted.
     pub(super) compactable_below: i64,
     /// Records that compaction was allowed to remove in favour of records that are lost now.
@@ -85,8 +87,28 @@ impl Ledger {
         first_lost
     }
 
+    /// Follows the leader of a calm cluster after an election that may lose records. Lost records
+    /// that could have been deleted or compacted too have raised no doubt. The permission to delete
+    /// them does not pass to those that take their offsets.
+    pub(super) fn follow_after_loss(&mut self, leader: &Records) {
+        let (known_end, end) = (self.end(), leader.last_key_value().map_or(0, |(last, _)| last + 1));
+        let mut served = leader.range(self.log_start_offset..);
+        let first_other = served.find(|&(offset, own)| self.records.get(offset).is_some_and(|record| record != own));
+        let from = first_other.map_or(end, |(&offset, _)| offset);
+        if from >= known_end {
+            return;
+        }
+        self.lose_from(from);
+        self.records.extend(leader.range(from..known_end).map(|(&offset, record)| (offset, record.clone())));
+        let kept_from = from.max(self.log_start_offset);
+        self.deleted_below = self.deleted_below.min(kept_from);
+        if self.deletable_below != i64::MAX {
+            self.deletable_below = self.deletable_below.min(kept_from);
+        }
+    }
+
     /// Takes the records from `offset` on as lost.
-    pub(super) fn lose_from(&mut self, offset: i64) {
+    fn lose_from(&mut self, offset: i64) {
         let compactable = self.records.range(..offset).map(|(&kept, _)| kept).filter(|&kept| self.is_compactable(kept, &Records::new()));
         self.superseded = compactable.chain(self.superseded.range(..offset).copied()).collect();
         self.lost.extend(self.records.split_off(&offset));
@@ -163,6 +185,16 @@ mod tests {
         ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
         ledger.adopt(2, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "c", "4")]), 0, 3);
         assert_eq!([0, 1, 2].map(|offset| ledger.is_dispensable(offset, &Records::new())), [true, false, false]);
+    }
+
+    #[test]
+    fn records_at_the_offsets_of_deleted_ones_must_survive() {
+        let mut ledger = Ledger { deletable_below: 2, deleted_below: 2, ..Default::default() };
+        let (old, new) = (log(&[(0, "a", "1"), (1, "b", "2")]), log(&[(0, "c", "3"), (1, "d", "4")]));
+        ledger.adopt(1, &old, 0, 2);
+        ledger.follow_after_loss(&new);
+        let verdicts = [&new, &old, &Records::new()].map(|replica| ledger.contradiction(replica, 0, 2).map(|(_, invariant, _)| invariant));
+        assert_eq!(verdicts, [None, Some("no_offset_is_given_twice"), Some("committed_records_survive")]);
     }
 
     #[test]

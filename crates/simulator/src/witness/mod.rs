@@ -168,10 +168,11 @@ impl Witness {
         self.forgets(broker, Amnesia::Noticed);
     }
 
-    /// Allows that the older half of a partition's records is deleted, and returns the offset after them.
-    pub(crate) fn allow_deletion(&mut self, key: Key) -> Option<i64> {
+    /// Allows that most or all of a partition's records are deleted, and returns the offset after them.
+    pub(crate) fn allow_deletion(&mut self, key: Key, of_all: bool) -> Option<i64> {
         let ledger = self.ledgers.get_mut(&key)?;
-        let offset = *ledger.records.keys().nth(ledger.records.len() * 3 / 4)?;
+        let most = *ledger.records.keys().nth(ledger.records.len() * 3 / 4)?;
+        let offset = if of_all { ledger.end() } else { most };
         ledger.deletable_below = ledger.deletable_below.max(offset);
         Some(offset)
     }
@@ -207,7 +208,10 @@ impl Witness {
                 }
                 Claim::HighWatermark { topic_id, partition, offset, log_start_offset } => {
                     let key = (topic_id, partition);
-                    self.ledgers.entry(key).and_modify(|ledger| ledger.deleted_below = ledger.deleted_below.max(log_start_offset));
+                    self.ledgers.entry(key).and_modify(|ledger| {
+                        ledger.deleted_below = ledger.deleted_below.max(log_start_offset);
+                        ledger.log_start_offset = log_start_offset;
+                    });
                     if let Some(before) = self.told.insert((connection, Some(key)), offset).filter(|&before| before > offset)
                         && let Some(ledger) = self.ledgers.get_mut(&key)
                     {
@@ -409,10 +413,9 @@ impl Witness {
                 for leader in nodes.iter().filter(|node| node.id == partition.leader) {
                     self.claims.remove(&(key, leader.process));
                     self.committed(leader, key, self.ledgers[&key].end());
-                    let end = self.replica(leader, key, 0).keys().next_back().map_or(0, |last| last + 1);
-                    // A lost tail that compaction could have removed too has raised no doubt.
+                    let records = self.replica(leader, key, 0);
                     if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
-                        ledger.lose_from(end);
+                        ledger.follow_after_loss(&records);
                         self.claims.retain(|(of, _), _| *of != key);
                         self.told.retain(|(_, of), _| *of != Some(key));
                     }
