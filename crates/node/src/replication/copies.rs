@@ -16,6 +16,9 @@ use crate::protocol::messages::fetch_response::PartitionData;
 
 /// How long a partition is not fetched after the limit for copies was exceeded.
 const THROTTLE_PAUSE_MS: u64 = 100;
+/// A fetch from this offset in the leader's own epoch diverges. So the leader does not count it, and
+/// responds with the start and the end of its log. ListOffsets would need a right on the topic.
+const BEYOND_EVERY_LOG: i64 = i64::MAX;
 
 /// A partition that a fetcher copies.
 struct Followed {
@@ -23,6 +26,9 @@ struct Followed {
     leader_epoch: i32,
     /// The follower had all committed records after the last response, so it is not throttled.
     is_in_sync: bool,
+    /// The log is known to continue the leader's. This is decided once, before the first fetch and
+    /// after each cut, because from then on the leader may be adding the replica to the ISR.
+    is_start_settled: bool,
     /// The number of failures in a row.
     failures: u32,
 }
@@ -80,7 +86,7 @@ impl Copies {
     /// Copies a partition while it has this leader epoch.
     pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
         self.leave(key);
-        self.followed.insert(key, Followed { partition, leader_epoch, is_in_sync: false, failures: 0 });
+        self.followed.insert(key, Followed { partition, leader_epoch, is_in_sync: false, is_start_settled: false, failures: 0 });
         self.begin(key);
     }
 
@@ -135,6 +141,9 @@ impl Copies {
         let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         let error = ErrorCode::from_code(data.error_code);
         let result = match error {
+            ErrorCode::None if asked.fetch_offset == BEYOND_EVERY_LOG => {
+                return self.restart(key, Ok(data.log_start_offset), Ok(data.diverging_epoch.end_offset));
+            }
             // Nothing else in the response counts until the logs agree.
             ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
                 let leader = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
@@ -156,17 +165,19 @@ impl Copies {
     /// Goes on after the log was cut.
     pub(crate) fn changed(&mut self, key: PartitionKey, position: Result<Position, PartitionAppendError>) {
         let asked = self.session.position(key);
+        self.followed.entry(key).and_modify(|followed| followed.is_start_settled = false);
         self.settle(key, changed_from(asked, position));
     }
 
-    /// Goes on with a partition whose offsets the leader does not share. The leader has said where
+    /// Goes on with a partition whose offsets the leader may not share. The leader has said where
     /// its log begins and ends.
     pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
-        let (Some(followed), Some(asked)) = (self.followed.get(&key), self.session.position(key)) else { return };
+        let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         let restarted = match (start, end) {
             (Ok(start), Ok(end)) => changed_from(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end)),
             (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
         };
+        followed.is_start_settled |= restarted.is_ok();
         self.settle(key, restarted);
     }
 
@@ -176,7 +187,11 @@ impl Copies {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let error = match result {
             Ok(position) => {
-                followed.failures = 0;
+                if !followed.is_start_settled && followed.partition.must_ask_for_start() {
+                    let question = Position { fetch_offset: BEYOND_EVERY_LOG, last_fetched_epoch: followed.leader_epoch, ..position };
+                    return self.session.want(key, followed.leader_epoch, question);
+                }
+                (followed.is_start_settled, followed.failures) = (true, 0);
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
                 if followed.is_throttled(host) && host.follower_throttle.is_exceeded(now_ms) {
@@ -199,6 +214,9 @@ impl Copies {
         followed.failures += 1;
         match &error {
             PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
+            PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {
+                warn!("{name}: broker {} does not say where its log starts; give the brokers Describe on the topic", self.leader);
+            }
             PartitionAppendError::Refused(_) => debug!("{name}: broker {} refuses to be copied: {error}", self.leader),
         }
         let pause_ms = backoff_ms(followed.failures, self.max_backoff_ms);

@@ -104,20 +104,20 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Returns whether this replica must ask where the leader's log starts before it fetches.
     ///
-    /// Differs: Kafka fetches from the end of a log without records too. But such a log has no epoch
-    /// that could show that an election has lost its offsets and given them out again. It would join
+    /// Differs: Kafka fetches from the end of a log without records too. But such a log may have no
+    /// epoch to show that an election has lost its offsets and given them out again. It would join
     /// the ISR without the leader's records below its end. Such an election leaves no follower in
     /// sync or eligible, so those need not ask; and they must not move back, because they can lead.
     pub(crate) fn must_ask_for_start(&self) -> bool {
         let state = self.state();
         let registration = &state.registration;
-        let is_unproven = |log: &L| log.latest_epoch().is_none() && log.log_end_offset() > 0 && has_no_records(log);
-        state.log.as_deref().is_some_and(is_unproven)
-            && !registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id)
+        let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);
+        !can_lead && state.log.as_deref().is_some_and(|log| log.log_end_offset() > 0 && has_no_records(log))
     }
 
     /// Continues where the leader's log, which has other offsets, allows it. A log without records
-    /// begins at the leader's start.
+    /// begins at the leader's start. A replica that can lead gets here only if the leader lacks its
+    /// offsets.
     pub fn restart_as_follower(&self, leader_epoch: i32, leader_start: i64, leader_end: i64) -> Result<Position, PartitionAppendError> {
         let topic_partition = &self.topic_partition;
         if leader_start < 0 || leader_end < 0 {
@@ -168,8 +168,10 @@ impl<L: ReplicaLog> Partition<L> {
     }
 }
 
-/// A log can span offsets and yet have no batch, if it was cut in a gap that compaction had left.
+/// A log that was cut in a gap of compaction can span offsets without a batch. It has no epoch then,
+/// so other logs need not be read.
 fn has_no_records(log: &impl ReplicaLog) -> bool {
     let start = log.log_start_offset();
-    start == log.log_end_offset() || log.read(start, 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty())
+    let has_no_batch = || log.read(start, 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty());
+    start == log.log_end_offset() || (log.latest_epoch().is_none() && has_no_batch())
 }
