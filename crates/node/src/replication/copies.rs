@@ -2,7 +2,7 @@
 //! responses. Pure but for the logs; [`super::fetcher`] has the tasks and connections. Source:
 //! `AbstractFetcherThread`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tracing::{debug, warn};
@@ -16,6 +16,9 @@ use crate::protocol::messages::fetch_response::PartitionData;
 
 /// How long a partition is not fetched after the limit for copies was exceeded.
 const THROTTLE_PAUSE_MS: u64 = 100;
+/// A fetch from this offset in the leader's own epoch diverges. So the leader does not count it, and
+/// responds with the start and the end of its log. ListOffsets would need a right on the topic.
+const BEYOND_EVERY_LOG: i64 = i64::MAX;
 
 /// A partition that a fetcher copies.
 struct Followed {
@@ -65,8 +68,6 @@ pub(crate) struct Copies {
     retries: BTreeMap<PartitionKey, u64>,
     /// The partitions whose position must not be reported before a sync.
     syncing: Vec<PartitionKey>,
-    /// The partitions that are not fetched before the leader has said where its log starts.
-    unstarted: BTreeSet<PartitionKey>,
 }
 
 impl Copies {
@@ -79,7 +80,6 @@ impl Copies {
             session: LeaderSession::default(),
             retries: BTreeMap::new(),
             syncing: Vec::new(),
-            unstarted: BTreeSet::new(),
         }
     }
 
@@ -105,26 +105,17 @@ impl Copies {
     pub(crate) fn leave(&mut self, key: PartitionKey) {
         self.followed.remove(&key);
         self.retries.remove(&key);
-        self.unstarted.remove(&key);
         self.session.forget(key);
     }
 
-    /// Returns the partitions that wait for [`Copies::restart`] before they are fetched.
-    pub(crate) fn take_unstarted(&mut self) -> Vec<PartitionKey> {
-        std::mem::take(&mut self.unstarted).into_iter().collect()
-    }
-
     /// Begins again with the partitions whose pause is over, and returns the milliseconds until the
-    /// next needs the fetcher.
+    /// next.
     pub(crate) fn retry(&mut self) -> Option<u64> {
         let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<PartitionKey> = self.retries.iter().filter(|&(_, &at_ms)| at_ms <= now_ms).map(|(&key, _)| key).collect();
         for key in due {
             self.retries.remove(&key);
             self.begin(key);
-        }
-        if !self.unstarted.is_empty() {
-            return Some(0);
         }
         self.retries.values().min().map(|&at_ms| at_ms.saturating_sub(now_ms))
     }
@@ -150,6 +141,9 @@ impl Copies {
         let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         let error = ErrorCode::from_code(data.error_code);
         let result = match error {
+            ErrorCode::None if asked.fetch_offset == BEYOND_EVERY_LOG => {
+                return self.restart(key, Ok(data.log_start_offset), Ok(data.diverging_epoch.end_offset));
+            }
             // Nothing else in the response counts until the logs agree.
             ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
                 let leader = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
@@ -178,13 +172,13 @@ impl Copies {
     /// Goes on with a partition whose offsets the leader may not share. The leader has said where
     /// its log begins and ends.
     pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
-        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         let restarted = match (start, end) {
-            (Ok(start), Ok(end)) => followed.partition.restart_as_follower(followed.leader_epoch, start, end),
+            (Ok(start), Ok(end)) => changed_from(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end)),
             (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
         };
-        followed.is_start_settled = restarted.is_ok();
-        self.settle(key, changed_from(self.session.position(key), restarted));
+        followed.is_start_settled |= restarted.is_ok();
+        self.settle(key, restarted);
     }
 
     /// Goes on with a partition from its new position, later if there was an error, or not at all if
@@ -194,8 +188,8 @@ impl Copies {
         let error = match result {
             Ok(position) => {
                 if !followed.is_start_settled && followed.partition.must_ask_for_start() {
-                    self.unstarted.insert(key);
-                    return self.session.forget(key);
+                    let question = Position { fetch_offset: BEYOND_EVERY_LOG, last_fetched_epoch: followed.leader_epoch, ..position };
+                    return self.session.want(key, followed.leader_epoch, question);
                 }
                 (followed.is_start_settled, followed.failures) = (true, 0);
                 let host = &self.host;
@@ -220,6 +214,9 @@ impl Copies {
         followed.failures += 1;
         match &error {
             PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
+            PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {
+                warn!("{name}: broker {} does not say where its log starts; give the brokers Describe on the topic", self.leader);
+            }
             PartitionAppendError::Refused(_) => debug!("{name}: broker {} refuses to be copied: {error}", self.leader),
         }
         let pause_ms = backoff_ms(followed.failures, self.max_backoff_ms);
