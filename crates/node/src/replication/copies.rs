@@ -21,8 +21,8 @@ const THROTTLE_PAUSE_MS: u64 = 100;
 struct Followed {
     partition: Arc<Partition>,
     leader_epoch: i32,
-    /// The follower had all committed records after the last response, so it is not throttled.
-    is_in_sync: bool,
+    /// When a response last left the follower with all committed records.
+    caught_up_ms: Option<u64>,
     /// The number of failures in a row.
     failures: u32,
 }
@@ -30,8 +30,9 @@ struct Followed {
 impl Followed {
     fn append(&mut self, host: &Host, asked: Position, data: &PartitionData) -> Result<Position, PartitionAppendError> {
         let records = records_of(data);
-        if self.is_throttled(host) {
-            host.follower_throttle.record(records.len(), host.clock.monotonic_ms());
+        let now_ms = host.clock.monotonic_ms();
+        if self.is_throttled(host, now_ms) {
+            host.follower_throttle.record(records.len(), now_ms);
         }
         let fetched = FetchedRecords {
             fetch_offset: asked.fetch_offset,
@@ -40,12 +41,18 @@ impl Followed {
             log_start_offset: data.log_start_offset,
         };
         let position = self.partition.append_as_follower(self.leader_epoch, &fetched)?;
-        self.is_in_sync = position.fetch_offset >= data.high_watermark;
+        if position.fetch_offset >= data.high_watermark {
+            self.caught_up_ms = Some(now_ms);
+        }
         Ok(position)
     }
 
-    fn is_throttled(&self, host: &Host) -> bool {
-        !self.is_in_sync && host.follower_throttle.applies_to(&host.image(), host.broker_id, self.partition.topic_partition())
+    /// The leader's high watermark waits for the ISR, and for a follower that was caught up within
+    /// `replica.lag.time.max.ms`. To throttle one of those would stall the producers.
+    fn is_throttled(&self, host: &Host, now_ms: u64) -> bool {
+        self.caught_up_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms)
+            && host.follower_throttle.applies_to(&host.image(), host.broker_id, self.partition.topic_partition())
+            && !self.partition.registration().isr.contains(&host.broker_id)
     }
 }
 
@@ -80,7 +87,7 @@ impl Copies {
     /// Copies a partition while it has this leader epoch.
     pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
         self.leave(key);
-        self.followed.insert(key, Followed { partition, leader_epoch, is_in_sync: false, failures: 0 });
+        self.followed.insert(key, Followed { partition, leader_epoch, caught_up_ms: None, failures: 0 });
         self.begin(key);
     }
 
@@ -179,7 +186,7 @@ impl Copies {
                 followed.failures = 0;
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
-                if followed.is_throttled(host) && host.follower_throttle.is_exceeded(now_ms) {
+                if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
                     self.retries.insert(key, now_ms + THROTTLE_PAUSE_MS);
                     return self.session.forget(key);
                 }

@@ -205,11 +205,18 @@ impl Followers {
         if (moment.registration.isr.len() as i64) < moment.min_insync_replicas {
             return None;
         }
-        let counts = |follower: &&Progress| {
-            self.is_in_maximal_isr(follower.replica_id, moment) || (follower.is_caught_up(moment) && follower.may_join(moment))
-        };
+        let counts = |follower: &&Progress| self.counts(follower, moment);
         let ends = self.progress.iter().filter(|follower| follower.log_end_offset < moment.log_end_offset).filter(counts);
         Some(ends.map(|follower| follower.log_end_offset).min().unwrap_or(moment.log_end_offset))
+    }
+
+    fn counts(&self, follower: &Progress, moment: &Moment<'_>) -> bool {
+        self.is_in_maximal_isr(follower.replica_id, moment) || (follower.is_caught_up(moment) && follower.may_join(moment))
+    }
+
+    /// Returns whether the high watermark waits for this follower.
+    pub(crate) fn waits_for(&self, replica_id: i32, moment: &Moment<'_>) -> bool {
+        self.of(replica_id).is_some_and(|follower| self.counts(follower, moment))
     }
 
     fn is_in_maximal_isr(&self, replica_id: i32, moment: &Moment<'_>) -> bool {

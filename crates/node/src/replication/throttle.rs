@@ -1,5 +1,9 @@
 //! Limits how fast replicas that are not in sync are copied, so that a reassignment leaves room for
 //! clients (KIP-73). Source: `ReplicationQuotaManager`.
+//!
+//! Invariant: neither side throttles a follower for which the high watermark waits. Differs:
+//! Kafka's leader throttles a follower that is about to join the ISR, and its follower throttles
+//! itself at each new leader epoch, even in the ISR. Both stall writes with `acks=all`.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

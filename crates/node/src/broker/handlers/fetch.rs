@@ -351,7 +351,7 @@ fn throttled(broker: &Broker, partition: &Partition, replica_id: i32, outcome: F
         FetchOutcome::Data(info)
             if !info.records.is_empty()
                 && host.leader_throttle.applies_to(&host.image(), host.broker_id, partition.topic_partition())
-                && !partition.registration().isr.contains(&replica_id) =>
+                && !partition.waits_for(replica_id) =>
         {
             let now_ms = broker.clock.monotonic_ms();
             if host.leader_throttle.is_exceeded(now_ms) {

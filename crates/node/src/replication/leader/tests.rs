@@ -95,6 +95,25 @@ fn the_slowest_in_sync_replica_holds_the_high_watermark() {
 }
 
 #[test]
+fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
+    let waits = |it: &mut Fixture| [2, 3].map(|id| it.act(|followers, moment| followers.waits_for(id, moment)));
+    let mut it = Fixture::new(&[1, 2]);
+    it.log_end_offset = 10;
+    it.fetch(3, 4).expect("noted");
+    assert_eq!(waits(&mut it), [true, false]);
+    it.fetch(3, 10).expect("noted");
+    it.log_end_offset = 20;
+    assert_eq!(waits(&mut it), [true, true], "3 has just been caught up");
+    it.now_ms += MAX_LAG_MS + 1;
+    assert_eq!(waits(&mut it), [true, false]);
+    it.fetch(3, 20).expect("noted");
+    assert!(it.expand(3));
+    it.log_end_offset = 30;
+    it.now_ms += MAX_LAG_MS + 1;
+    assert_eq!(waits(&mut it), [true, true], "the controller may have added 3 to the ISR");
+}
+
+#[test]
 fn below_the_minimum_the_high_watermark_stands() {
     let mut it = Fixture::new(&[1]);
     (it.log_end_offset, it.min_insync_replicas) = (10, 2);

@@ -40,6 +40,16 @@ impl<L: ReplicaLog> Partition<L> {
         }
     }
 
+    /// Returns whether writes with `acks=all` wait for this follower: it is in the ISR, or about to
+    /// join it.
+    pub(crate) fn waits_for(&self, replica_id: i32) -> bool {
+        let image = self.host.image();
+        let state = self.state();
+        let Ok(log) = state.leader_log(self.host.broker_id) else { return false };
+        let Some(followers) = state.followers() else { return false };
+        followers.waits_for(replica_id, &state.moment(&self.host, log, &image.cluster))
+    }
+
     /// Returns the change of the ISR that the controller has to decide on.
     pub fn pending_isr_change(&self) -> Option<IsrChange> {
         self.state().followers()?.pending().cloned()
