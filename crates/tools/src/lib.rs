@@ -58,6 +58,7 @@ mod quickstart;
 mod feature_levels;
 mod group_tools;
 mod json_file;
+mod moves;
 mod tool;
 mod topic_partitions;
 mod units;

@@ -30,21 +30,24 @@ pub(crate) fn resolve(name: &str, value: &str) -> Result<String, Failure> {
             Err(_) => as_is(),
         };
     }
-    if SIZES.iter().any(|end| name.ends_with(end)) {
-        let digits = value.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let suffix = value[digits.len()..].to_ascii_lowercase();
-        let Ok(count) = digits.trim().parse::<i64>() else { return as_is() };
-        if let Some((_, power)) = SUFFIXES.iter().find(|(known, _)| *known == suffix) {
-            let bytes = count.checked_mul(1024_i64.pow(*power));
-            return bytes.map(|bytes| bytes.to_string()).ok_or_else(|| Failure::new(format!("{name}={value} is out of range")));
-        }
-        if let Some((prefix, power)) = [("k", 1), ("m", 2), ("g", 3), ("t", 4)].iter().find(|(prefix, _)| suffix == format!("{prefix}b")) {
-            let (decimal, binary) = (count.saturating_mul(1000_i64.pow(*power)), count.saturating_mul(1024_i64.pow(*power)));
-            let failure = Failure::new(format!("{name}={value} can mean {decimal} or {binary}"));
-            return Err(failure.advise(format!("write the number, or {digits}{prefix} for {binary}")));
-        }
+    if SIZES.iter().any(|end| name.ends_with(end)) { bytes(name, value) } else { as_is() }
+}
+
+/// Returns a size in bytes, or the unchanged value if it has no unit. `name` is for the error.
+pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
+    let digits = value.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let suffix = value[digits.len()..].to_ascii_lowercase();
+    let Ok(count) = digits.trim().parse::<i64>() else { return Ok(value.to_owned()) };
+    if let Some((_, power)) = SUFFIXES.iter().find(|(known, _)| *known == suffix) {
+        let bytes = count.checked_mul(1024_i64.pow(*power));
+        return bytes.map(|bytes| bytes.to_string()).ok_or_else(|| Failure::new(format!("{name}={value} is out of range")));
     }
-    as_is()
+    if let Some((prefix, power)) = [("k", 1), ("m", 2), ("g", 3), ("t", 4)].iter().find(|(prefix, _)| suffix == format!("{prefix}b")) {
+        let (decimal, binary) = (count.saturating_mul(1000_i64.pow(*power)), count.saturating_mul(1024_i64.pow(*power)));
+        let failure = Failure::new(format!("{name}={value} can mean {decimal} or {binary}"));
+        return Err(failure.advise(format!("write the number, or {digits}{prefix} for {binary}")));
+    }
+    Ok(value.to_owned())
 }
 
 #[cfg(test)]

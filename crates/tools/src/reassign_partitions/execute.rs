@@ -10,7 +10,7 @@ use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::plan::{self, Assignment, LogDirs, Plan};
+use super::plan::{self, LogDirs, Plan};
 use super::{Terse, message, say, throttles};
 use crate::brokers::Registered;
 use crate::client::admin::{Admin, TopicPartitionReplica};
@@ -18,6 +18,9 @@ use crate::client::{ApiError, ClientError};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure};
 use crate::java_exception;
+use crate::moves::disks::Disks;
+use crate::moves::summary::Summary;
+use crate::moves::{Assignment, guard, ids};
 use crate::output::{Cut, Format, Table, TableCell, number, print_json, text};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
@@ -93,7 +96,14 @@ pub(super) async fn log_dirs(admin: &Admin, assignment: &Assignment) -> anyhow::
 }
 
 /// Starts the moves. Returns the exit code, and whether there are moves that could be followed.
-pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, execution: &Execution) -> anyhow::Result<(Exit, bool)> {
+/// `disks` are those from which the plan was made, unless it comes from a file.
+pub(super) async fn run(
+    session: &mut Session,
+    admin: &Admin,
+    plan: &Plan,
+    execution: &Execution,
+    disks: Option<Disks>,
+) -> anyhow::Result<(Exit, bool)> {
     let proposed = plan.checked()?;
     let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
     if !execution.is_additional && !under_way.is_empty() {
@@ -115,14 +125,26 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, execu
     if !session.compat() {
         check_down(&registered, plan, &proposed, &current)?;
         check(admin, plan, &proposed, &current, execution).await?;
+        let moving = proposed.iter().filter(|(partition, replicas)| current.get(*partition) != Some(*replicas)).count();
         if execution.is_dry_run {
             print_moves(session, &current, &proposed)?;
-            return Ok((Exit::SUCCESS, false));
+            session.out.flush()?;
         }
-        let moving = proposed.iter().filter(|(partition, replicas)| current.get(*partition) != Some(*replicas)).count();
-        if moving > 0 && !session.quiet() && (session.terminals.stderr || execution.is_by_flags) {
-            let table = moves_table(&current, &proposed).render(session.width(), false);
-            session.err.write_all(table.as_bytes())?;
+        if moving > 0 && (session.terminals.stderr || execution.is_by_flags || execution.is_dry_run) {
+            let disks = match disks {
+                Some(disks) => disks,
+                None => Disks::read(session, admin, &registered).await,
+            };
+            let summary = Summary::of(&current, &proposed, &disks, u64::try_from(execution.throttle).ok());
+            if !execution.is_dry_run && !session.quiet() {
+                let table = summary.moves_table().render(session.width(), false);
+                writeln!(session.err, "{table}")?;
+            }
+            summary.announce(session)?;
+            summary.warn(session, &disks);
+        }
+        if execution.is_dry_run {
+            return Ok((Exit::SUCCESS, false));
         }
         if moving > 0 && !session.confirm(&format!("Move {moving} partitions?"), execution.is_by_flags)? {
             return Ok((Exit::FAILURE, false));
@@ -189,13 +211,10 @@ fn half_done(session: &mut Session, started: &[String], failed: Vec<String>, exe
     exit
 }
 
-/// Returns an error if the plan needs a broker that is down. Such a broker may keep its replicas,
-/// as long as a partition does not depend on it alone.
+/// Returns an error if the plan needs a broker that is down.
 fn check_down(registered: &Registered, plan: &Plan, proposed: &Assignment, current: &Assignment) -> Result<(), Failure> {
     for (partition, replicas) in proposed {
-        let now = current.get(partition).map(Vec::as_slice).unwrap_or_default();
-        let are_all_down = replicas != now && replicas.iter().all(|id| registered.is_down(*id));
-        replicas.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))?;
+        guard::check_targets(registered, current.get(partition).map(Vec::as_slice).unwrap_or_default(), replicas)?;
     }
     plan.log_dirs.keys().try_for_each(|replica| registered.check(replica.broker_id))
 }
@@ -274,7 +293,6 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
 }
 
 fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
-    let ids = |replicas: &[i32]| replicas.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let mut table = Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), text("REPLICAS"), text("NEW-REPLICAS")]);
     for (partition, replicas) in proposed {
         let now = current.get(partition).map(Vec::as_slice).unwrap_or_default();

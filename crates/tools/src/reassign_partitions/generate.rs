@@ -10,8 +10,7 @@ use serde_json::json;
 
 use super::execute::{described, log_dirs};
 use super::options::Action;
-use super::plan::{self, Assignment, LogDirs, Plan, read_brokers, read_topics};
-use super::spread::{Brokers, Wish, spread};
+use super::plan::{self, LogDirs, Plan, read_brokers, read_topics};
 use crate::args::Options;
 use crate::brokers::Registered;
 use crate::client::admin::Admin;
@@ -19,6 +18,10 @@ use crate::common::placement::{UsableBroker, place};
 use crate::common::random::Random;
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
+use crate::moves::Assignment;
+use crate::moves::disks::Disks;
+use crate::moves::spread::{Wish, spread};
+use crate::moves::summary::Summary;
 use crate::output::{Format, print_json};
 use crate::select::{self, Candidate};
 use crate::session::Session;
@@ -107,30 +110,24 @@ impl Request {
         Ok((chosen, others))
     }
 
-    /// Returns the brokers that may have replicas of the partitions.
-    fn brokers(&self, registered: &Registered) -> Result<Brokers, Failure> {
+    /// Returns the current replicas of the partitions, the proposed ones, and what the plan knows
+    /// of the disks.
+    pub(super) async fn proposal(&self, session: &mut Session, admin: &Admin) -> anyhow::Result<(Assignment, Assignment, Disks)> {
+        let registered = Registered::of(admin).await?;
         for id in &self.to {
             registered.check(*id).map_err(|failure| match registered.is_down(*id) {
                 true => failure.advise("start it, or leave it out of the list to move its replicas away"),
                 false => failure,
             })?;
         }
+        let disks = Disks::read(session, admin, &registered).await;
         let is_chosen = |id: i32| (self.to.is_empty() || self.to.contains(&id)) && !self.removed.contains(&id);
-        let chosen = registered.all().filter(|broker| is_chosen(broker.id));
-        let brokers: Brokers = chosen.map(|broker| (broker.id, broker.rack.clone().filter(|_| !self.ignores_racks))).collect_map();
-        // A broker without a rack may stand in any rack, so no plan could promise a spread.
-        let without_rack = brokers.iter().find(|(id, rack)| rack.is_none() && !registered.is_down(**id));
-        if let (Some((id, _)), true) = (without_rack, brokers.values().any(Option::is_some)) {
-            let failure = Failure::new(format!("broker {id} has no rack, but other brokers have one"));
-            return Err(failure.advise("set its broker.rack, or add --disable-rack-aware"));
+        let brokers = disks.chosen(&is_chosen, self.ignores_racks)?;
+        for id in &self.to {
+            if let Some(obstacle) = brokers.get(id).and_then(|broker| broker.state.obstacle()) {
+                session.warn(format_args!("broker {id} {obstacle}; it gets no new replicas"));
+            }
         }
-        Ok(brokers)
-    }
-
-    /// Returns the current replicas of the partitions, and the proposed ones.
-    pub(super) async fn proposal(&self, session: &mut Session, admin: &Admin) -> anyhow::Result<(Assignment, Assignment)> {
-        let registered = Registered::of(admin).await?;
-        let brokers = self.brokers(&registered)?;
         let (current, others) = self.partitions(session, admin).await?;
         if current.is_empty() && !self.removed.is_empty() {
             let removed: Vec<String> = self.removed.iter().map(ToString::to_string).collect();
@@ -139,10 +136,9 @@ impl Request {
         // To spread the selected partitions evenly, the load of other partitions does not count.
         let is_even = !self.to.is_empty();
         let others = if is_even { Assignment::new() } else { others };
-        let wish = Wish { replication_factor: self.replication_factor, is_even, down: registered.down() };
-        let proposed = spread(&current, &others, &brokers, &wish)?;
-        warn_of_lost_racks(session, &registered, &current, &proposed);
-        Ok((current, proposed))
+        let wish = Wish { replication_factor: self.replication_factor, is_even };
+        let proposed = spread(&current, &others, &disks.sizes, &brokers, wish)?;
+        Ok((current, proposed, disks))
     }
 
     /// Returns the selected partitions with their current replicas, or with their future ones if
@@ -184,29 +180,14 @@ impl Request {
     }
 }
 
-/// Warns if a plan gathers the replicas of partitions in fewer racks, because the brokers that it
-/// may use leave no other choice or because racks are ignored.
-fn warn_of_lost_racks(session: &mut Session, registered: &Registered, current: &Assignment, proposed: &Assignment) {
-    let racks = |replicas: &[i32]| {
-        let holders = registered.all().filter(|broker| replicas.contains(&broker.id));
-        holders.filter_map(|broker| broker.rack.as_deref()).collect_set().len()
-    };
-    let mut gathered =
-        proposed.iter().filter(|(partition, new)| current.get(*partition).is_some_and(|old| racks(new) < racks(old).min(new.len())));
-    if let Some((first, _)) = gathered.next() {
-        let others = match gathered.count() {
-            0 => String::new(),
-            count => format!(" and {count} more"),
-        };
-        session.warn(format_args!("this plan leaves {first}{others} in fewer racks than now"));
-    }
-}
-
 pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     let (current, log_dirs, proposed) = if session.compat() {
         request.kafkas_proposal(session, admin).await?
     } else {
-        let (current, proposed) = request.proposal(session, admin).await?;
+        let (current, proposed, disks) = request.proposal(session, admin).await?;
+        let summary = Summary::of(&current, &proposed, &disks, None);
+        summary.announce(session)?;
+        summary.warn(session, &disks);
         let log_dirs = log_dirs(admin, &current).await?;
         (current, log_dirs, proposed)
     };

@@ -1,15 +1,14 @@
 //! `kafka-reassign-partitions` moves partitions to other brokers or directories.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: flags can describe a plan, which
-//! then moves as little as possible ([`spread`]); the whole plan is checked before any part of it
-//! starts; the tool can follow the moves ([`watch`]); errors go to standard error. Source:
-//! `org.apache.kafka.tools.reassign.ReassignPartitionsCommand`.
+//! then moves as little as possible ([`crate::moves::spread`]); the whole plan is checked before
+//! any part of it starts; the tool can follow the moves ([`watch`]); errors go to standard error.
+//! Source: `org.apache.kafka.tools.reassign.ReassignPartitionsCommand`.
 
 mod execute;
 mod generate;
 mod options;
 mod plan;
-mod spread;
 mod throttles;
 mod verify;
 mod watch;
@@ -26,6 +25,7 @@ use crate::client::ClientError;
 use crate::client::admin::{Admin, PartitionReassignment};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Usage, is_broken_pipe};
+use crate::moves::{self, Assignment, ids};
 use crate::output::{Cut, Format, Table, TableCell, number, print_json, text};
 use crate::session::{Session, runtime};
 use crate::{Parser, Tool, connect, java_exception};
@@ -110,8 +110,8 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
     let preserve_throttles = options.has("preserve-throttles");
     let execution = Execution {
         is_additional: options.has("additional"),
-        throttle: options.parsed("throttle")?.unwrap_or(-1),
-        log_dirs_throttle: options.parsed("replica-alter-log-dirs-throttle")?.unwrap_or(-1),
+        throttle: moves::rate(options, "throttle")?.unwrap_or(-1),
+        log_dirs_throttle: moves::rate(options, "replica-alter-log-dirs-throttle")?.unwrap_or(-1),
         timeout_ms,
         allows_factor_change: !options.has("disallow-replication-factor-change"),
         is_dry_run: options.has("dry-run"),
@@ -134,17 +134,20 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
         if action == Action::Generate {
             return generate::run(session, &admin, &request).await;
         }
-        let plan = match file {
-            Some(plan) => plan,
-            None if action == Action::Execute => Plan::of(request.proposal(session, &admin).await?.1),
-            None => request.as_they_are(session, &admin).await?,
+        let (plan, disks) = match file {
+            Some(plan) => (plan, None),
+            None if action == Action::Execute => {
+                let (_, proposed, disks) = request.proposal(session, &admin).await?;
+                (Plan::of(proposed), Some(disks))
+            }
+            None => (request.as_they_are(session, &admin).await?, None),
         };
         match action {
             Action::Cancel => {
                 let cancel = Cancel { preserve_throttles, timeout_ms, is_dry_run: execution.is_dry_run };
                 verify::cancel(session, &admin, &plan, &cancel).await
             }
-            Action::Execute => match (execute::run(session, &admin, &plan, &execution).await?, watch) {
+            Action::Execute => match (execute::run(session, &admin, &plan, &execution, disks).await?, watch) {
                 ((_, true), Some(every)) => followed(session, &admin, &plan, every, false).await,
                 ((exit, _), _) => Ok(exit),
             },
@@ -164,6 +167,11 @@ async fn followed(session: &mut Session, admin: &Admin, plan: &Plan, every: Dura
     }
 }
 
+/// Shows the progress of these partitions until none of them moves.
+pub(crate) async fn wait_for(session: &mut Session, admin: &Admin, targets: Assignment) -> anyhow::Result<()> {
+    watch::until_done(session, admin, &Plan::of(targets), Duration::from_secs(1)).await
+}
+
 /// Returns the time between two checks, or `None` without `--watch`.
 fn watch_interval(options: &Options) -> Result<Option<Duration>, Usage> {
     match options.value("watch")? {
@@ -178,7 +186,6 @@ fn watch_interval(options: &Options) -> Result<Option<Duration>, Usage> {
 
 async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     let moving = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
-    let ids = |brokers: &[i32]| brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     match session.format() {
         Format::Json => {
             let row = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
@@ -212,7 +219,6 @@ fn listed(moving: &BTreeMap<TopicPartition, PartitionReassignment>) -> String {
     if moving.is_empty() {
         return "No partition reassignments found.".to_owned();
     }
-    let ids = |brokers: &[i32]| brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let part = |name: &str, brokers: &[i32]| if brokers.is_empty() { String::new() } else { format!(" {name}: {}.", ids(brokers)) };
     let line = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
         let (adding, removing) = (part("adding", &it.adding_replicas), part("removing", &it.removing_replicas));

@@ -28,7 +28,7 @@ pub(super) fn command() -> Command {
         .next_help_heading("What to move, by flags")
         .args([
             value("topic", "TOPIC", "The topic, or a regular expression; may be repeated. TOPIC:0,2 means some of its partitions"),
-            value("to-brokers", "ID,...", "Spread the partitions over these brokers"),
+            value("to-brokers", "ID,...", "Spread the partitions over these brokers, by bytes, racks and leaders"),
             value("remove-broker", "ID,...", "Move all away from these brokers, of all topics or those that --topic names"),
             value("replication-factor", "N", "Give each partition so many replicas"),
         ])
@@ -44,7 +44,7 @@ pub(super) fn command() -> Command {
         ])
         .next_help_heading("How to move")
         .args([
-            value("throttle", "BYTES", "The most bytes a second that may go between brokers; --verify takes the limit away"),
+            value("throttle", "BYTES", "The most bytes a second between brokers, such as 10m; --verify takes the limit away"),
             value("replica-alter-log-dirs-throttle", "BYTES", "The same between the directories of one broker"),
             flag("additional", "Start although other moves are under way, or change the throttles of these"),
             flag("preserve-throttles", "With --verify and --cancel: leave the throttles as they are"),

@@ -9,9 +9,8 @@ use crate::client::admin::TopicPartitionReplica;
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
 use crate::json_file::{self, Node};
+use crate::moves::Assignment;
 
-/// The brokers that have replicas of each partition. The first one is the preferred leader.
-pub(super) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 /// The directories of replicas.
 pub(super) type LogDirs = BTreeMap<TopicPartitionReplica, String>;
 

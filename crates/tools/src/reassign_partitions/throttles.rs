@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
 
-use super::plan::Assignment;
 use super::say;
 use crate::brokers::{Registered, down};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, PartitionReassignment};
 use crate::common::topic_partition::TopicPartition;
 use crate::java_exception;
+use crate::moves::Assignment;
 use crate::session::Session;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";

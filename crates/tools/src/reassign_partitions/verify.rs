@@ -17,6 +17,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::exit::Exit;
 use crate::group_tools::partitions::check_existence;
 use crate::java_exception;
+use crate::moves::{guard, ids};
 use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
@@ -27,10 +28,6 @@ pub(super) struct State {
     current: Vec<i32>,
     target: Vec<i32>,
     is_moving: bool,
-}
-
-fn ids(brokers: &[i32]) -> String {
-    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 impl State {
@@ -252,6 +249,14 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
         true => BTreeMap::new(),
         false => admin.list_partition_reassignments(Some(&partitions)).await.map_err(java_exception::awaited)?,
     };
+    // Controllers do not describe topics.
+    if !under_way.is_empty() && !session.compat() && !admin.cluster().is_of_controllers() {
+        for placement in guard::placements(admin).await? {
+            if let Some(moving) = under_way.get(&placement.partition) {
+                guard::check_cancel(&placement, &moving.adding_replicas)?;
+            }
+        }
+    }
     let moving: Vec<TopicPartition> = under_way
         .into_iter()
         .filter(|(_, moving)| !moving.adding_replicas.is_empty() || !moving.removing_replicas.is_empty())

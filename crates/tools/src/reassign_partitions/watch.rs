@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::plan::{self, Plan};
 use super::verify::{LogDirState, log_dir_states};
+use crate::brokers::Registered;
 use crate::client::ClientError;
 use crate::client::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
 use crate::common::topic_partition::TopicPartition;
@@ -69,6 +70,16 @@ impl Progress {
 /// moves.
 pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen()?;
+    let exit = tokio::select! {
+        exit = signals.next() => exit,
+        done = until_done(session, admin, plan, every) => return done.map(|()| Exit::SUCCESS),
+    };
+    session.warn("the moves go on; --verify --watch follows them again, --cancel stops them");
+    Ok(exit)
+}
+
+/// Shows the progress until no partition of the plan is moving.
+pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<()> {
     let bar = (session.terminals.stderr && !session.quiet()).then(|| ProgressBar::new(0));
     if let (Some(bar), Ok(style)) = (&bar, ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}")) {
         bar.set_style(style);
@@ -97,22 +108,12 @@ pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, ev
         if moving == 0 {
             break;
         }
-        let ended = tokio::select! {
-            exit = signals.next() => Some(exit),
-            () = tokio::time::sleep(every) => None,
-        };
-        if let Some(exit) = ended {
-            if let Some(bar) = &bar {
-                bar.abandon();
-            }
-            session.warn("the moves go on; --verify --watch follows them again, --cancel stops them");
-            return Ok(exit);
-        }
+        tokio::time::sleep(every).await;
     }
     if let Some(bar) = &bar {
         bar.finish_and_clear();
     }
-    Ok(Exit::SUCCESS)
+    Ok(())
 }
 
 /// Returns how many partitions of the plan are moving, and how much of each new replica was copied.
@@ -133,16 +134,15 @@ async fn sizes(
     admin: &Admin,
     moving: &BTreeMap<TopicPartition, PartitionReassignment>,
 ) -> Result<BTreeMap<TopicPartitionReplica, Copied>, ClientError> {
-    let mut brokers: Vec<i32> = moving.values().flat_map(|it| it.replicas.iter().copied()).collect();
-    brokers.sort_unstable();
-    brokers.dedup();
     let partitions: Vec<TopicPartition> = moving.keys().cloned().collect();
     if partitions.is_empty() {
         return Ok(BTreeMap::new());
     }
+    // To ask a broker that is down would hold up each look until the call times out.
+    let running = Registered::of(admin).await?.running();
+    let brokers: Vec<i32> = running.into_iter().filter(|id| moving.values().any(|it| it.replicas.contains(id))).collect();
     let mut sizes: BTreeMap<TopicPartitionReplica, u64> = BTreeMap::new();
     for (broker, directories) in admin.describe_log_dirs(&brokers, Some(&partitions)).await {
-        // A broker that is down returns no sizes, so it shows no progress.
         for directory in directories.unwrap_or_default().into_values() {
             let whole = directory.replicas.into_iter().filter(|(_, replica)| !replica.is_future);
             sizes.extend(whole.map(|(partition, replica)| (plan::replica(&partition, broker), replica.size.max(0).unsigned_abs())));

@@ -1,0 +1,116 @@
+//! Asks the brokers how large the partitions are, and how much more their disks can take.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Sizes;
+use super::spread::{Broker, Brokers, State};
+use crate::brokers::Registered;
+use crate::client::admin::{Admin, LogDirDescription};
+use crate::common::topic_partition::TopicPartition;
+use crate::exit::Failure;
+use crate::session::Session;
+
+/// A plan leaves this part of a volume free, for the records that arrive meanwhile.
+const RESERVE: u64 = 20;
+
+/// No partition counts as larger than this, so that sums cannot overflow whatever a broker says.
+const LARGEST: i64 = 1 << 43;
+
+/// What the brokers say of their log directories.
+#[derive(Debug, Default)]
+pub(crate) struct Disks {
+    /// The size of each partition's largest replica.
+    pub(crate) sizes: Sizes,
+    /// The partitions on each broker that has answered.
+    pub(crate) held: BTreeMap<i32, Vec<TopicPartition>>,
+    /// All registered brokers.
+    pub(crate) brokers: Brokers,
+}
+
+impl Disks {
+    /// Asks all brokers that run, and warns if one does not answer.
+    pub(crate) async fn read(session: &mut Session, admin: &Admin, registered: &Registered) -> Disks {
+        let running: Vec<i32> = registered.running().into_iter().collect();
+        let mut answers = session.with_progress("Reading the sizes of partitions", admin.describe_log_dirs(&running, None)).await;
+        let mut disks = Disks::default();
+        for broker in registered.all() {
+            let (state, room) = match answers.remove(&broker.id) {
+                None => (State::Down, None),
+                Some(Err(error)) => {
+                    session.warn(format_args!("the plan lacks the sizes and the free space of broker {}: {error}", broker.id));
+                    (State::Open, None)
+                }
+                Some(Ok(directories)) => {
+                    let intake = intake(&directories);
+                    let held = disks.held.entry(broker.id).or_default();
+                    for (partition, replica) in directories.into_values().flat_map(|directory| directory.replicas) {
+                        let size = disks.sizes.entry(partition.clone()).or_default();
+                        *size = replica.size.clamp(0, LARGEST).unsigned_abs().max(*size);
+                        held.push(partition);
+                    }
+                    intake
+                }
+            };
+            disks.brokers.insert(broker.id, Broker { rack: broker.rack.clone(), state, room });
+        }
+        disks
+    }
+
+    /// Returns the chosen brokers for a plan, or an error if only some of them have a rack.
+    pub(crate) fn chosen(&self, is_chosen: &dyn Fn(i32) -> bool, ignores_racks: bool) -> Result<Brokers, Failure> {
+        let mut brokers = self.brokers.clone();
+        brokers.retain(|id, _| is_chosen(*id));
+        if ignores_racks {
+            brokers.values_mut().for_each(|broker| broker.rack = None);
+        }
+        // A broker without a rack may stand in any rack, so no plan could promise a spread.
+        let without_rack = brokers.iter().find(|(_, broker)| broker.rack.is_none() && broker.state != State::Down);
+        if let (Some((id, _)), true) = (without_rack, brokers.values().any(|broker| broker.rack.is_some())) {
+            let failure = Failure::new(format!("broker {id} has no rack, but other brokers have one"));
+            return Err(failure.advise("set its broker.rack, or add --disable-rack-aware"));
+        }
+        Ok(brokers)
+    }
+}
+
+/// Returns whether a broker with these directories takes replicas, and how many bytes. Brokers
+/// before Kafka 3.3 do not report their free space.
+fn intake(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
+    let is_cordoned = !directories.is_empty() && directories.values().all(|it| it.is_cordoned || it.error.is_some());
+    // Directories on one volume report the same numbers, and the volume counts once.
+    let mut volumes: BTreeSet<(i64, i64)> = BTreeSet::new();
+    for directory in directories.values().filter(|it| it.error.is_none() && (is_cordoned || !it.is_cordoned)) {
+        volumes.extend(directory.total_bytes.zip(directory.usable_bytes));
+    }
+    let free = |(total, usable): (i64, i64)| usable.unsigned_abs().saturating_sub(total.unsigned_abs() / RESERVE);
+    let room = volumes.into_iter().map(free).reduce(u64::saturating_add);
+    match room {
+        _ if is_cordoned => (State::Cordoned, room),
+        Some(0) => (State::Full, room),
+        _ => (State::Open, room),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(directories: &[(i64, i64, bool)]) -> (State, Option<u64>) {
+        let directory = |&(total, usable, is_cordoned): &(i64, i64, bool)| LogDirDescription {
+            error: None,
+            replicas: BTreeMap::new(),
+            total_bytes: Some(total),
+            usable_bytes: Some(usable),
+            is_cordoned,
+        };
+        intake(&directories.iter().enumerate().map(|(at, it)| (format!("/{at}"), directory(it))).collect())
+    }
+
+    #[test]
+    fn room_is_what_the_open_volumes_have_beyond_their_reserve() {
+        assert_eq!(of(&[(100, 50, false), (100, 50, false), (200, 30, false), (100, 90, true)]), (State::Open, Some(65)));
+        assert_eq!(of(&[(100, 4, false)]), (State::Full, Some(0)));
+        assert_eq!(of(&[(100, 50, true)]), (State::Cordoned, Some(45)));
+        assert_eq!(of(&[]), (State::Open, None));
+    }
+}

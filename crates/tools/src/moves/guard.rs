@@ -1,0 +1,120 @@
+//! The rule that no tool gives up the last replica of a partition, or leaves too few brokers for
+//! its replication factor. These are all the actions that could:
+//!
+//! | Action | Check |
+//! |---|---|
+//! | Every plan that a tool makes | [`too_few_brokers`] |
+//! | `kafka-reassign-partitions --execute` | [`check_targets`] |
+//! | `kafka-reassign-partitions --cancel` | [`check_cancel`] |
+//! | `kafka-cluster drain`, `decommission` | [`check_source`] |
+//! | `kafka-cluster unregister`, `decommission` | [`check_empty`] |
+//!
+//! Deleting a topic and an unclean election give up records on purpose, so they ask instead.
+
+use super::{counted, ids};
+use crate::brokers::Registered;
+use crate::client::ClientError;
+use crate::client::admin::Admin;
+use crate::common::topic_partition::TopicPartition;
+use crate::exit::Failure;
+
+/// Where a partition is.
+#[derive(Clone, Debug)]
+pub(crate) struct Placement {
+    pub(crate) partition: TopicPartition,
+    pub(crate) leader: Option<i32>,
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) isr: Vec<i32>,
+}
+
+/// Returns all partitions that the user may describe.
+pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientError> {
+    let listings = admin.list_topics().await?;
+    let metadata = admin.cluster().metadata();
+    let mut placements = Vec::new();
+    for topic in listings.iter().filter_map(|listing| metadata.topic(&listing.name)) {
+        placements.extend(topic.partitions.iter().map(|it| Placement {
+            partition: TopicPartition::new(topic.name.clone(), it.partition),
+            leader: it.leader,
+            replicas: it.replicas.clone(),
+            isr: it.isr.clone(),
+        }));
+    }
+    Ok(placements)
+}
+
+/// Returns the error for a partition that only `usable` brokers can hold. `obstacle` says why
+/// another one cannot.
+pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: usize, obstacle: Option<String>) -> Failure {
+    Failure { message: format!("{partition} cannot have {count} replicas: there are {usable} brokers for it"), advice: obstacle }
+}
+
+/// Returns an error if a move needs a broker that is down. Such a broker may keep its replicas, as
+/// long as the partition does not depend on it alone.
+pub(crate) fn check_targets(registered: &Registered, now: &[i32], targets: &[i32]) -> Result<(), Failure> {
+    let are_all_down = targets != now && targets.iter().all(|id| registered.is_down(*id));
+    targets.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))
+}
+
+/// Returns an error if a partition has no leader from which it could be copied.
+pub(crate) fn check_source(placement: &Placement) -> Result<(), Failure> {
+    if placement.leader.is_some() {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("{} has no leader, so its records cannot be copied", placement.partition));
+    Err(failure.advise(format!("start a broker that has them ({}), or delete the topic", ids(&placement.replicas))))
+}
+
+/// Returns an error if only the replicas that a move adds are in sync. With unclean elections the
+/// controller would delete them all the same.
+pub(crate) fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure> {
+    if placement.isr.is_empty() || !placement.isr.iter().all(|id| adding.contains(id)) {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("to cancel the move of {} would delete its last replica that is in sync", placement.partition));
+    Err(failure.advise("let the move end, or wait until one of the former replicas is in sync"))
+}
+
+/// Returns an error without advice if a broker holds replicas.
+pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
+    let held: Vec<&Placement> = placements.iter().filter(|it| it.replicas.contains(&id)).collect();
+    let Some(first) = held.first() else { return Ok(()) };
+    let holds = format!("broker {id} still holds {}", counted(held.len(), "replica"));
+    // With an empty ISR the metadata does not say which replica has all records.
+    let last: Vec<&Placement> = held.iter().copied().filter(|it| it.isr.iter().all(|member| *member == id)).collect();
+    Err(Failure::new(match last.as_slice() {
+        [] => format!("{holds}, such as {}", first.partition),
+        [one] => format!("{holds}, and no other broker is in sync for {}", one.partition),
+        [one, more @ ..] => format!("{holds}, and no other broker is in sync for {} and {} more", one.partition, more.len()),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn placement(number: i32, replicas: &[i32], isr: &[i32]) -> Placement {
+        Placement {
+            partition: TopicPartition::new("t", number),
+            leader: isr.first().copied(),
+            replicas: replicas.to_vec(),
+            isr: isr.to_vec(),
+        }
+    }
+
+    #[test]
+    fn a_broker_with_replicas_is_not_empty() {
+        let all = [placement(0, &[1, 2], &[1, 2]), placement(1, &[2, 3], &[2]), placement(2, &[2, 4], &[])];
+        let said = |id| check_empty(&all, id).unwrap_err().message;
+        assert_eq!(said(1), "broker 1 still holds 1 replica, such as t-0");
+        assert_eq!(said(2), "broker 2 still holds 3 replicas, and no other broker is in sync for t-1 and 1 more");
+        assert_eq!(said(4), "broker 4 still holds 1 replica, and no other broker is in sync for t-2");
+        assert_eq!(check_empty(&all, 5), Ok(()));
+    }
+
+    #[test]
+    fn a_move_is_not_cancelled_if_only_its_new_replicas_are_in_sync() {
+        assert!(check_cancel(&placement(0, &[2, 3, 1], &[2]), &[2, 3]).is_err());
+        assert_eq!(check_cancel(&placement(0, &[2, 3, 1], &[1, 2]), &[2, 3]), Ok(()));
+    }
+}

@@ -1,0 +1,197 @@
+use std::cell::Cell;
+
+use super::*;
+use crate::common::random::Random;
+use crate::common::topic_partition::TopicPartition;
+
+const MIB: u64 = 1 << 20;
+const EVEN: Wish = Wish { replication_factor: None, is_even: true };
+
+thread_local! {
+    static LOOKS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Counts one look of the planner at a partition.
+pub(super) fn count_look() {
+    LOOKS.set(LOOKS.get() + 1);
+}
+
+fn brokers(racks: &[Option<&str>]) -> Brokers {
+    (1..).zip(racks).map(|(id, rack)| (id, Broker { rack: rack.map(str::to_owned), ..Broker::default() })).collect()
+}
+
+fn name(number: usize) -> TopicPartition {
+    TopicPartition::new("t", number as i32)
+}
+
+fn partitions(replicas: &[&[i32]]) -> Assignment {
+    replicas.iter().enumerate().map(|(at, replicas)| (name(at), replicas.to_vec())).collect()
+}
+
+fn plan(old: &Assignment, sizes: &Sizes, brokers: &Brokers, wish: Wish) -> Result<Assignment, Failure> {
+    spread(old, &Assignment::new(), sizes, brokers, wish)
+}
+
+fn spread_out(replicas: &[&[i32]], brokers: &Brokers, wish: Wish) -> Vec<Vec<i32>> {
+    plan(&partitions(replicas), &Sizes::new(), brokers, wish).unwrap().into_values().collect()
+}
+
+fn bytes_on(assignment: &Assignment, sizes: &Sizes, id: i32) -> u64 {
+    assignment.iter().filter(|(_, replicas)| replicas.contains(&id)).map(|(name, _)| sizes[name]).sum()
+}
+
+/// Returns the sizes of the replicas that a broker gets.
+fn copied_to(old: &Assignment, new: &Assignment, sizes: &Sizes, id: i32) -> Vec<u64> {
+    new.iter().filter(|(name, replicas)| replicas.contains(&id) && !old[*name].contains(&id)).map(|(name, _)| sizes[name]).collect()
+}
+
+/// Returns partitions on random brokers from 1 to `brokers`. A quarter of them are empty.
+fn scattered(random: &mut Random, count: usize, brokers: i32, factor: usize) -> (Assignment, Sizes) {
+    let (mut assignment, mut sizes) = (Assignment::new(), Sizes::new());
+    let mut ids: Vec<i32> = (1..=brokers).collect();
+    for number in 0..count {
+        random.shuffle(&mut ids);
+        assignment.insert(name(number), ids[..factor].to_vec());
+        sizes.insert(name(number), if random.one_in(4) { 0 } else { (20 + random.below(80)) * MIB });
+    }
+    (assignment, sizes)
+}
+
+#[test]
+fn only_what_has_to_leave_moves() {
+    let mut left = brokers(&[None; 4]);
+    left.remove(&3);
+    assert_eq!(spread_out(&[&[3, 1], &[1, 3], &[1, 2], &[3, 2]], &left, Wish::default()), [[4, 1], [1, 4], [1, 2], [2, 4]]);
+}
+
+#[test]
+fn the_replication_factor_grows_into_other_racks_and_shrinks_from_the_end() {
+    let brokers = brokers(&[Some("a"), Some("a"), Some("b")]);
+    let to = |count| Wish { replication_factor: Some(count), ..Wish::default() };
+    assert_eq!(spread_out(&[&[1], &[3]], &brokers, to(2)), [[1, 3], [3, 2]]);
+    assert_eq!(spread_out(&[&[1, 3, 2]], &brokers, to(2)), [[1, 3]]);
+    let error = plan(&partitions(&[&[1]]), &Sizes::new(), &brokers, to(4)).unwrap_err();
+    assert_eq!(error.message, "t-0 cannot have 4 replicas: there are 3 brokers for it");
+}
+
+#[test]
+fn new_brokers_get_their_share() {
+    let new = spread_out(&[&[1], &[1], &[1], &[2], &[2], &[2]], &brokers(&[None; 3]), EVEN);
+    for broker in 1..=3 {
+        assert_eq!(new.iter().filter(|replicas| replicas[0] == broker).count(), 2, "{new:?}");
+    }
+}
+
+#[test]
+fn a_large_and_a_small_topic_are_both_spread() {
+    let old: Assignment = (0..16).map(|at| (name(at), vec![1, 2, 3])).collect();
+    let sizes: Sizes = (0..16).map(|at| (name(at), if at < 8 { 10 * MIB } else { MIB / 8 })).collect();
+    let new = plan(&old, &sizes, &brokers(&[None; 4]), EVEN).unwrap();
+    assert_eq!([1, 2, 3, 4].map(|id| bytes_on(&new, &sizes, id)), [6 * (10 * MIB + MIB / 8); 4]);
+}
+
+#[test]
+fn the_error_names_the_broker_that_lacks_room() {
+    let mut brokers = brokers(&[None; 2]);
+    brokers.insert(2, Broker { room: Some(15), ..Broker::default() });
+    let sizes = Sizes::from([(name(0), 10), (name(1), 10)]);
+    let error = plan(&partitions(&[&[1, 3], &[1, 3]]), &sizes, &brokers, Wish::default()).unwrap_err();
+    assert_eq!(error.to_string(), "t-1 cannot have 2 replicas: there are 1 brokers for it; broker 2 is too full");
+}
+
+#[test]
+fn every_plan_keeps_the_rules() {
+    let mut planned = 0;
+    for seed in 0..500 {
+        let mut random = Random::new(seed);
+        let count = 2 + random.below(6) as i32;
+        let racks: Vec<Option<&str>> = (0..count).map(|_| [Some("a"), Some("b"), Some("c")][random.below(3) as usize]).collect();
+        let mut brokers = brokers(&racks);
+        for broker in brokers.values_mut() {
+            match random.below(12) {
+                0 => broker.state = State::Cordoned,
+                1 => broker.state = State::Down,
+                2 => broker.state = State::Full,
+                3 => broker.state = State::Settled,
+                4 => broker.room = Some(random.below(200) * MIB),
+                _ => {}
+            }
+        }
+        let (factor, number) = (1 + random.below(count.min(4) as u64) as usize, random.below(30) as usize);
+        // One broker is to be emptied in half of the cases.
+        let leaving = random.below(2) as i32;
+        let (old, sizes) = scattered(&mut random, number, count + leaving, factor);
+        let wish = Wish { replication_factor: None, is_even: random.one_in(2) };
+        let is_free = |broker: &&Broker| broker.state == State::Open && broker.room.is_none();
+        let Ok(new) = plan(&old, &sizes, &brokers, wish) else {
+            assert!(brokers.values().filter(is_free).count() < factor, "seed {seed}: there were enough brokers");
+            continue;
+        };
+        planned += 1;
+        for (name, replicas) in &new {
+            assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), factor, "seed {seed}: {replicas:?}");
+            assert!(replicas.iter().all(|id| brokers.contains_key(id)), "seed {seed}: {replicas:?}");
+            let racks = |ids: &[i32]| ids.iter().filter_map(|id| brokers.get(id)).map(|it| &it.rack).collect::<BTreeSet<_>>().len();
+            assert!(racks(replicas) >= racks(&old[name]), "seed {seed}: {name} has lost a rack");
+            let free_racks = brokers.values().filter(is_free).map(|it| &it.rack).collect::<BTreeSet<_>>().len();
+            assert!(racks(replicas) >= factor.min(free_racks), "seed {seed}: {name} could be in more racks");
+            assert!(replicas[0] == old[name][0] || brokers[&replicas[0]].state.obstacle().is_none(), "seed {seed}: the leader of {name}");
+        }
+        for (id, broker) in &brokers {
+            let copied = copied_to(&old, &new, &sizes, *id);
+            assert!(broker.state == State::Open || copied.is_empty(), "seed {seed}: broker {id} is {:?}", broker.state);
+            assert!(copied.iter().sum::<u64>() <= broker.room.unwrap_or(u64::MAX), "seed {seed}: broker {id} lacks room");
+        }
+    }
+    assert!(planned > 300, "{planned}");
+}
+
+#[test]
+fn a_new_broker_gets_its_share_of_bytes_and_leaders_and_nothing_else_moves() {
+    for seed in 0..40 {
+        let mut random = Random::new(seed);
+        let count = 4 + random.below(4) as i32;
+        let factor = 2 + random.below(2) as usize;
+        let (old, sizes) = scattered(&mut random, 400, count - 1, factor);
+        let mut brokers = brokers(&vec![None; count as usize]);
+        brokers.values_mut().rev().skip(1).for_each(|broker| broker.state = State::Settled);
+        let new = plan(&old, &sizes, &brokers, EVEN).unwrap();
+        let share = sizes.values().sum::<u64>() * factor as u64 / count as u64;
+        let copied: u64 = (1..=count).flat_map(|id| copied_to(&old, &new, &sizes, id)).sum();
+        assert!(copied.abs_diff(share) <= share / 10, "seed {seed}: {copied} bytes for a share of {share}");
+        for id in 1..=count {
+            let leaders = new.values().filter(|replicas| replicas[0] == id).count();
+            assert!(leaders.abs_diff(400 / count as usize) <= 2, "seed {seed}: broker {id} leads {leaders}");
+        }
+        assert_eq!(plan(&new, &sizes, &brokers, EVEN).unwrap(), new, "seed {seed}: a second plan changes nothing");
+    }
+}
+
+#[test]
+fn an_emptied_broker_costs_only_its_own_bytes_and_leaves_the_others_even() {
+    for seed in 0..40 {
+        let (old, sizes) = scattered(&mut Random::new(seed), 400, 5, 2);
+        let new = plan(&old, &sizes, &brokers(&[None; 4]), Wish::default()).unwrap();
+        let copied: u64 = (1..=4).flat_map(|id| copied_to(&old, &new, &sizes, id)).sum();
+        assert_eq!(copied, bytes_on(&old, &sizes, 5), "seed {seed}");
+        let share = sizes.values().sum::<u64>() * 2 / 4;
+        assert!((1..=4).all(|id| bytes_on(&new, &sizes, id).abs_diff(share) <= share / 10), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_cost_of_a_partition_does_not_grow_with_their_number() {
+    // Broker 7 can take replicas only from its own rack, so most looks find nothing to move.
+    let brokers = brokers(&["a", "b", "c", "a", "b", "c", "a"].map(Some));
+    let looks = |count: usize| {
+        let mut random = Random::new(1);
+        let (mut old, sizes) = scattered(&mut random, count, 3, 3);
+        old.values_mut().flatten().for_each(|id| *id += 3 * random.below(2) as i32);
+        LOOKS.set(0);
+        plan(&old, &sizes, &brokers, EVEN).unwrap();
+        LOOKS.get() / count as u64
+    };
+    let count = std::env::var("OTTLA_PARTITIONS").map_or(20_000, |text| text.parse().unwrap());
+    let (few, many) = (looks(1_000), looks(count));
+    assert!(many <= 3 * few, "{few} looks at each of 1,000 partitions, {many} at each of {count}");
+}
