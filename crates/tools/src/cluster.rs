@@ -2,8 +2,13 @@
 //! that will not come back.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
-//! old for a request. Beyond Kafka: `--dry-run`, and a question on a terminal before a broker is
-//! unregistered. Source: `org.apache.kafka.tools.ClusterTool`.
+//! old for a request, and `unregister` needs `--force` for a broker that holds replicas. Beyond
+//! Kafka: `--dry-run`, a question on a terminal before a broker is unregistered, and the commands
+//! that add and remove brokers ([`resize`]). Source: `org.apache.kafka.tools.ClusterTool`.
+
+mod plan;
+mod resize;
+mod throttles;
 
 use std::io::Write;
 
@@ -18,32 +23,46 @@ use super::session::Session;
 use super::{Parser, Tool, connect};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, DescribedBroker};
+use crate::moves::{self, guard};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::error_code::ErrorCode;
+use plan::{Goal, Request};
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-cluster", parser: Parser::Argparse4jOrFail, command, run };
 
 const CONNECTION: [&str; 4] = ["bootstrap-server", "bootstrap-controller", "command-config", args::FORMER_COMMAND_CONFIG];
 
+/// The options of the commands that move replicas. Controllers do not describe topics or disks.
+const RESIZING: [&str; 7] = [CONNECTION[0], CONNECTION[2], CONNECTION[3], "id", "dry-run", "throttle", "disable-rack-aware"];
+
 const COMMANDS: Commands = Commands {
     shared: &[],
     commands: &[
         ToolCommand { name: "cluster-id", options: &CONNECTION },
-        ToolCommand { name: "unregister", options: &[CONNECTION[0], CONNECTION[1], CONNECTION[2], CONNECTION[3], "id", "dry-run"] },
+        ToolCommand {
+            name: "unregister",
+            options: &[CONNECTION[0], CONNECTION[1], CONNECTION[2], CONNECTION[3], "id", "dry-run", "force"],
+        },
         ToolCommand {
             name: "list-endpoints",
             options: &[CONNECTION[0], CONNECTION[1], CONNECTION[2], CONNECTION[3], "include-fenced-brokers"],
         },
+        ToolCommand { name: "add-broker", options: &RESIZING },
+        ToolCommand { name: "drain", options: &RESIZING },
+        ToolCommand { name: "decommission", options: &RESIZING },
     ],
 };
 
 fn command() -> Command {
     let [server, config] = connection_args();
-    let command = args::command("kafka-cluster", "Show a cluster's id and its nodes' addresses, or forget a broker")
+    let command = args::command("kafka-cluster", "Show a cluster's id and nodes; add, drain or remove a broker")
         .arg(COMMANDS.arg())
         .args([
-            value("id", "ID", "The broker to forget (unregister; -i)").alias("i"),
-            flag("dry-run", "Only say which broker would be forgotten (unregister)"),
+            value("id", "ID", "The broker (-i); add-broker, drain and decommission take several, as in 4,5").alias("i"),
+            value("throttle", "BYTES", "The most bytes a second that each broker copies, such as 50m [default: no limit]"),
+            flag("disable-rack-aware", "Do not look at the brokers' racks"),
+            flag("dry-run", "Show what would be done, and do nothing"),
+            flag("force", "Also a broker that still holds replicas (unregister)"),
             flag("include-fenced-brokers", "Also brokers that are registered but do not serve (list-endpoints)"),
         ])
         .args([server.alias("b"), bootstrap_controller().alias("C"), config.alias("c"), former_command_config("config")])
@@ -51,9 +70,14 @@ fn command() -> Command {
             "Commands:\n  \
              cluster-id      Show the cluster's id\n  \
              list-endpoints  List the brokers, or with --bootstrap-controller the controllers\n  \
+             add-broker      Give a broker that runs its share of the replicas and leaders\n  \
+             drain           Cordon a broker, and move all its replicas to the others\n  \
+             decommission    Drain a broker, wait until it has stopped, and unregister it\n  \
              unregister      Forget a broker that will not come back\n\n\
              Examples:\n  \
              kafka-cluster cluster-id --bootstrap-server localhost:9092\n  \
+             kafka-cluster add-broker --bootstrap-server localhost:9092 --id 4 --throttle 50m\n  \
+             kafka-cluster decommission --bootstrap-server localhost:9092 --id 3 --dry-run\n  \
              kafka-cluster unregister --bootstrap-server localhost:9092 --id 3",
         );
     args::with_general_args(command)
@@ -62,6 +86,12 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen(options)?;
     options.one_kind_of_server()?;
+    let request = match command {
+        "add-broker" => Some(resizing(options, command, Goal::Add)?),
+        "drain" => Some(resizing(options, command, Goal::Drain)?),
+        "decommission" => Some(resizing(options, command, Goal::Decommission)?),
+        _ => None,
+    };
     let broker = match command {
         "unregister" => Some(broker_id(options)?),
         _ => None,
@@ -72,15 +102,40 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if fenced && options.has("bootstrap-controller") {
         return Err(Failure::new("The option --include-fenced-brokers is only supported with --bootstrap-server option").into());
     }
-    connect::with_admin(session, options, call, async |session, admin| match (command, broker) {
-        ("cluster-id", _) => cluster_id(session, admin).await,
-        ("unregister", Some(broker)) => unregister(session, admin, broker, options.has("dry-run")).await,
+    connect::with_admin(session, options, call, async |session, admin| match (command, broker, &request) {
+        ("cluster-id", ..) => cluster_id(session, admin).await,
+        ("unregister", Some(broker), _) => unregister(session, admin, broker, options.has("dry-run"), options.has("force")).await,
+        (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
         _ => list_endpoints(session, admin, fenced).await,
     })
 }
 
 fn broker_id(options: &Options) -> Result<i32, Usage> {
     options.integer("id", "/-i")?.ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
+}
+
+/// Reads the options of a command that moves replicas.
+fn resizing(options: &Options, command: &str, goal: Goal) -> Result<Request, Usage> {
+    // Kafka's tool lacks these commands, and the compatible mode would answer their question with
+    // yes.
+    if options.is_worded_by_kafka() {
+        return Err(Usage(format!("invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')")));
+    }
+    let mut ids: Vec<i32> = Vec::new();
+    for text in options.values("id").into_iter().flat_map(|text| text.split(',')) {
+        let id = text.trim().parse().map_err(|_| options.not_a_number("id", text))?;
+        if !ids.contains(&id) {
+            ids.push(id);
+        }
+    }
+    if ids.is_empty() {
+        return Err(Usage::new("--id is missing"));
+    }
+    let throttle = match moves::rate(options, "throttle")? {
+        Some(..=0) => return Err(Usage::new("--throttle must be above 0; leave it out to move without a limit")),
+        rate => rate.map(i64::unsigned_abs),
+    };
+    Ok(Request { goal, ids, throttle, ignores_racks: options.has("disable-rack-aware"), is_dry_run: options.has("dry-run") })
 }
 
 async fn cluster_id(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
@@ -103,7 +158,7 @@ fn too_old(session: &mut Session, error: &ClientError, kafkas: &str) -> anyhow::
     Ok(Some(Exit::SUCCESS))
 }
 
-async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool) -> anyhow::Result<Exit> {
+async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool, is_forced: bool) -> anyhow::Result<Exit> {
     if !session.compat() {
         // Controllers do not return the registered brokers.
         let registered = if admin.cluster().is_of_controllers() { None } else { Some(admin.describe_cluster(true).await?.brokers) };
@@ -112,14 +167,24 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
             let state = if it.is_fenced { "not running" } else { "running" };
             format!(" ({}:{}, {state})", it.host, it.port)
         });
+        if registered.is_none() {
+            session.warn(format_args!("controllers do not say whether broker {id} holds replicas; --bootstrap-server checks that"));
+        } else if let Err(failure) = guard::check_empty(&guard::placements(admin).await?, id) {
+            if !is_forced {
+                return Err(failure
+                    .advise(format!("'decommission --id {id}' moves them first, and --force unregisters it with them"))
+                    .into());
+            }
+            session.warn(failure);
+        }
         if dry_run {
             return preview(session, id, registered.is_some(), broker, &state);
         }
         if !session.confirm(&format!("Forget broker {id}{state}?"), false)? {
             return Ok(Exit::FAILURE);
         }
-    } else if dry_run {
-        return Err(Usage::new("unrecognized arguments: '--dry-run'").into());
+    } else if dry_run || is_forced {
+        return Err(Usage(format!("unrecognized arguments: '--{}'", if dry_run { "dry-run" } else { "force" })).into());
     }
     match admin.unregister_broker(id).await {
         Ok(()) => {}

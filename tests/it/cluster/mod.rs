@@ -4,6 +4,7 @@
 mod coordinators;
 mod failover;
 mod flush;
+mod moves;
 mod placement;
 mod probes;
 mod secured;

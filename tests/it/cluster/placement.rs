@@ -19,7 +19,7 @@ fn in_two_racks() -> Cluster {
 }
 
 /// Runs a tool against node 1. Returns whether it has succeeded, its output and its errors.
-fn ask(cluster: &Cluster, line: &str) -> (bool, String, String) {
+pub(super) fn ask(cluster: &Cluster, line: &str) -> (bool, String, String) {
     let line = format!("{line} --bootstrap-server 127.0.0.1:{}", cluster.nodes[0].port);
     let words: Vec<&str> = line.split(' ').collect();
     let output = run(words[0], &words[1..]);
@@ -27,7 +27,7 @@ fn ask(cluster: &Cluster, line: &str) -> (bool, String, String) {
 }
 
 /// Waits until every broker that runs gives the same, expected answer.
-fn eventually(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool) {
+pub(super) fn eventually(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool) {
     let end = Instant::now() + PATIENCE;
     while !(0..5).all(|_| is_expected(&ask(cluster, line).1)) {
         assert!(Instant::now() < end, "{:?}", ask(cluster, line));
@@ -35,7 +35,7 @@ fn eventually(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool)
     }
 }
 
-fn create(cluster: &Cluster, topic: &str, assignment: &str) {
+pub(super) fn create(cluster: &Cluster, topic: &str, assignment: &str) {
     eventually(cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 4);
     let created = ask(cluster, &format!("kafka-topics --create --topic {topic} --replica-assignment {assignment}"));
     assert!(created.0, "{created:?}");

@@ -1,6 +1,6 @@
 //! `kafka-cluster` against a node that is broker and controller.
 
-use super::{call, session};
+use super::{at, call, refused, session};
 use crate::broker::Broker;
 use crate::broker::controller_listener::node;
 
@@ -58,4 +58,36 @@ async fn a_broker_that_is_not_there_cannot_be_forgotten() {
          ! Try 'kafka-cluster --help' for the options.\n\
          exit code 1\n"
     );
+}
+
+#[tokio::test]
+async fn the_last_replica_is_given_up_only_by_force() {
+    let broker = Broker::start();
+    session(&broker, &["kafka-topics --create --topic t"]).await;
+    let holds = "broker 1 still holds 1 replica, and no other broker is in sync for t-0";
+    for (line, words) in [
+        ("unregister|--id|1", holds),
+        ("unregister|--id|1|--dry-run", "'decommission --id 1' moves them first, and --force unregisters it with them"),
+        ("drain|--id|1|--yes", "t-0 cannot have 1 replicas: there are 0 brokers for it"),
+        ("decommission|--id|1|--dry-run", "t-0 cannot have 1 replicas: there are 0 brokers for it"),
+        ("drain", "--id is missing"),
+        ("drain|--id|1,x", "--id takes a number, not 'x'"),
+        ("drain|--id|1|--force", "drain does not take --force"),
+        ("add-broker|--id|1|--throttle|0", "--throttle must be above 0"),
+        ("add-broker|--id|1|--throttle|fast", "--throttle takes bytes a second"),
+        ("add-broker|--id|1|--throttle|10MB", "can mean 10000000 or 10485760"),
+    ] {
+        refused(at(&broker, &format!("kafka-cluster|{line}")), words).await;
+    }
+    assert_eq!(
+        session(&broker, &["kafka-cluster unregister --id 1 --force --dry-run"]).await,
+        format!(
+            "$ kafka-cluster unregister --id 1 --force --dry-run\nBroker 1 (BROKER, running) would be unregistered.\n! kafka-cluster: {holds}\n"
+        )
+    );
+    let kafkas = |line: &str| call(&format!("kafka-cluster {line} --id 1 -b {}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3");
+    refused(kafkas("drain"), "invalid choice: 'drain'").await;
+    // Kafka's tool sends the request, which only a node that is a cluster of its own refuses.
+    let said = kafkas("unregister").transcript().await;
+    assert!(said.ends_with("exit code 1\n") && !said.contains("still holds"), "{said}");
 }

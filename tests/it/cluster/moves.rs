@@ -1,0 +1,168 @@
+//! Adding, draining and decommissioning a broker, and writes during a throttled move.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use ottla::client::Producer;
+use ottla::client::config::ClientKind;
+use serde_json::{Value, json};
+
+use super::placement::{ask, create, eventually};
+use super::{Cluster, PATIENCE, send};
+use crate::tools::call;
+
+/// Writes 3 MB to each partition. A throttle of 1 KiB a second lets about a third of it pass at
+/// once.
+async fn fill(cluster: &Cluster, topic: &str, partitions: i32) {
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    for partition in 0..partitions {
+        for _ in 0..6 {
+            send(&producer, topic, partition, &"x".repeat(500_000)).await;
+        }
+    }
+}
+
+fn done(cluster: &Cluster, line: &str) -> String {
+    let said = ask(cluster, line);
+    assert!(said.0, "{line}: {said:?}");
+    said.1
+}
+
+fn refused(cluster: &Cluster, line: &str, words: &str) {
+    let said = ask(cluster, line);
+    assert!(!said.0 && said.2.contains(words), "{line}: {said:?}");
+}
+
+/// A call of `ottla cluster` that runs beside the test, and ends with it.
+struct Running(Child);
+
+impl Running {
+    fn start(cluster: &Cluster, line: &str) -> Running {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.arg("cluster").args(line.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]);
+        Running(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("starts"))
+    }
+
+    fn says(&mut self, words: &str) {
+        let mut said = Vec::new();
+        for line in BufReader::new(self.0.stderr.as_mut().expect("a pipe")).lines().map_while(Result::ok) {
+            if line.contains(words) {
+                return;
+            }
+            said.push(line);
+        }
+        panic!("not '{words}': {said:#?}");
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_is_added_drained_and_decommissioned() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "large", "1:2,2:1,1:2");
+    fill(&cluster, "large", 3).await;
+    // These throttles are the operator's.
+    done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
+    done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
+    eventually(&cluster, "kafka-configs --describe --broker 1", |said| said.contains("throttled.rate"));
+
+    let shown = done(&cluster, "kafka-cluster add-broker --id 3 --throttle 1m --dry-run --output json");
+    let plan = &serde_json::from_str::<Value>(&shown).expect("JSON")["plan"];
+    assert_eq!((plan["bytes"].as_u64().map(|bytes| bytes / 100_000), &plan["estimatedSeconds"]), (Some(60), &json!(6)), "{shown}");
+    for broker in plan["brokers"].as_array().expect("brokers") {
+        assert_eq!([&broker["after"]["replicas"], &broker["after"]["leaders"]], [2, 1], "{shown}");
+    }
+    refused(&cluster, "kafka-cluster add-broker --id 3", "add --yes");
+    refused(&cluster, "kafka-cluster add-broker --id 4 --yes", "the cluster has no broker 4");
+    let home = cluster.dir.path().display().to_string();
+    let create_profile = format!("ottla profile create prod --bootstrap-server {} --read-only", cluster.bootstrap());
+    assert!(call(&create_profile).variable("XDG_CONFIG_HOME", &home).output().await.status.success());
+    for command in ["add-broker --id 3", "drain --id 2", "decommission --id 2"] {
+        let said = call(&format!("kafka-cluster {command} --yes --profile prod")).variable("XDG_CONFIG_HOME", &home).output().await;
+        assert!(!said.status.success() && String::from_utf8_lossy(&said.stderr).contains("is read-only"), "{command}: {said:?}");
+    }
+
+    // The first run is killed while it copies, and the second one finishes its work.
+    let mut first = Running::start(&cluster, "add-broker --id 3 --throttle 1k --yes");
+    first.says(": 0 of ");
+    drop(first);
+    assert!(done(&cluster, "kafka-reassign-partitions --list").contains("adding: 3"));
+    eventually(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=1024 "));
+    assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --throttle 1g --yes"), "Broker 3 has its share of the replicas.\n");
+    let throttles = |said: &str| -> Vec<String> {
+        said.split_whitespace().filter(|word| word.contains("throttled") && !word.contains("CONFIG:")).map(str::to_owned).collect()
+    };
+    eventually(&cluster, "kafka-configs --describe --topic large", |said| {
+        throttles(said) == ["follower.replication.throttled.replicas=0:9"]
+    });
+    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
+        throttles(said) == ["leader.replication.throttled.rate=1073741824"]
+    });
+    eventually(&cluster, "kafka-topics --describe --topic large", |said| (1..=3).all(|id| said.contains(&format!("Leader: {id}"))));
+    assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --dry-run"), "Nothing would change.\n");
+
+    refused(&cluster, "kafka-cluster unregister --id 3", "broker 3 still holds 2 replicas");
+    refused(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: there are 1 brokers for it");
+    assert_eq!(done(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
+    eventually(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));
+    refused(&cluster, "kafka-cluster drain --id 2 --yes", "broker 3 is cordoned");
+
+    let mut last = Running::start(&cluster, "decommission --id 3 --yes");
+    last.says("broker 3 is empty; stop it now");
+    assert_eq!(cluster.take(3).terminate(), Some(0));
+    assert!(last.0.wait().expect("ends").success());
+    eventually(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "kept", "3:1");
+    create(&cluster, "lost", "3");
+    cluster.take(3).kill();
+    eventually(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
+    refused(&cluster, "kafka-cluster unregister --id 3", "no other broker is in sync for lost-0");
+    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "lost-0 has no leader");
+    done(&cluster, "kafka-topics --delete --topic lost");
+    eventually(&cluster, "kafka-topics --list", |said| said == "kept\n");
+    assert_eq!(done(&cluster, "kafka-cluster decommission --id 3 --throttle 10m --yes"), "Broker 3 is no longer registered.\n");
+    eventually(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_move_refuses_no_write() {
+    let cluster = Cluster::start();
+    create(&cluster, "busy", "1:2:3");
+    create(&cluster, "large", "1");
+    fill(&cluster, "large", 1).await;
+    done(&cluster, "kafka-configs --alter --topic busy --add-config follower.replication.throttled.replicas=*");
+    done(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
+    // With its first fetch, broker 2 uses up its limit for longer than replica.lag.time.max.ms.
+    let (admin, end) = (cluster.admin().await, Instant::now() + PATIENCE);
+    loop {
+        let directories = admin.describe_log_dirs(&[2], None).await.remove(&2).expect("an outcome").expect("described");
+        if directories.values().flat_map(|it| it.replicas.values()).any(|replica| replica.size > 0) {
+            break;
+        }
+        assert!(Instant::now() < end, "nothing is copied");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    // This begins a leader epoch. If broker 2 were throttled now, it would drop out of the ISR.
+    done(&cluster, "kafka-reassign-partitions --execute --topic busy --remove-broker 3 --replication-factor 2 --additional --yes");
+    eventually(&cluster, "kafka-topics --describe --topic busy", |said| said.contains("Replicas: 1,2\t"));
+    let once = [("acks", "all"), ("retries", "0"), ("enable.idempotence", "false")];
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &once)).await.expect("connects");
+    for _ in 0..10 {
+        send(&producer, "busy", 0, "in the ISR").await;
+        // The replica that is being added does not count towards min.insync.replicas.
+        send(&producer, "large", 0, "one replica").await;
+    }
+    assert!(done(&cluster, "kafka-reassign-partitions --list").contains("large-0"), "the move is still throttled");
+}
