@@ -5,6 +5,7 @@ mod coordinators;
 mod failover;
 mod flush;
 mod health;
+mod moves;
 mod placement;
 mod probes;
 mod secured;

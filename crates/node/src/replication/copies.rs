@@ -24,8 +24,8 @@ const BEYOND_EVERY_LOG: i64 = i64::MAX;
 struct Followed {
     partition: Arc<Partition>,
     leader_epoch: i32,
-    /// The follower had all committed records after the last response, so it is not throttled.
-    is_in_sync: bool,
+    /// When a response last left the follower with all committed records.
+    caught_up_ms: Option<u64>,
     /// The log is known to continue the leader's. This is decided once, before the first fetch and
     /// after each cut, because from then on the leader may be adding the replica to the ISR.
     is_start_settled: bool,
@@ -36,8 +36,9 @@ struct Followed {
 impl Followed {
     fn append(&mut self, host: &Host, asked: Position, data: &PartitionData) -> Result<Position, PartitionAppendError> {
         let records = records_of(data);
-        if self.is_throttled(host) {
-            host.follower_throttle.record(records.len(), host.clock.monotonic_ms());
+        let now_ms = host.clock.monotonic_ms();
+        if self.is_throttled(host, now_ms) {
+            host.follower_throttle.record(records.len(), now_ms);
         }
         let fetched = FetchedRecords {
             fetch_offset: asked.fetch_offset,
@@ -46,12 +47,18 @@ impl Followed {
             log_start_offset: data.log_start_offset,
         };
         let position = self.partition.append_as_follower(self.leader_epoch, &fetched)?;
-        self.is_in_sync = position.fetch_offset >= data.high_watermark;
+        if position.fetch_offset >= data.high_watermark {
+            self.caught_up_ms = Some(now_ms);
+        }
         Ok(position)
     }
 
-    fn is_throttled(&self, host: &Host) -> bool {
-        !self.is_in_sync && host.follower_throttle.applies_to(&host.image(), host.broker_id, self.partition.topic_partition())
+    /// The leader's high watermark waits for the ISR, and for a follower that was caught up within
+    /// `replica.lag.time.max.ms`. To throttle one of those would stall the producers.
+    fn is_throttled(&self, host: &Host, now_ms: u64) -> bool {
+        self.caught_up_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms)
+            && host.follower_throttle.applies_to(&host.image(), host.broker_id, self.partition.topic_partition())
+            && !self.partition.registration().isr.contains(&host.broker_id)
     }
 }
 
@@ -86,7 +93,7 @@ impl Copies {
     /// Copies a partition while it has this leader epoch.
     pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
         self.leave(key);
-        self.followed.insert(key, Followed { partition, leader_epoch, is_in_sync: false, is_start_settled: false, failures: 0 });
+        self.followed.insert(key, Followed { partition, leader_epoch, caught_up_ms: None, is_start_settled: false, failures: 0 });
         self.begin(key);
     }
 
@@ -194,7 +201,7 @@ impl Copies {
                 (followed.is_start_settled, followed.failures) = (true, 0);
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
-                if followed.is_throttled(host) && host.follower_throttle.is_exceeded(now_ms) {
+                if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
                     self.retries.insert(key, now_ms + THROTTLE_PAUSE_MS);
                     return self.session.forget(key);
                 }
