@@ -8,4 +8,4 @@ const OF_NODE: [OwnCommand; 2] = [
     OwnCommand { command: container::command, run: container::main },
 ];
 
-ottla::executable!(tools::ottla(std::env::args_os(), &OF_NODE));
+ottla::executable!(tools::internal::ottla_with_node(std::env::args_os().collect(), &OF_NODE, ottla_node::internal::check_start));

@@ -4,6 +4,8 @@
 //! A crate of its own because the tools that read a data directory need it without the broker. Programs use
 //! it as `ottla::storage`, `ottla::raft` and `ottla::metadata`.
 
+#[doc(hidden)]
+pub mod internal;
 pub mod metadata;
 pub mod raft;
 pub mod storage;

@@ -10,6 +10,12 @@ pub mod replication;
 
 pub use ottla_coordinator as coordinator;
 
+/// What the executable needs of this crate beyond its API. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::broker::serve::check::check_start;
+}
+
 use ottla_client as client;
 use ottla_log::{metadata, raft, storage};
 use ottla_security as security;

@@ -9,6 +9,7 @@
 //! `LoggingController`, `RuntimeLoggerManager`.
 
 mod json;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
@@ -22,6 +23,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
+pub use self::warnings::warnings_of;
 use crate::common::loggers::{Line, checked_filter, logger_name, module_path};
 
 /// The logger that contains all others.

@@ -187,17 +187,39 @@ struct BuiltIn {
     /// Defines the arguments. If the definition hides the command, it is missing in the overview,
     /// the completions and the man pages.
     command: fn() -> Command,
-    /// Runs the command with the words after its name. It also gets all commands that are not
-    /// tools.
-    run: fn(&mut Session, &[OsString], &[OwnCommand]) -> anyhow::Result<Exit>,
+    /// Runs the command with the words after its name.
+    run: fn(&mut Session, &[OsString], &Executable) -> anyhow::Result<Exit>,
+}
+
+/// What a built-in command can use of the executable around it.
+struct Executable<'a> {
+    /// All commands that are not tools.
+    commands: &'a [OwnCommand],
+    /// `None` if the executable has no node.
+    check_start: Option<check::CheckStart>,
+}
+
+/// What the executable needs of this crate beyond its API. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    use std::ffi::OsString;
+    use std::process::ExitCode;
+
+    use crate::OwnCommand;
+    use crate::check::CheckStart;
+
+    /// As [`crate::ottla`], for an executable with a node, whose start `ottla check` can then check.
+    pub fn ottla_with_node(args: Vec<OsString>, others: &[OwnCommand], check_start: CheckStart) -> ExitCode {
+        crate::run_ottla(args, others, Some(check_start))
+    }
 }
 
 const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
-    BuiltIn { command: check::command, run: |session, words, _| check::run(session, words) },
+    BuiltIn { command: check::command, run: |session, words, it| check::run(session, words, it.check_start) },
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
-    BuiltIn { command: generate::completion_command, run: generate::completion },
-    BuiltIn { command: generate::command, run: generate::run },
+    BuiltIn { command: generate::completion_command, run: |session, words, it| generate::completion(session, words, it.commands) },
+    BuiltIn { command: generate::command, run: |session, words, it| generate::run(session, words, it.commands) },
     BuiltIn { command: links::command, run: |session, words, _| links::run(session, words) },
     BuiltIn { command: profile::command, run: |session, words, _| profile::run(session, words) },
     BuiltIn { command: quickstart::command, run: |session, words, _| quickstart::run(session, words) },
@@ -206,6 +228,10 @@ const BUILT_IN: &[BuiltIn] = &[
 /// Runs `ottla NOUN …`, which also accepts the full names of the tools. `others` are commands that
 /// are implemented elsewhere, such as the broker.
 pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) -> ExitCode {
+    run_ottla(args.into_iter().collect(), others, None)
+}
+
+fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<check::CheckStart>) -> ExitCode {
     let mut args = args.into_iter();
     let called = args.next().unwrap_or_default();
     let mut args: Vec<OsString> = args.collect();
@@ -238,7 +264,7 @@ pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) ->
     let program = if built_in.is_some() { format!("ottla {first}") } else { "ottla".to_owned() };
     let mut session = Session::of_process(program, Exit(2));
     let result = match (built_in, first.as_str()) {
-        (Some(built_in), _) => (built_in.run)(&mut session, &rest, &described),
+        (Some(built_in), _) => (built_in.run)(&mut session, &rest, &Executable { commands: &described, check_start }),
         // The completions of the shells call this.
         (None, "complete") => names::run(&mut session, &rest),
         (None, "-V" | "--version" | "-version") => version(&mut session),

@@ -19,6 +19,7 @@ mod restart;
 mod settings;
 mod sole_node;
 mod start;
+mod start_check;
 mod temporary;
 pub(crate) mod transactions;
 

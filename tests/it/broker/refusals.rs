@@ -58,21 +58,31 @@ impl Node {
         std::fs::write(&path, log).expect("written");
     }
 
-    /// What the node says instead of starting. Its directories are the same before and after.
+    /// What the node says instead of starting. `ottla check --config` predicts it, and the directories are the same before and after.
     pub(super) fn refuses(&self, more: &[&str]) -> String {
         let config = self.config(more);
         let before = tree(self.root.path());
+        let (verdict, predicted) = check(&["--config", &config, "--override", "listeners=PLAINTEXT://127.0.0.1:0"]);
         let output = command(&["--config", &config, "--listen", "127.0.0.1:0"]).env("KAFKA_LOG", "off").output().expect("it runs");
         let said = String::from_utf8(output.stderr).expect("text");
         assert_eq!((output.status.code(), output.stdout.as_slice(), said.lines().count()), (Some(1), &b""[..], 1), "{said}");
         let after = tree(self.root.path());
         assert!(before == after, "changed: {:?}", before.iter().zip(&after).find(|(before, after)| before != after).map(|(it, _)| it.0));
-        said.trim_end().strip_prefix("ottla serve: ").expect("the program's name").replace(&self.root.path().display().to_string(), "DIR")
+        let said = said.trim_end().strip_prefix("ottla serve: ").expect("the program's name");
+        let problem = predicted.lines().find(|line| line.starts_with("problem: "));
+        assert!(verdict == Some(1) && problem.is_some_and(|line| line.contains(said.trim_end_matches('.'))), "{said}\n{predicted}");
+        said.replace(&self.root.path().display().to_string(), "DIR")
     }
 }
 
+/// Returns the exit code and the standard output of `ottla check`.
+pub(super) fn check(words: &[&str]) -> (Option<i32>, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_ottla")).arg("check").args(words).output().expect("it runs");
+    (output.status.code(), String::from_utf8(output.stdout).expect("text"))
+}
+
 /// Every file and directory with its content and when it was last changed.
-fn tree(dir: &Path) -> BTreeMap<PathBuf, (std::time::SystemTime, Vec<u8>)> {
+pub(super) fn tree(dir: &Path) -> BTreeMap<PathBuf, (std::time::SystemTime, Vec<u8>)> {
     let mut found = BTreeMap::new();
     let mut left = vec![dir.to_owned()];
     while let Some(path) = left.pop() {

@@ -53,8 +53,8 @@ pub enum FormatError {
     Unwritable { what: &'static str, reason: String },
 }
 
-/// Formats the directories if none of them is formatted yet. Returns whether it did.
-pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<bool, FormatError> {
+/// Returns whether none of the directories is formatted yet, and they may be. Changes nothing.
+pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     let is_formatted = |dir: &PathBuf| fs::exists(&dir.join(META_PROPERTIES));
     let missing: Vec<&PathBuf> = options.log_dirs.iter().filter(|dir| !is_formatted(dir)).collect();
     match missing.first() {
@@ -70,6 +70,14 @@ pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<boo
         if fs::is_dir(dir) && holds_logs(dir)? {
             return Err(FormatError::HoldsLogs { path: dir.clone() });
         }
+    }
+    Ok(true)
+}
+
+/// Formats the directories if none of them is formatted yet. Returns whether it did.
+pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<bool, FormatError> {
+    if !needs_formatting(options)? {
+        return Ok(false);
     }
     let directories: Vec<NewDirectory> = options
         .log_dirs

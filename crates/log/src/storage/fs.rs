@@ -397,6 +397,18 @@ pub fn try_lock(file: &File, path: &Path) -> Result<bool, StorageError> {
     }
 }
 
+/// Returns whether another process has locked the file, without taking the lock.
+pub(crate) fn is_locked(file: &File, path: &Path) -> Result<bool, StorageError> {
+    use rustix::process::{Flock, FlockType, fcntl_getlk};
+    let holder = fcntl_getlk(file, &Flock::from(FlockType::WriteLock));
+    holder.map(|holder| holder.is_some()).map_err(|error| StorageError::new(path, error.into()))
+}
+
+/// Checks that this process may write to `path`, without writing.
+pub(crate) fn check_writable(path: &Path) -> Result<(), StorageError> {
+    rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(|error| StorageError::new(path, error.into()))
+}
+
 /// Returns the size of the file system that holds `path`, and the bytes available to this process.
 pub fn space(path: &Path) -> Result<(u64, u64), StorageError> {
     let stat = rustix::fs::statvfs(path).map_err(|error| StorageError::new(path, error.into()))?;

@@ -540,6 +540,15 @@ fn check_identities(options: &LogDirsOptions) -> Result<(), OpenError> {
     Ok(())
 }
 
+/// Returns whether another process has locked the directory, or the error at which [`open_dir`]
+/// would fail. It neither locks nor writes.
+pub(crate) fn is_in_use(path: &Path) -> Result<bool, StorageError> {
+    MetaProperties::read(path)?;
+    fs::check_writable(path)?;
+    let lock_path = path.join(LOCK_FILE);
+    Ok(fs::exists(&lock_path) && fs::is_locked(&fs::open_for_writing(&lock_path)?, &lock_path)?)
+}
+
 /// Locks one directory. Returns it with its cluster id and the broker epoch of its last clean stop.
 fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64), OpenError> {
     if !fs::is_dir(path) {

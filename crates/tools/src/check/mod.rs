@@ -12,12 +12,16 @@
 //! A broker may be using a directory during the check. In that case the tool checks twice and
 //! reports only what it finds both times. Replicas are compared only if all nodes are stopped.
 //!
-//! Invariant: without those two the tool changes nothing, creates no file and keeps no lock.
+//! With `--config`, [`start`] says instead whether a node can change from Apache Kafka to ottla.
+//!
+//! Invariant: without `--repair` and `--restore` the tool changes nothing, creates no file and keeps
+//! no lock.
 
 mod metadata;
 mod nodes;
 mod replicas;
 mod report;
+mod start;
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
@@ -37,6 +41,7 @@ use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, re
 use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use report::Report;
+pub(crate) use start::CheckStart;
 
 pub(super) fn command() -> Command {
     with_general_args(
@@ -53,17 +58,36 @@ pub(super) fn command() -> Command {
                 "Put committed records that a follower has cut back into their log; the broker must not be running",
             )
             .value_hint(ValueHint::DirPath),
+            args::file(
+                "config",
+                "Say whether the node with this server.properties can change from Apache Kafka to ottla; it may be running",
+            ),
+            args::value("override", "NAME=VALUE", "With --config: a property that goes before the file's; may be repeated"),
         ]),
     )
+    .mut_args(with_abbreviations)
+}
+
+/// Keeps the meaning of abbreviations that are older than `--config` and `--override`.
+fn with_abbreviations(arg: Arg) -> Arg {
+    match arg.get_long() {
+        Some("color") => arg.aliases(["c", "co"]),
+        Some("output") => arg.alias("o"),
+        _ => arg,
+    }
 }
 
 /// Runs `ottla check DIR…`.
-pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
+pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
     let options = Options::parse_among(super::other_tools, command(), &args::utf8(words.to_vec())?, false)?;
     session.choose(&options);
     if options.has("help") {
         return super::help(session, command(), true, true);
     }
+    if let Some(file) = options.value("config")? {
+        return start::run(session, &options, file, check_start);
+    }
+    options.only_with("override", &["config"])?;
     if options.stray().is_empty() {
         return Err(Usage::new("DIR is missing: the directories (log.dirs) to look through").into());
     }

@@ -234,6 +234,13 @@ fn refused(reason: &str) -> ConfigError {
 }
 
 impl DynamicConfig {
+    /// Logs the warnings that the publication of a first `image` would.
+    pub(crate) fn mention_all(&self, image: &MetadataImage) {
+        for (resource, set) in image.configs.iter() {
+            set.iter().for_each(|(name, text)| self.mention(resource, name, text));
+        }
+    }
+
     /// Logs a warning if this program does not know the config or ignores it, once for each config.
     fn mention(&self, resource: &ConfigResource, name: &str, text: &str) {
         let definition = match resource.type_ {

@@ -28,6 +28,8 @@ use crate::metadata::format::FormatOptions;
 use crate::metadata::publisher::Publisher;
 use crate::raft::snapshot::SnapshotPolicy;
 use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use crate::storage::load_progress::LoadProgress;
+use crate::storage::log_dirs::LogDirsOptions;
 
 /// The parts of a node that follow the metadata. They exist before the quorum runs.
 pub(super) struct NodeParts {
@@ -145,6 +147,18 @@ impl NodeParts {
 /// Returns `metadata.log.dir` if it is not one of `log.dirs`.
 pub(super) fn metadata_only_dir(config: &BrokerConfig) -> Option<&PathBuf> {
     Some(&config.metadata_log_dir).filter(|dir| !config.log_dirs.contains(dir))
+}
+
+pub(super) fn log_dirs_options(config: &BrokerConfig, clock: &Arc<dyn Clock>, progress: Arc<LoadProgress>) -> LogDirsOptions {
+    LogDirsOptions {
+        dirs: config.log_dirs.clone(),
+        metadata_only_dir: metadata_only_dir(config).cloned(),
+        node_id: config.node_id,
+        clock: Arc::clone(clock),
+        recovery_threads_per_data_dir: usize::try_from(config.num_recovery_threads_per_data_dir).unwrap_or(1).max(1),
+        producer_id_expiration_ms: i64::from(config.producer_id_expiration_ms),
+        progress,
+    }
 }
 
 pub(super) fn format_options(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> FormatOptions {

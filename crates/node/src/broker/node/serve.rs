@@ -5,12 +5,14 @@
 //! start, it prints the reason there in one line and exits with code 1.
 
 pub(super) mod advice;
+pub(crate) mod check;
 mod command_line;
 mod environment;
 mod nodes;
 mod secure;
 mod stays_secure;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
@@ -29,6 +31,7 @@ use super::server::Server;
 use crate::broker::config::BrokerConfig;
 use crate::common::clock::SystemClock;
 use crate::common::errors::one_line;
+use crate::common::properties::PropertiesFile;
 use crate::metadata::image::MetadataImage;
 use crate::storage::load_progress::LoadProgress;
 
@@ -62,18 +65,8 @@ fn run(options: Options) -> anyhow::Result<()> {
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
     let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
-    let config = BrokerConfig::from_properties(&file.properties).map_err(|error| match advice::for_config(&error, &file.properties) {
-        Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
-        None => error.into(),
-    })?;
-    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
-        warn!("{warning}");
-    }
-    if let Some(advice) = advice::for_data_below_reference(&file.properties, &config.log_dirs) {
-        bail!(advice);
-    }
-    stays_secure::check_node(&options, &config)?;
+    let config = parse_config(&file.properties)?;
+    check_properties(&options, &file, &config)?;
     raise_open_files_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options));
@@ -81,6 +74,25 @@ fn run(options: Options) -> anyhow::Result<()> {
     drop(runtime);
     drop(temporary);
     result
+}
+
+fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerConfig> {
+    BrokerConfig::from_properties(properties).map_err(|error| match advice::for_config(&error, properties) {
+        Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
+        None => error.into(),
+    })
+}
+
+/// Logs the warnings about valid properties, and refuses those that do not fit the data.
+fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerConfig) -> anyhow::Result<()> {
+    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
+        warn!("{warning}");
+    }
+    if let Some(advice) = advice::for_data_below_reference(&file.properties, &config.log_dirs) {
+        bail!(advice);
+    }
+    stays_secure::check_node(options, config)
 }
 
 /// Raises the limit of open files to the maximum that the system allows, as the JVM does for Kafka.

@@ -6,6 +6,9 @@
 //! and last the broker: it is registered and unfenced before clients can connect, so they find every
 //! topic. A node that is its whole cluster leads at once and does all of that in one commit.
 //!
+//! `serve/check.rs` takes the steps of a start that only read, so a new check belongs in one of
+//! the functions that it calls.
+//!
 //! A stop has the reverse order: the broker hands its partitions over, clients' connections end, the
 //! quorum is closed, then the logs.
 
@@ -19,7 +22,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
 use super::broker_role::{BrokerParts, BrokerRole};
-use super::parts::{NodeParts, format_options, metadata_only_dir};
+use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
 use super::{directories, founding, full_disks};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
@@ -38,9 +41,9 @@ use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::metadata::config::directory_names;
 use crate::metadata::format::format_if_new;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{MetadataImage, ScramImage};
 use crate::storage::load_progress::LoadProgress;
-use crate::storage::log_dirs::{LogDirs, LogDirsOptions};
+use crate::storage::log_dirs::LogDirs;
 use crate::storage::meta_properties::META_PROPERTIES;
 
 /// How often the node checks that it still has a working log directory.
@@ -96,15 +99,7 @@ impl Server {
         if is_new {
             info!("formatted {}", format.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", "));
         }
-        let log_dirs = LogDirsOptions {
-            dirs: config.log_dirs.clone(),
-            metadata_only_dir: metadata_only_dir(&config).cloned(),
-            node_id: config.node_id,
-            clock: Arc::clone(&clock),
-            recovery_threads_per_data_dir: usize::try_from(config.num_recovery_threads_per_data_dir).unwrap_or(1).max(1),
-            producer_id_expiration_ms: i64::from(config.producer_id_expiration_ms),
-            progress,
-        };
+        let log_dirs = log_dirs_options(&config, &clock, progress);
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
         let parts = NodeParts::new(Arc::clone(&dynamic_config), Arc::clone(&clock));
         let quorum = parts.quorum_options(Random::new(random.next_u64()));
@@ -127,7 +122,7 @@ impl Server {
             return Err(StartError::LogDirsFailed(reason));
         }
 
-        let (bound, ports) = open_listeners(&parts, &quorum).await?;
+        let (bound, ports) = open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
         let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let for_controllers = for_controllers.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let Advertised { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
@@ -276,11 +271,16 @@ impl Server {
 }
 
 /// Reserves the ports, and checks that the node has the credentials for those of other nodes.
-async fn open_listeners(parts: &NodeParts, quorum: &Quorum) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
+/// `is_alone` says that the node is the only voter, and `users` are those in its metadata log.
+pub(super) async fn open_listeners(
+    parts: &NodeParts,
+    is_alone: bool,
+    users: ScramImage,
+) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
     let config = parts.dynamic_config().current();
-    let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), quorum.is_alone() && config.is_broker()).await?;
-    match parts.authentication().load(&config, quorum.stored_users()) {
-        Err(error) if !quorum.is_alone() => return Err(StartError::Config(format!("this node cannot connect to others: {error}"))),
+    let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), is_alone && config.is_broker()).await?;
+    match parts.authentication().load(&config, users) {
+        Err(error) if !is_alone => return Err(StartError::Config(format!("this node cannot connect to others: {error}"))),
         Err(error) if config.roles_are_given() => warn!("this node could not connect to others if they joined it: {error}"),
         Err(_) | Ok(()) => {}
     }
@@ -288,7 +288,7 @@ async fn open_listeners(parts: &NodeParts, quorum: &Quorum) -> Result<(Vec<Bound
 }
 
 /// Refuses properties that need what this build does not have, if the node must not run without it.
-fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
+pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
     let is_set = |name: &str| config.originals().get(name).is_some_and(|value| !value.trim().is_empty());
     let is_true = |name: &str| config.originals().get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let refuse = |text: String| Err(StartError::Config(text));

@@ -59,6 +59,7 @@ use self::metadata_log::MetadataLog;
 pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig};
 use self::peers::{PeerOptions, Peers};
 pub use self::snapshot_files::SnapshotFileError;
+pub(crate) use self::stored::StoredMetadata;
 use self::stored::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::broker::controller_link::link::ControllerLink;
@@ -67,7 +68,6 @@ use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 pub use crate::metadata::cache::MetadataCache;
-use crate::metadata::delta::MetadataDelta;
 use crate::metadata::features;
 use crate::metadata::image::{Endpoint, MetadataImage, ScramImage};
 use crate::metadata::publisher::Publisher;
@@ -270,6 +270,14 @@ impl Quorum {
         StoredQuorum::read(options, log_dirs).map(drop)
     }
 
+    /// As [`Quorum::check_beside`], and returns what a start would go on with.
+    pub(crate) fn read_beside(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredMetadata, QuorumError> {
+        let StoredQuorum { local, whole, bootstrap, .. } = StoredQuorum::read(options, log_dirs)?;
+        let image = whole.loader.next().clone();
+        let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
+        Ok(StoredMetadata { users: stored::users(&image, &bootstrap), image, is_alone })
+    }
+
     /// Loads the metadata log and recovers it.
     pub fn open(options: QuorumOptions) -> Result<Quorum, QuorumError> {
         let log_dirs = [options.metadata_log_dir.clone()];
@@ -419,17 +427,8 @@ impl Quorum {
         self.parts.controller.registration.listeners.iter_mut().for_each(|listener| listener.security_protocol = protocol.code());
     }
 
-    /// Returns the SCRAM users in the log or, in a new cluster, those of `kafka-storage format`.
     pub(crate) fn stored_users(&self) -> ScramImage {
-        if self.image.features.metadata_version.is_some() {
-            return self.image.scram.clone();
-        }
-        let mut formatted = MetadataDelta::new(Arc::default());
-        for bootstrap in &self.parts.controller.bootstrap {
-            // The record of a user cannot fail, and the controller reports any other that does.
-            let _ = formatted.replay(&bootstrap.record);
-        }
-        formatted.next().scram.clone()
+        stored::users(&self.image, &self.parts.controller.bootstrap)
     }
 
     /// Returns what this node reports of itself as a controller.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
 
@@ -12,7 +13,9 @@ use super::segments::ReadLog;
 use super::snapshot_files::{SnapshotFiles, read_snapshot};
 use super::{QuorumError, QuorumOptions, refusal, sole_node};
 use crate::common::uuid::Uuid;
+use crate::metadata::delta::MetadataDelta;
 use crate::metadata::format;
+use crate::metadata::image::{MetadataImage, ScramImage};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
 use crate::raft::log::RaftLogError;
 use crate::raft::quorum_state::QuorumState;
@@ -41,6 +44,27 @@ pub(super) struct StoredQuorum {
     pub(super) read: ReadLog,
     pub(super) bootstrap: Vec<VersionedRecord>,
     pub(super) quorum_state: Option<QuorumState>,
+}
+
+/// What the rest of a node learns from the metadata directory before the quorum runs.
+pub(crate) struct StoredMetadata {
+    pub(crate) image: MetadataImage,
+    pub(crate) users: ScramImage,
+    /// Whether this node is the only voter.
+    pub(crate) is_alone: bool,
+}
+
+/// Returns the SCRAM users in the log or, in a new cluster, those of `kafka-storage format`.
+pub(super) fn users(image: &MetadataImage, bootstrap: &[VersionedRecord]) -> ScramImage {
+    if image.features.metadata_version.is_some() {
+        return image.scram.clone();
+    }
+    let mut formatted = MetadataDelta::new(Arc::default());
+    for versioned in bootstrap {
+        // The record of a user cannot fail, and the controller reports any other that does.
+        let _ = formatted.replay(&versioned.record);
+    }
+    formatted.next().scram.clone()
 }
 
 impl StoredQuorum {
@@ -72,6 +96,8 @@ impl StoredQuorum {
             None => None,
         };
 
+        // This comes before the log, because a running node that is only checked goes on committing.
+        let committed_offset = CommittedOffset::read(&metadata_dir)?;
         let mut whole = RecoveredMetadata::new();
         let snapshots = SnapshotFiles::new(metadata_dir.clone());
         let snapshot_ids: Vec<SnapshotId> = snapshots.list()?.into_iter().map(|(id, _)| id).collect();
@@ -82,7 +108,6 @@ impl StoredQuorum {
         }
         let mut committed = whole.clone();
         let read = whole.load_log(&metadata_dir, newest)?;
-        let committed_offset = CommittedOffset::read(&metadata_dir)?;
         if read.end_offset < committed_offset.get() {
             return Err(lacks_committed_records(&metadata_dir, read.end_offset, committed_offset.get()));
         }

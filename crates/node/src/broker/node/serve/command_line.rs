@@ -259,6 +259,13 @@ impl Options {
                 all.insert("listeners".to_owned(), listeners);
             }
             None => {
+                let is_set = |key: &str| all.contains_key(key) || self.overrides.iter().any(|(name, _)| name == key);
+                if is_set("process.roles") && !is_set("listeners") {
+                    file.warnings.push(format!(
+                        "listeners is not set, so the node listens on {DEFAULT_LISTEN}, where Apache Kafka listens on all addresses; \
+                         set listeners=PLAINTEXT://:9092 for that"
+                    ));
+                }
                 all.entry("listeners".to_owned()).or_insert_with(|| format!("{}://{DEFAULT_LISTEN}", self.listener_name()));
             }
         }

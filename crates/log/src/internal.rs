@@ -1,0 +1,38 @@
+//! What the node and the tools need of this crate beyond its API. Any release may change it.
+
+use std::path::Path;
+
+use crate::metadata::format::{self, FormatError, FormatOptions};
+use crate::storage::errors::StorageError;
+use crate::storage::log_dirs;
+
+/// Returns whether a start would format the directories, or why it would refuse them.
+pub fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
+    format::needs_formatting(options)
+}
+
+/// Returns whether another process has locked a log directory. It fails if a node could not open the
+/// directory, and neither locks nor writes anything.
+pub fn is_in_use(dir: &Path) -> Result<bool, StorageError> {
+    log_dirs::is_in_use(dir)
+}
+
+/// What a start of a node would find. The node's crate makes it, and `ottla check` prints it.
+#[derive(Debug, Default)]
+pub struct StartCheck {
+    /// `None` if the properties are invalid.
+    pub node_id: Option<i32>,
+    /// Whether a process has the node's directories.
+    pub is_running: bool,
+    pub findings: Vec<StartFinding>,
+}
+
+#[derive(Debug)]
+pub struct StartFinding {
+    /// `settings`, `directories`, `metadata` or `listeners`.
+    pub area: &'static str,
+    /// Whether it keeps the node from starting. Otherwise it is a warning.
+    pub is_problem: bool,
+    /// The cause and the next step, in one line.
+    pub message: String,
+}

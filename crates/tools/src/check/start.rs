@@ -1,0 +1,46 @@
+//! `ottla check --config FILE` says whether a node can change from Apache Kafka to ottla.
+//!
+//! The node's crate does the checks, because they are those of its start. The tools do not depend on
+//! that crate, so the executable passes the function in.
+
+use std::io::Write;
+
+use serde_json::{Value, json};
+
+use crate::args::Options;
+use crate::exit::{Exit, Failure, Usage};
+use crate::output::{Format, print_json};
+use crate::session::Session;
+use ottla_log::internal::{StartCheck, StartFinding};
+use ottla_wire::common::inert;
+
+/// Checks the start of a node, given its properties file and the values of `--override`.
+pub(crate) type CheckStart = fn(&str, &[&str]) -> StartCheck;
+
+pub(super) fn run(session: &mut Session, options: &Options, file: &str, check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
+    options.conflict("config", &["repair", "restore"])?;
+    if !options.stray().is_empty() {
+        return Err(Usage::new("--config takes the directories from its file; leave out DIR, or check it in a call of its own").into());
+    }
+    let check_start = check_start.ok_or_else(|| Failure::new("this program has no node whose start it could check").advise("use ottla"))?;
+    let StartCheck { node_id, is_running, findings } = check_start(file, &options.values("override"));
+    let problems = findings.iter().filter(|finding| finding.is_problem).count();
+    if session.format() == Format::Json {
+        let findings: Vec<Value> =
+            findings.iter().map(|it| json!({"severity": severity(it), "area": it.area, "message": it.message})).collect();
+        print_json(session, &json!({"nodeId": node_id, "running": is_running, "canChange": problems == 0, "findings": findings}))?;
+    } else {
+        for finding in &findings {
+            writeln!(session.out, "{}: {}: {}", severity(finding), finding.area, inert::line(&finding.message))?;
+        }
+        let node = node_id.map_or_else(|| "the node".to_owned(), |id| format!("node {id}"));
+        let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
+        let (can, warnings) = (if problems == 0 { "can" } else { "cannot" }, findings.len() - problems);
+        writeln!(session.out, "{node} {can} change to ottla: {}, {}", count(problems, "problem"), count(warnings, "warning"))?;
+    }
+    Ok(if problems == 0 { Exit::SUCCESS } else { Exit::FAILURE })
+}
+
+fn severity(finding: &StartFinding) -> &'static str {
+    if finding.is_problem { "problem" } else { "warning" }
+}
