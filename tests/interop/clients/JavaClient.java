@@ -1,4 +1,5 @@
 // Apache Kafka's own client; the verbs are those of aiokafka_client.py, and `group-consumer` is `group` in the consumer protocol of KIP-848.
+// After its topic `transact` takes the number of lines in a transaction, and then the producer's settings as KEY=VALUE.
 import java.io.*;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
@@ -47,14 +48,18 @@ public class JavaClient {
         }
     }
 
-    static void transact() throws Exception {
-        try (var producer = producer(Map.of("transactional.id", "java-" + topic, "max.block.ms", 120000))) {
+    static void transact(int size, List<String> settings) throws Exception {
+        var config = new HashMap<String, Object>(Map.of("transactional.id", "java-" + topic, "max.block.ms", 120000));
+        for (String setting : settings) config.put(setting.split("=", 2)[0], setting.split("=", 2)[1]);
+        try (var producer = producer(config)) {
             producer.initTransactions();
             int[] number = {0};
-            batches(1000, lines -> {
+            batches(size, lines -> {
                 for (boolean commit : number[0]++ % 3 == 2 ? new boolean[] {false, true} : new boolean[] {true}) {
                     producer.beginTransaction();
                     for (var line : lines) producer.send(new ProducerRecord<>(topic, line.key, line.value));
+                    // An abort would drop what is not sent yet.
+                    producer.flush();
                     if (commit) producer.commitTransaction(); else producer.abortTransaction();
                 }
             });
@@ -127,7 +132,7 @@ public class JavaClient {
         topic = args[2];
         switch (verb) {
             case "produce" -> produce(args[3]);
-            case "transact" -> transact();
+            case "transact" -> transact(args.length > 3 ? Integer.parseInt(args[3]) : 1000, Arrays.stream(args).skip(4).toList());
             case "admin" -> admin();
             case "consume" -> consume(Integer.parseInt(args[3]), null, null);
             default -> consume(Integer.parseInt(args[3]), args[4], verb.equals("group") ? "classic" : "consumer");
