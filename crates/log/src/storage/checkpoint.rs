@@ -49,8 +49,12 @@ pub fn read_offsets_or_none(path: &Path) -> Result<BTreeMap<TopicPartition, i64>
 
 /// Returns the content of an offset checkpoint.
 pub fn offsets_text<'a>(offsets: impl IntoIterator<Item = (&'a TopicPartition, i64)>) -> String {
-    let lines = offsets.into_iter().map(|(tp, offset)| format!("{} {} {offset}", tp.topic, tp.partition));
-    text(lines.collect())
+    let (mut lines, mut count) = (String::new(), 0_usize);
+    for (tp, offset) in offsets {
+        let _ = writeln!(lines, "{} {} {offset}", tp.topic, tp.partition);
+        count += 1;
+    }
+    format!("0\n{count}\n{lines}")
 }
 
 /// Reads `(epoch, start offset)` pairs. A missing file reads as an empty one.

@@ -101,16 +101,17 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
     /// The number of replicas that one request of Kafka's may contain.
     const AT_ONCE: usize = 2250;
     let mut shutdown = broker.shutdown_signal();
-    let mut known_at = None;
+    // The metadata and the directories with which nothing was left to report.
+    let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
     while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
-        let provenance = broker.image().provenance;
-        // A broker with one directory moves no replicas. So only new metadata can make it look again.
-        if known_at == Some(provenance) && broker.replicas.log_dirs().directories().len() < 2 {
+        let (image, directories) = (broker.image(), broker.replicas.log_dirs().directories());
+        if settled.take().is_some_and(|(known, known_directories)| assigns_alike(&known, &image) && known_directories == directories) {
+            settled = Some((image, directories));
             continue;
         }
         let sweeping = Arc::clone(&broker);
-        let unknown = spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
-        known_at = unknown.is_empty().then_some(provenance);
+        let (unknown, is_final) = spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
+        settled = (unknown.is_empty() && is_final).then_some((image, directories));
         for replicas in unknown.chunks(AT_ONCE) {
             let response = broker.controller.assign_directories(replicas).await;
             if response.error_code != ErrorCode::None.code() {
@@ -124,19 +125,31 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
     }
 }
 
+/// Returns whether two images are known to say the same of the directories of replicas. Most new
+/// images of an idle cluster differ only in their offset, and share all topics with the last one.
+fn assigns_alike(a: &MetadataImage, b: &MetadataImage) -> bool {
+    a.features.metadata_version == b.features.metadata_version
+        && a.topics.len() == b.topics.len()
+        && a.topics.iter().zip(b.topics.iter()).all(|(a, b)| Arc::ptr_eq(a, b))
+}
+
 /// Returns the replicas that are in another directory than the metadata says, as `(topic,
-/// partition, directory)`.
-fn unknown_assignments(broker: &Broker) -> Vec<(Uuid, i32, Uuid)> {
+/// partition, directory)`. Also returns whether only new metadata or a failed directory can change
+/// that, which is so unless a replica is being moved or has no log yet.
+fn unknown_assignments(broker: &Broker) -> (Vec<(Uuid, i32, Uuid)>, bool) {
     let image = broker.image();
     if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
-        return Vec::new();
+        return (Vec::new(), true);
     }
+    let mut is_final = broker.replicas.log_dirs().future_replicas().is_empty();
     let partitions = broker.replicas.partitions().into_iter();
     let replicas = partitions.filter_map(|partition| {
-        let topic_partition = partition.topic_partition();
-        Some((partition.topic_id(), topic_partition.partition, broker.replicas.directory_to_report(&partition)?))
+        let directory = broker.replicas.directory_to_report(&partition);
+        is_final &= directory.is_some();
+        Some((partition.topic_id(), partition.topic_partition().partition, directory?))
     });
-    untold_directories(broker.node_id(), &image, replicas)
+    let unknown = untold_directories(broker.node_id(), &image, replicas);
+    (unknown, is_final)
 }
 
 /// Keeps new replicas out of the directories in `cordoned.log.dirs`, which can change at any time.
@@ -158,10 +171,11 @@ mod tests {
     use super::*;
     use crate::common::clock::SystemClock;
     use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::BrokerRegistration;
+    use crate::metadata::image::{BrokerRegistration, Provenance};
+    use crate::metadata::record::MetadataRecord;
     use crate::protocol::batch::BatchBuilder;
     use crate::protocol::compression::Compression;
-    use crate::protocol::messages::{PartitionRecord, TopicRecord};
+    use crate::protocol::messages::{NoOpRecord, PartitionRecord, TopicRecord};
     use crate::storage::config::LogConfig;
     use crate::storage::log::AppendOrigin;
     use crate::storage::log_dirs::LogDirsOptions;
@@ -178,6 +192,21 @@ mod tests {
             untold_failures((1, 20), &image, &directories)
         };
         assert_eq!((untold(&[sound, failed]), untold(&[sound])), (vec![failed], vec![]));
+    }
+
+    #[test]
+    fn only_a_change_of_topics_makes_the_broker_look_at_its_replicas_again() {
+        let topic_id = Uuid::from_u128(7);
+        let after = |image: &Arc<MetadataImage>, record: MetadataRecord| {
+            let mut delta = MetadataDelta::new(Arc::clone(image));
+            delta.replay(&record).expect("a valid record");
+            Arc::new(delta.apply(Provenance { offset: image.provenance.offset + 1, ..Default::default() }))
+        };
+        let first = after(&Arc::default(), TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into());
+        assert!(assigns_alike(&first, &after(&first, NoOpRecord::default().into())));
+        let (replicas, directories) = (vec![1], vec![directory::UNASSIGNED]);
+        let partition = PartitionRecord { topic_id, partition_id: 0, replicas, directories, ..Default::default() };
+        assert!(!assigns_alike(&first, &after(&first, partition.into())));
     }
 
     #[test]
