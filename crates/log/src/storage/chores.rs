@@ -22,6 +22,8 @@ pub struct Chores {
     /// The partitions with segments that were rolled and are not synced yet, and the task that waits
     /// for them.
     rolled: Mutex<(BTreeSet<TopicPartition>, Option<Waker>)>,
+    /// The partitions whose log start retention has moved.
+    shortened: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Default for Chores {
@@ -31,6 +33,7 @@ impl Default for Chores {
             high_watermark_moved: AtomicBool::new(false),
             has_padding: AtomicBool::new(false),
             rolled: Mutex::default(),
+            shortened: Mutex::default(),
         }
     }
 }
@@ -87,6 +90,16 @@ impl Chores {
             return Poll::Pending;
         }
         Poll::Ready(std::mem::take(partitions))
+    }
+
+    /// Notes that retention has moved the start of a log.
+    pub(super) fn note_shortened(&self, topic_partition: &TopicPartition) {
+        self.shortened.lock().unwrap_or_else(PoisonError::into_inner).insert(topic_partition.clone());
+    }
+
+    /// Returns the partitions that were noted since the last call.
+    pub(super) fn take_shortened(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut *self.shortened.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Notes that a file has padding after its last batch.

@@ -421,6 +421,12 @@ impl LogDirs {
         }
     }
 
+    /// Returns the partitions whose log start retention has moved since the last call.
+    #[doc(hidden)]
+    pub fn take_shortened(&self) -> BTreeSet<TopicPartition> {
+        self.chores.take_shortened()
+    }
+
     /// Removes the padding of idle logs. Called every few seconds.
     pub fn remove_idle_padding(&self) {
         if !self.chores.take_padding() {
@@ -460,7 +466,11 @@ impl LogDirs {
     fn write_checkpoint(&self, index: usize, name: &'static str, offset: impl Fn(&Log) -> Option<i64>) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
         dir.health.check()?;
-        let text = || checkpoint::offsets_text(self.logs_in(index).iter().filter_map(|(tp, log)| Some((tp, offset(log)?))));
+        let text = || {
+            let logs: Vec<Arc<Log>> =
+                self.hosted().values().filter(|hosted| hosted.dir == index).map(|hosted| hosted.log.clone()).collect();
+            checkpoint::offsets_text(logs.iter().filter_map(|log| Some((log.topic_partition(), offset(log)?))))
+        };
         dir.health.note_unless_full(dir.health.checkpoints.write(&dir.path, name, text))
     }
 

@@ -9,19 +9,29 @@
 //!   (INVALID_FETCH_SESSION_EPOCH).
 //! - The partitions of a session take turns at being first. After a response, the next request
 //!   begins with the partition after the last one that had records.
+//! - A partition is *awake* or it *rests*. A request reads only those that are awake. One begins to
+//!   rest after a response that leaves nothing to say of it. It wakes when it changes, when a request
+//!   names it, and when the [`Viewpoint`] changes.
+//! - Only the latest request of a session takes its news, or lets partitions rest.
+//!
+//! Differs: Kafka reads all partitions of a session for each request.
 //!
 //! Differs: with an authorizer, only the user who opened a session can continue or close it. A
 //! request with a name that is too long for a topic gets no session.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_response::PartitionData;
+use crate::replication::waiters::Waiter;
+use crate::replication::waiters::news::{News, Watch, WatchGuard};
 use crate::security::principal::Principal;
+use crate::storage::log::FetchIsolation;
 
 /// The session id of a request without a session.
 const NO_SESSION: i32 = 0;
@@ -35,6 +45,9 @@ const EVICTION_MS: u64 = 120_000;
 /// No topic has a longer name. A request with one gets no session, because the name would be hashed
 /// for each partition while all sessions are locked.
 const MAX_NAME_BYTES: usize = 255;
+/// In this time every partition is read once, a few with each request. That limits the harm of a
+/// change that wakes nobody, such as one that a program makes to a log directly.
+const SWEEP_MS: u64 = 300_000;
 
 /// A topic as the request names it: by id from version 13 on, and by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,9 +78,27 @@ pub(crate) struct SessionTerms {
     pub(crate) is_privileged: bool,
     /// The only principal that finds the session, if there is an authorizer.
     pub(crate) owner: Option<Arc<Principal>>,
+    pub(crate) viewpoint: Viewpoint,
 }
 
-/// The partitions that a request wants, and its session.
+/// All that decides what a read of a partition returns, apart from the partition itself and the
+/// limits in bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Viewpoint {
+    pub(crate) isolation: FetchIsolation,
+    /// The id and epoch of the broker that fetches as a follower.
+    pub(crate) follower: Option<(i32, i64)>,
+    /// The epoch with which that broker is registered, unless it is fenced.
+    pub(crate) registered_epoch: Option<i64>,
+    /// The client can read from followers.
+    pub(crate) reads_followers: bool,
+    /// The rack and listener of a client that wants to read from a replica in its rack.
+    pub(crate) place: Option<(String, Arc<str>)>,
+    /// The version of the ACLs and the client's host, if there is an authorizer.
+    pub(crate) rights: Option<(u64, IpAddr)>,
+}
+
+/// The partitions that a request must read, and its session.
 #[derive(Debug)]
 pub(crate) struct FetchContext {
     pub(crate) wanted: Vec<WantedPartition>,
@@ -79,16 +110,56 @@ impl FetchContext {
     pub(crate) fn session_id(&self) -> i32 {
         match &self.kind {
             Kind::Sessionless | Kind::WantsSession(_) => NO_SESSION,
-            Kind::Incremental(session) => lock(session).id,
+            Kind::Incremental(session, _) => lock(session).id,
         }
+    }
+
+    /// Returns whether the request continues a session, which may have more partitions than `wanted`.
+    pub(crate) fn is_incremental(&self) -> bool {
+        matches!(self.kind, Kind::Incremental(..))
+    }
+
+    /// Has `waiter` woken when a partition that rests has changed.
+    pub(crate) fn send_news_to(&self, waiter: &Arc<Waiter>) {
+        if let Some(session) = self.kind.session() {
+            session.news.send_to(waiter);
+        }
+    }
+
+    /// Adds the partitions that have woken to the end of `wanted`.
+    pub(crate) fn take_news(&mut self) {
+        let Some(mut session) = self.kind.session() else { return };
+        for at in session.news.take() {
+            self.wanted.extend(session.wake(at).cloned());
+        }
+    }
+
+    /// Leaves a partition out of the next requests, until the returned watch fires. Called after
+    /// [`FetchSessions::close`].
+    pub(crate) fn rest(&self, wanted: &WantedPartition) -> Option<Arc<Watch>> {
+        let mut session = self.kind.session()?;
+        let at = *session.index.get(&(wanted.topic.clone(), wanted.partition))?;
+        let guard = session.news.watch(at);
+        let watch = guard.watch();
+        session.partitions[at].as_mut()?.watch = Some(guard);
+        Some(watch)
     }
 }
 
 #[derive(Debug)]
 enum Kind {
     Sessionless,
-    WantsSession(SessionTerms),
-    Incremental(Arc<Mutex<FetchSession>>),
+    WantsSession(Box<SessionTerms>),
+    /// The session, and its epoch after this request.
+    Incremental(Arc<Mutex<FetchSession>>, i32),
+}
+
+impl Kind {
+    /// Returns the session that the request continues, unless a later request has arrived.
+    fn session(&self) -> Option<MutexGuard<'_, FetchSession>> {
+        let Kind::Incremental(session, epoch) = self else { return None };
+        Some(lock(session)).filter(|session| session.epoch == *epoch)
+    }
 }
 
 #[derive(Debug)]
@@ -96,11 +167,20 @@ struct FetchSession {
     id: i32,
     epoch: i32,
     uses_topic_ids: bool,
-    partitions: Vec<CachedPartition>,
+    is_privileged: bool,
+    viewpoint: Viewpoint,
+    /// A forgotten partition leaves a hole, because watches know the others by their positions.
+    partitions: Vec<Option<CachedPartition>>,
     /// The position of each partition in `partitions`.
     index: HashMap<(TopicKey, i32), usize>,
     /// The position in `partitions` at which the next request begins.
     turn: usize,
+    /// The positions of all partitions that are awake. Between two requests it has others too.
+    awake: Vec<usize>,
+    news: Arc<News>,
+    /// When the sweep last woke partitions, and the position at which it continues.
+    swept_ms: u64,
+    sweep_at: usize,
 }
 
 #[derive(Debug)]
@@ -110,6 +190,8 @@ struct CachedPartition {
     /// the error has ended.
     high_watermark: i64,
     log_start_offset: i64,
+    /// Exists while the partition rests.
+    watch: Option<WatchGuard>,
 }
 
 #[derive(Debug)]
@@ -177,7 +259,7 @@ impl FetchSessions {
             {
                 slot.remove();
             }
-            let kind = if epoch == FINAL_EPOCH || !fits { Kind::Sessionless } else { Kind::WantsSession(terms) };
+            let kind = if epoch == FINAL_EPOCH || !fits { Kind::Sessionless } else { Kind::WantsSession(Box::new(terms)) };
             return Ok(FetchContext { wanted: requested, kind });
         }
         let mut state = lock(&self.state);
@@ -192,16 +274,17 @@ impl FetchSessions {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         session.update(&requested, forgotten);
-        if session.partitions.is_empty() {
+        if session.index.is_empty() {
             state.slots.remove(&session_id);
             return Ok(FetchContext { wanted: requested, kind: Kind::Sessionless });
         }
         slot.last_used_ms = now_ms;
-        slot.size = session.partitions.len();
+        slot.size = session.index.len();
+        drop(state);
         session.epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
-        let wanted = session.wanted_in_turn();
+        let (wanted, next_epoch) = (session.begin_request(terms, now_ms), session.epoch);
         drop(session);
-        Ok(FetchContext { wanted, kind: Kind::Incremental(shared) })
+        Ok(FetchContext { wanted, kind: Kind::Incremental(shared, next_epoch) })
     }
 
     /// Returns the session id for the response and the results to include. `results` has one entry
@@ -215,10 +298,10 @@ impl FetchSessions {
         match &context.kind {
             Kind::Sessionless => (NO_SESSION, results),
             Kind::WantsSession(terms) => {
-                let id = self.create(&context.wanted, &results, terms.clone(), now_ms);
+                let id = self.create(&context.wanted, &results, SessionTerms::clone(terms), now_ms);
                 (id, results)
             }
-            Kind::Incremental(session) => {
+            Kind::Incremental(session, _) => {
                 let mut session = lock(session);
                 let mut last_with_records = None;
                 results.retain(|(topic, data)| {
@@ -226,7 +309,7 @@ impl FetchSessions {
                     if has_records(data) {
                         last_with_records = Some(at);
                     }
-                    session.partitions[at].is_news(data)
+                    session.is_news(at, data)
                 });
                 if let Some(at) = last_with_records {
                     session.turn = (at + 1) % session.partitions.len().max(1);
@@ -238,7 +321,7 @@ impl FetchSessions {
 
     /// Creates a session. Returns 0 if there is no room for one.
     fn create(&self, wanted: &[WantedPartition], results: &[(TopicKey, PartitionData)], terms: SessionTerms, now_ms: u64) -> i32 {
-        let SessionTerms { uses_topic_ids, is_privileged, owner } = terms;
+        let SessionTerms { uses_topic_ids, is_privileged, owner, viewpoint } = terms;
         if self.max_sessions == 0 {
             return NO_SESSION;
         }
@@ -252,14 +335,27 @@ impl FetchSessions {
                 break id;
             }
         };
-        let mut session = FetchSession { id, epoch: 1, uses_topic_ids, partitions: Vec::new(), index: HashMap::new(), turn: 0 };
+        let mut session = FetchSession {
+            id,
+            epoch: 1,
+            uses_topic_ids,
+            is_privileged,
+            viewpoint,
+            partitions: Vec::new(),
+            index: HashMap::new(),
+            turn: 0,
+            awake: Vec::new(),
+            news: Arc::default(),
+            swept_ms: now_ms,
+            sweep_at: 0,
+        };
         session.update(wanted, &[]);
         for (topic, data) in results {
             if let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) {
-                session.partitions[at].is_news(data);
+                session.is_news(at, data);
             }
         }
-        let size = session.partitions.len();
+        let size = session.index.len();
         state.slots.insert(
             id,
             Slot { session: Arc::new(Mutex::new(session)), created_ms: now_ms, last_used_ms: now_ms, is_privileged, owner, size },
@@ -292,30 +388,77 @@ impl State {
 impl FetchSession {
     fn update(&mut self, requested: &[WantedPartition], forgotten: &[(TopicKey, i32)]) {
         for wanted in requested {
-            let key = (wanted.topic.clone(), wanted.partition);
-            match self.index.get(&key) {
-                Some(&at) => self.partitions[at].wanted = wanted.clone(),
+            let at = *self.index.entry((wanted.topic.clone(), wanted.partition)).or_insert(self.partitions.len());
+            match self.partitions.get_mut(at).and_then(Option::as_mut) {
+                Some(cached) => {
+                    cached.wanted = wanted.clone();
+                    self.wake(at);
+                }
                 None => {
-                    self.index.insert(key, self.partitions.len());
-                    self.partitions.push(CachedPartition { wanted: wanted.clone(), high_watermark: -1, log_start_offset: -1 });
+                    let cached = CachedPartition { wanted: wanted.clone(), high_watermark: -1, log_start_offset: -1, watch: None };
+                    self.partitions.push(Some(cached));
+                    self.awake.push(at);
                 }
             }
         }
-        if forgotten.iter().filter(|key| self.index.remove(key).is_some()).count() > 0 {
-            let index = &self.index;
-            self.partitions.retain(|cached| index.contains_key(&(cached.wanted.topic.clone(), cached.wanted.partition)));
-            for (at, cached) in self.partitions.iter().enumerate() {
-                if let Some(place) = self.index.get_mut(&(cached.wanted.topic.clone(), cached.wanted.partition)) {
-                    *place = at;
-                }
+        for key in forgotten {
+            if let Some(at) = self.index.remove(key) {
+                self.partitions[at] = None;
             }
-            self.turn = 0;
+        }
+        if self.partitions.len() > 2 * self.index.len() {
+            self.close_holes();
         }
     }
 
-    fn wanted_in_turn(&self) -> Vec<WantedPartition> {
-        let (late, early) = self.partitions.split_at(self.turn.min(self.partitions.len()));
-        early.iter().chain(late).map(|cached| cached.wanted.clone()).collect()
+    /// Wakes all partitions too, because their positions change.
+    fn close_holes(&mut self) {
+        self.turn = self.partitions.iter().take(self.turn).flatten().count();
+        self.partitions.retain(Option::is_some);
+        for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
+            cached.watch = None;
+            self.index.insert((cached.wanted.topic.clone(), cached.wanted.partition), at);
+        }
+        self.awake = (0..self.partitions.len()).collect();
+    }
+
+    /// Wakes the partition at this position, and returns it if it has rested.
+    fn wake(&mut self, at: usize) -> Option<&WantedPartition> {
+        let cached = self.partitions.get_mut(at)?.as_mut()?;
+        drop(cached.watch.take()?);
+        self.awake.push(at);
+        Some(&cached.wanted)
+    }
+
+    /// Returns the partitions that a request must read, in the order of their turns.
+    fn begin_request(&mut self, terms: SessionTerms, now_ms: u64) -> Vec<WantedPartition> {
+        let count = self.partitions.len();
+        let mut due = (now_ms.saturating_sub(self.swept_ms).min(SWEEP_MS) * count as u64 / SWEEP_MS) as usize;
+        if self.viewpoint != terms.viewpoint || self.is_privileged != terms.is_privileged {
+            (self.viewpoint, self.is_privileged, due) = (terms.viewpoint, terms.is_privileged, count);
+        }
+        if due > 0 {
+            for at in self.sweep_at..self.sweep_at + due {
+                self.wake(at % count);
+            }
+            (self.swept_ms, self.sweep_at) = (now_ms, (self.sweep_at + due) % count);
+        }
+        // Only now, because the request must not count for a partition that it may fail to read.
+        self.news.note_fetch(now_ms);
+        for at in self.news.take() {
+            self.wake(at);
+        }
+        self.awake.retain(|&at| self.partitions[at].as_ref().is_some_and(|cached| cached.watch.is_none()));
+        self.awake.sort_unstable();
+        self.awake.dedup();
+        let (late, early) = self.awake.split_at(self.awake.partition_point(|&at| at < self.turn));
+        let mut wanted = Vec::with_capacity(self.awake.len());
+        wanted.extend(early.iter().chain(late).filter_map(|&at| self.partitions[at].as_ref()).map(|cached| cached.wanted.clone()));
+        wanted
+    }
+
+    fn is_news(&mut self, at: usize, data: &PartitionData) -> bool {
+        self.partitions[at].as_mut().is_none_or(|cached| cached.is_news(data))
     }
 }
 
@@ -345,134 +488,4 @@ fn has_records(data: &PartitionData) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::protocol::records::Records;
-
-    fn wanted(partition: i32) -> WantedPartition {
-        WantedPartition {
-            topic: TopicKey::Name("t".into()),
-            partition,
-            current_leader_epoch: -1,
-            fetch_offset: 0,
-            last_fetched_epoch: -1,
-            log_start_offset: -1,
-            max_bytes: 100,
-        }
-    }
-
-    fn result(partition: i32, high_watermark: i64, records: &'static [u8]) -> (TopicKey, PartitionData) {
-        let records = Some(Records::Bytes(bytes::Bytes::from_static(records)));
-        let data = PartitionData { partition_index: partition, high_watermark, records, ..PartitionData::default() };
-        (TopicKey::Name("t".into()), data)
-    }
-
-    fn partitions(results: &[(TopicKey, PartitionData)]) -> Vec<i32> {
-        results.iter().map(|(_, data)| data.partition_index).collect()
-    }
-
-    fn sessions(max: usize) -> FetchSessions {
-        FetchSessions::new(max, Random::new(1))
-    }
-
-    const CLIENT: SessionTerms = SessionTerms { uses_topic_ids: false, is_privileged: false, owner: None };
-
-    fn new_session(sessions: &FetchSessions, count: i32, now_ms: u64) -> i32 {
-        new_session_of(CLIENT, sessions, count, now_ms)
-    }
-
-    fn new_session_of(terms: SessionTerms, sessions: &FetchSessions, count: i32, now_ms: u64) -> i32 {
-        let context = sessions.open(0, 0, terms, (0..count).map(wanted).collect(), &[], now_ms).expect("a full request");
-        let results = (0..count).map(|partition| result(partition, 0, b"")).collect();
-        sessions.close(&context, results, now_ms).0
-    }
-
-    #[test]
-    fn only_its_owner_continues_or_closes_a_session() {
-        let (sessions, of) = (sessions(10), |user| SessionTerms { owner: Some(Arc::new(Principal::user(user))), ..CLIENT });
-        let id = new_session_of(of("alice"), &sessions, 1, 0);
-        let open = |user, epoch| sessions.open(id, epoch, of(user), vec![], &[], 0).err();
-        assert_eq!([open("eve", 1), open("eve", FINAL_EPOCH), open("alice", 1)], [Some(ErrorCode::FetchSessionIdNotFound), None, None]);
-    }
-
-    #[test]
-    fn an_impossible_name_gets_no_session() {
-        let (sessions, long) = (sessions(10), WantedPartition { topic: TopicKey::Name("t".repeat(1000).into()), ..wanted(0) });
-        let context = sessions.open(0, 0, CLIENT, vec![long], &[], 0).expect("a full request");
-        assert_eq!(sessions.close(&context, Vec::new(), 0).0, NO_SESSION);
-    }
-
-    #[test]
-    fn an_incremental_response_leaves_out_what_did_not_change() {
-        let sessions = sessions(10);
-        let id = new_session(&sessions, 3, 0);
-        assert_ne!(id, 0);
-        let context = sessions.open(id, 1, CLIENT, vec![], &[], 0).expect("the session");
-        assert_eq!(context.wanted.len(), 3);
-        let (same, told) = sessions.close(&context, vec![result(0, 0, b""), result(1, 5, b"x"), result(2, 0, b"")], 0);
-        assert_eq!((same, partitions(&told)), (id, vec![1]));
-        // The partition that had records comes last in the next request.
-        let context = sessions.open(id, 2, CLIENT, vec![], &[], 0).expect("the session");
-        assert_eq!(context.wanted.iter().map(|wanted| wanted.partition).collect::<Vec<_>>(), [2, 0, 1]);
-    }
-
-    #[test]
-    fn an_error_is_told_and_so_is_its_end() {
-        let sessions = sessions(10);
-        let id = new_session(&sessions, 1, 0);
-        let context = sessions.open(id, 1, CLIENT, vec![], &[], 0).expect("the session");
-        let mut failed = result(0, 0, b"");
-        failed.1.error_code = ErrorCode::KafkaStorageError.code();
-        assert_eq!(sessions.close(&context, vec![failed], 0).1.len(), 1);
-        let context = sessions.open(id, 2, CLIENT, vec![], &[], 0).expect("the session");
-        assert_eq!(sessions.close(&context, vec![result(0, 0, b"")], 0).1.len(), 1);
-    }
-
-    #[test]
-    fn forgotten_partitions_leave_and_an_empty_session_ends() {
-        let sessions = sessions(10);
-        let id = new_session(&sessions, 3, 0);
-        let gone = |partition| (TopicKey::Name("t".into()), partition);
-        let context = sessions.open(id, 1, CLIENT, vec![], &[gone(1)], 0).expect("the session");
-        assert_eq!(context.wanted.iter().map(|wanted| wanted.partition).collect::<Vec<_>>(), [0, 2]);
-        sessions.open(id, 2, CLIENT, vec![], &[gone(0), gone(2)], 0).expect("the session");
-        assert_eq!(sessions.open(id, 3, CLIENT, vec![], &[], 0).err(), Some(ErrorCode::FetchSessionIdNotFound));
-    }
-
-    #[test]
-    fn wrong_ids_epochs_and_topic_forms_are_refused() {
-        let sessions = sessions(10);
-        let id = new_session(&sessions, 1, 0);
-        assert_eq!(sessions.open(id ^ 1, 1, CLIENT, vec![], &[], 0).err(), Some(ErrorCode::FetchSessionIdNotFound));
-        assert_eq!(sessions.open(id, 2, CLIENT, vec![], &[], 0).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
-        assert_eq!(
-            sessions.open(id, 1, SessionTerms { uses_topic_ids: true, ..CLIENT }, vec![], &[], 0).err(),
-            Some(ErrorCode::FetchSessionTopicIdError)
-        );
-        sessions.open(id, -1, CLIENT, vec![], &[], 0).expect("closing");
-        assert_eq!(sessions.open(id, 1, CLIENT, vec![], &[], 0).err(), Some(ErrorCode::FetchSessionIdNotFound));
-    }
-
-    #[test]
-    fn a_full_cache_gives_no_session_until_one_is_stale_or_smaller() {
-        let sessions = sessions(1);
-        let first = new_session(&sessions, 2, 0);
-        assert_eq!(new_session(&sessions, 9, 1), 0);
-        assert_ne!(new_session(&sessions, 9, EVICTION_MS + 1), 0);
-        assert_eq!(sessions.open(first, 1, CLIENT, vec![], &[], 0).err(), Some(ErrorCode::FetchSessionIdNotFound));
-    }
-
-    #[test]
-    fn followers_replace_clients_and_not_the_reverse() {
-        let sessions = sessions(1);
-        let follower = || SessionTerms { is_privileged: true, ..CLIENT };
-        let client = new_session(&sessions, 9, 0);
-        assert_ne!(client, 0);
-        let first = new_session_of(follower(), &sessions, 1, 1);
-        assert_ne!(first, 0);
-        assert_eq!(sessions.open(client, 1, CLIENT, vec![], &[], 1).err(), Some(ErrorCode::FetchSessionIdNotFound));
-        sessions.open(first, 1, follower(), vec![], &[], EVICTION_MS).expect("the follower's session");
-        assert_eq!(new_session(&sessions, 9, EVICTION_MS + 2), 0);
-        assert_ne!(new_session_of(follower(), &sessions, 9, EVICTION_MS + 2), 0);
-    }
-}
+mod tests;

@@ -31,6 +31,8 @@ pub struct Host {
     broker_epoch: AtomicI64,
     isr_changes: Mutex<BTreeSet<TopicPartition>>,
     isr_changes_wanted: Notify,
+    /// A partition may have no log.
+    lacks_log: AtomicBool,
 }
 
 impl Host {
@@ -47,6 +49,7 @@ impl Host {
             broker_epoch: AtomicI64::new(-1),
             isr_changes: Mutex::default(),
             isr_changes_wanted: Notify::new(),
+            lacks_log: AtomicBool::new(false),
         }
     }
 
@@ -89,6 +92,16 @@ impl Host {
         }
         let is_registered = own.is_some() || incarnation_id.is_none();
         self.is_registered.swap(is_registered, Ordering::AcqRel) != is_registered
+    }
+
+    /// Notes that a partition, which can be found among the replicas already, has no log.
+    pub(super) fn note_missing_log(&self) {
+        self.lacks_log.store(true, Ordering::Release);
+    }
+
+    /// Returns whether a missing log was noted since the last call.
+    pub(super) fn take_missing_log(&self) -> bool {
+        self.lacks_log.swap(false, Ordering::AcqRel)
     }
 
     /// Notes that the leader of a partition wants another ISR.

@@ -8,6 +8,11 @@
 //! - A replica joins the ISR only if it has all records below the high watermark and everything
 //!   from before the leader epoch.
 
+mod resting;
+
+use std::sync::Arc;
+
+use super::waiters::news::Watch;
 use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::protocol::error_code::ErrorCode;
 
@@ -121,6 +126,8 @@ pub struct Followers {
     /// Where the current leader epoch begins.
     epoch_start_offset: i64,
     pending: Option<IsrChange>,
+    /// The followers whose fetches skip this partition, or did so lately.
+    resting: Vec<(i32, Arc<Watch>)>,
 }
 
 impl Followers {

@@ -5,8 +5,9 @@
 //! - Only the leader appends for clients, under the leader epoch from the metadata.
 //! - The high watermark advances when every in-sync replica has the records. If this broker is
 //!   alone in the ISR, that is at once.
-//! - Every change of the high watermark, the leadership or the log itself wakes the waiters. A new
-//!   log end wakes the followers that wait for records.
+//! - Every change of the high watermark, the leadership or the log itself wakes the waiters. All but
+//!   the high watermark wake the followers too. Fetch sessions rely on both, because they do not
+//!   read a partition again before it wakes them.
 //! - A partition with one replica pays for no others: it has no [`Followers`].
 //!
 //! Locks, in the order in which they are taken: the state, the followers' progress or the gaps, the
@@ -300,7 +301,7 @@ impl<L: ReplicaLog> Partition<L> {
         if is_follower { &self.follower_waiters } else { &self.waiters }
     }
 
-    fn wake_all(&self) {
+    pub(super) fn wake_all(&self) {
         self.waiters.wake_all();
         self.follower_waiters.wake_all();
     }
@@ -323,7 +324,7 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Removes the log, because its directory is offline.
     pub fn set_offline(&self) {
-        self.state_mut().lose_log();
+        self.state_mut().lose_log(&self.host);
         self.wake_all();
     }
 
@@ -376,7 +377,7 @@ impl<L: ReplicaLog> Partition<L> {
         if error.is_full() && self.log().is_ok_and(|log| log.is_online()) {
             return;
         }
-        if self.state_mut().lose_log().is_some() {
+        if self.state_mut().lose_log(&self.host).is_some() {
             tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
             self.wake_all();
         }
@@ -502,7 +503,8 @@ impl<L: ReplicaLog> State<L> {
     }
 
     /// Goes on without a log, whose directory is offline.
-    fn lose_log(&mut self) -> Option<Arc<L>> {
+    fn lose_log(&mut self, host: &Host) -> Option<Arc<L>> {
+        host.note_missing_log();
         self.leading_since = None;
         self.followers = None;
         self.log.take()

@@ -183,7 +183,13 @@ impl Replicas {
     /// Retries to create logs that could not be created when their partitions were assigned,
     /// because the disk was full. Called about once a second.
     pub fn open_missing_logs(&self) {
+        if !self.host.take_missing_log() {
+            return;
+        }
         let missing: Vec<_> = self.partitions().into_iter().filter(|partition| partition.log().is_err()).collect();
+        if !missing.is_empty() {
+            self.host.note_missing_log();
+        }
         self.assign_fetchers(&missing);
         for partition in &missing {
             // An image that is being applied may wait for a disk, and the next call tries again.
@@ -201,6 +207,16 @@ impl Replicas {
             partition.set_online(log);
             self.share_syncs(partition);
             self.assign_fetchers([partition]);
+        }
+    }
+
+    /// Wakes the readers of the partitions whose log start retention has moved, because fetch sessions
+    /// would not look. Called about once a second.
+    pub(crate) fn wake_after_retention(&self) {
+        for shortened in self.log_dirs.take_shortened() {
+            if let Ok(partition) = self.partition(&shortened.topic, shortened.partition) {
+                partition.wake_all();
+            }
         }
     }
 
@@ -294,6 +310,9 @@ impl Replicas {
             *hosted = HostedTopic { id: topic.id, partitions: HashMap::new() };
         }
         hosted.partitions.insert(index, Arc::clone(&partition));
+        if partition.log().is_err() {
+            self.host.note_missing_log();
+        }
         Some(partition)
     }
 

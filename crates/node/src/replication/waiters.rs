@@ -7,15 +7,21 @@
 //! waiters registered there. Each of them checks its own condition again, so a wake-up promises
 //! nothing. Kafka does the same with purgatories keyed by partition (`DelayedOperation`).
 //!
+//! A fetch session leaves a watch in the set instead, which outlasts its requests; see `news`.
+//!
 //! Invariant: a wake-up between registration and sleep is not lost ([`Notify::notify_one`] stores a
 //! permit).
 //! Invariant: dropping a [`Registration`] removes its waiter completely.
+
+pub(crate) mod news;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
+
+use news::Watch;
 
 /// One waiting request, shared by all partitions that it waits for.
 #[derive(Debug, Default)]
@@ -51,6 +57,8 @@ pub struct WaiterSet {
 struct Waiters {
     registered: BTreeMap<u64, Arc<Waiter>>,
     next_id: u64,
+    /// The next wake-up fires and removes them. Some may have ended.
+    watches: Vec<Arc<Watch>>,
 }
 
 impl WaiterSet {
@@ -63,6 +71,26 @@ impl WaiterSet {
         Registration { set: Arc::clone(self), id }
     }
 
+    /// Fires `watch` at the first wake-up after the moment when [`WaiterSet::wake_ups`] returned
+    /// `seen`, which may be now.
+    pub(crate) fn watch(&self, watch: Arc<Watch>, seen: u64) {
+        let mut waiters = self.lock();
+        if self.wake_ups() != seen {
+            return watch.fire();
+        }
+        if waiters.registered.is_empty() {
+            // An emptied map keeps its last node.
+            waiters.registered = BTreeMap::new();
+        }
+        let watches = &mut waiters.watches;
+        if watches.len() == watches.capacity() {
+            watches.retain(|watch| watch.is_open());
+            // Room for as many again makes these searches rare.
+            watches.reserve_exact(watches.len().max(1));
+        }
+        watches.push(watch);
+    }
+
     /// Returns the number of wake-ups so far. If it has not changed since the caller checked its
     /// condition, no wake-up was missed.
     pub fn wake_ups(&self) -> u64 {
@@ -72,8 +100,12 @@ impl WaiterSet {
     /// Wakes all waiters that are registered now.
     pub fn wake_all(&self) {
         self.wake_ups.fetch_add(1, Ordering::AcqRel);
-        for waiter in self.lock().registered.values() {
+        let mut waiters = self.lock();
+        for waiter in waiters.registered.values() {
             waiter.wake();
+        }
+        while let Some(watch) = waiters.watches.pop() {
+            watch.fire();
         }
     }
 
@@ -97,6 +129,7 @@ impl Drop for Registration {
 
 #[cfg(test)]
 mod tests {
+    use super::news::News;
     use super::*;
 
     #[tokio::test]
@@ -105,6 +138,35 @@ mod tests {
         let _registration = set.register(&waiter);
         set.wake_all();
         waiter.woken().await;
+    }
+
+    #[test]
+    fn a_watch_fires_once_even_for_a_change_before_it_was_added() {
+        let (set, news) = (WaiterSet::default(), Arc::new(News::default()));
+        let (early, late, seen) = (news.watch(1), news.watch(2), set.wake_ups());
+        set.watch(early.watch(), seen);
+        assert!(news.take().is_empty());
+        set.wake_all();
+        set.watch(late.watch(), seen);
+        set.wake_all();
+        assert_eq!(news.take(), [1, 2]);
+    }
+
+    #[tokio::test]
+    async fn news_before_the_sleep_is_not_lost() {
+        let (set, news, waiter) = (WaiterSet::default(), Arc::new(News::default()), Waiter::new());
+        let guard = news.watch(0);
+        set.watch(guard.watch(), set.wake_ups());
+        set.wake_all();
+        news.send_to(&waiter);
+        waiter.woken().await;
+    }
+
+    #[test]
+    fn ended_watches_do_not_pile_up_in_an_idle_partition() {
+        let (set, news) = (WaiterSet::default(), Arc::new(News::default()));
+        (0..100).for_each(|place| set.watch(news.watch(place).watch(), 0));
+        assert_eq!(set.lock().watches.len(), 1);
     }
 
     #[test]

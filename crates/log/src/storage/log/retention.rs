@@ -76,7 +76,9 @@ impl Log {
         fs::sync_dir(&self.dir())?;
         let new_start = self.higher_segment(last.base_offset()).map_or(self.log_end_offset(), |next| next.base_offset());
         tracing::info!(topic_partition = %self.topic_partition, count, reason, new_start, "deleting old segments");
-        self.increment_log_start_offset(writer, new_start)?;
+        if self.increment_log_start_offset(writer, new_start)? {
+            self.chores.note_shortened(&self.topic_partition);
+        }
         {
             let mut map = self.segments_mut();
             for segment in &deletable {

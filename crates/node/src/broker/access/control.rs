@@ -46,6 +46,10 @@ impl AccessControl {
         self.version.load(Ordering::Acquire) > 0
     }
 
+    pub(super) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
     /// Returns how often each principal was refused something.
     pub(crate) fn denials(&self) -> BTreeMap<String, u64> {
         self.denials.lock().unwrap_or_else(PoisonError::into_inner).clone()

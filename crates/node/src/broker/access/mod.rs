@@ -16,6 +16,7 @@ pub(crate) mod remembered;
 pub(crate) mod settings;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use self::audit::{Action, Logged};
@@ -67,6 +68,12 @@ impl<'a> Access<'a> {
     /// Returns whether any question can be denied.
     pub(crate) fn is_restricted(self) -> bool {
         self.control.is_some()
+    }
+
+    /// Returns what the answers depend on besides the principal: the version of the ACLs and the
+    /// client's host. Returns `None` if everything is allowed.
+    pub(crate) fn basis(self) -> Option<(u64, IpAddr)> {
+        self.control.map(|control| (control.version(), self.ctx.client_address.ip()))
     }
 
     /// Returns the error for the client if it may not do this.

@@ -12,6 +12,8 @@
 //!   the leader names a replica in the consumer's rack (KIP-392).
 //! - A follower reads up to the log's end, and no client quota holds it back. Its first read shows
 //!   the leader how far it has come.
+//! - In a session, the broker does not read a partition again whose end the reader has reached, until
+//!   the partition changes. One with an error, or with records that were left out, is read each time.
 //!
 //! Differs: a follower without CLUSTER_ACTION does not get a session that can replace those of
 //! clients.
@@ -21,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
-use crate::broker::fetch_session::{FetchContext, SessionTerms, TopicKey, WantedPartition};
+use crate::broker::fetch_session::{FetchContext, SessionTerms, TopicKey, Viewpoint, WantedPartition};
 use crate::broker::leader_endpoints;
 use crate::broker::request_context::RequestContext;
 use crate::metadata::image::{MetadataImage, TopicImage};
@@ -50,7 +52,13 @@ struct Pass {
     /// The response must not wait, because a partition has an error or the reader's log has
     /// diverged.
     urgent: bool,
+    /// The partitions of a session that have nothing more for the reader: the position of each in the
+    /// request, and the number of its wake-ups before the read.
+    exhausted: Vec<(usize, u64)>,
 }
+
+/// A partition of a request, or the reason why it cannot be read.
+type Found = Result<Arc<Partition>, ErrorCode>;
 
 /// The limits of a request, from its fields and the broker's configs.
 struct Limits {
@@ -75,14 +83,14 @@ pub(crate) fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FetchR
     let opened = open(broker, ctx, &request);
     async move {
         match opened {
-            Ok((context, limits)) => answer(broker, ctx, &context, &limits).await,
+            Ok((mut context, limits)) => answer(broker, ctx, &mut context, &limits).await,
             Err(error) => FetchResponse { error_code: error.code(), ..Default::default() },
         }
     }
 }
 
-/// Returns the partitions to read: those that the request names, and those that its session
-/// remembers.
+/// Returns the partitions to read: those that the request names, and those of its session that
+/// may have news.
 fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result<(FetchContext, Limits), ErrorCode> {
     let by_id = ctx.api_version >= 13;
     let key = |name: &str, id| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
@@ -114,7 +122,23 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         ctx.exempt_from_quotas();
     }
     let owner = broker.access(ctx).is_restricted().then(|| Arc::clone(&ctx.principal));
-    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged, owner };
+    let isolation = match (replica_id, request.isolation_level) {
+        (0.., _) => FetchIsolation::LogEnd,
+        (_, 1) => FetchIsolation::TransactionCommitted,
+        _ => FetchIsolation::HighWatermark,
+    };
+    let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_CONSUMER;
+    let place = (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
+        .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
+    let viewpoint = Viewpoint {
+        isolation,
+        follower,
+        registered_epoch: follower.and_then(|(id, _)| registered_epoch(broker, id)),
+        reads_followers,
+        place: place.clone(),
+        rights: broker.access(ctx).basis(),
+    };
+    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged, owner, viewpoint };
     let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
     let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
     let burst = if follower.is_none() { broker.quotas.fetch_burst(ctx) } else { None };
@@ -123,26 +147,26 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         max_bytes,
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_wait_ms: u32::try_from(request.max_wait_ms).unwrap_or(0),
-        isolation: match (replica_id, request.isolation_level) {
-            (0.., _) => FetchIsolation::LogEnd,
-            (_, 1) => FetchIsolation::TransactionCommitted,
-            _ => FetchIsolation::HighWatermark,
-        },
+        isolation,
         follower,
         is_privileged,
-        reads_followers: ctx.api_version >= 11 || replica_id == DEBUGGING_CONSUMER,
-        place: (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
-            .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name))),
+        reads_followers,
+        place,
     };
     Ok((context, limits))
+}
+
+fn registered_epoch(broker: &Broker, broker_id: i32) -> Option<i64> {
+    let image = broker.replicas.host().image();
+    image.cluster.broker(broker_id).filter(|registered| !registered.fenced).map(|registered| registered.epoch)
 }
 
 fn has_rack_aware_selector(broker: &Broker) -> bool {
     broker.config().value("replica.selector.class").as_str() == Some(RACK_AWARE_SELECTOR)
 }
 
-async fn answer(broker: &Broker, ctx: &RequestContext, context: &FetchContext, limits: &Limits) -> FetchResponse {
-    let results = read_or_wait(broker, ctx, &context.wanted, limits).await;
+async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> FetchResponse {
+    let (Pass { results, exhausted, .. }, partitions) = read_or_wait(broker, ctx, context, limits).await;
     if ctx.account.is_some() && limits.follower.is_none() {
         let throttle_ms = broker.quotas.settle_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
@@ -152,6 +176,11 @@ async fn answer(broker: &Broker, ctx: &RequestContext, context: &FetchContext, l
         }
     }
     let (session_id, results) = broker.fetch_sessions.close(context, results, broker.clock.monotonic_ms());
+    for (at, wake_ups) in exhausted {
+        if let Ok(partition) = &partitions[at] {
+            rest(context, &context.wanted[at], partition, limits, wake_ups);
+        }
+    }
     let image = broker.image();
     if limits.follower.is_none() {
         count(broker, &image, &results);
@@ -159,47 +188,68 @@ async fn answer(broker: &Broker, ctx: &RequestContext, context: &FetchContext, l
     respond(broker, &image, ctx, session_id, results)
 }
 
-/// Reads until there is enough to answer, or the time is up.
-async fn read_or_wait(
-    broker: &Broker,
-    ctx: &RequestContext,
-    wanted: &[WantedPartition],
-    limits: &Limits,
-) -> Vec<(TopicKey, PartitionData)> {
-    let partitions = find(broker, broker.access(ctx), wanted, limits);
+/// Leaves a partition out of the session's requests until it has more than this many wake-ups.
+fn rest(context: &FetchContext, wanted: &WantedPartition, partition: &Partition, limits: &Limits, wake_ups: u64) {
+    let watch = match limits.follower {
+        None => context.rest(wanted),
+        Some((replica_id, broker_epoch)) => {
+            let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
+            partition.rest_follower(&follower, wanted.fetch_offset, || context.rest(wanted))
+        }
+    };
+    if let Some(watch) = watch {
+        partition.waiters(limits.follower.is_some()).watch(watch, wake_ups);
+    }
+}
+
+/// Reads until there is enough to answer, or the time is up. Partitions of the session that wake
+/// meanwhile join the request.
+async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> (Pass, Vec<Found>) {
+    let mut partitions = find(broker, broker.access(ctx), &context.wanted, limits);
     let is_follower = limits.follower.is_some();
-    let wake_ups = || partitions.iter().flatten().map(|partition| partition.waiters(is_follower).wake_ups()).sum::<u64>();
-    let mut is_over = limits.max_wait_ms == 0 || wanted.is_empty();
+    let mut is_over = limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
     let mut waiting = None;
+    // The waiter is registered with the partitions before this position.
+    let mut registered = 0;
     loop {
-        let seen = wake_ups();
-        let pass = read(broker, wanted, &partitions, limits, waiting.is_none());
+        let seen = wake_ups(&partitions[registered..], is_follower);
+        let pass = read(broker, context, &partitions, limits, waiting.is_none());
         if is_over || pass.urgent || pass.bytes >= limits.min_bytes {
-            return pass.results;
+            return (pass, partitions);
         }
         // The results are not kept while the request waits, because thousands of requests may wait
         // at once.
         drop(pass);
-        let is_registered = waiting.is_some();
-        let (waiter, deadline, _) = waiting.get_or_insert_with(|| {
+        let (waiter, deadline, registrations) = waiting.get_or_insert_with(|| {
             let waiter = Waiter::new();
-            let registrations: Vec<_> =
-                partitions.iter().flatten().map(|partition| partition.waiters(is_follower).register(&waiter)).collect();
-            (waiter, tokio::time::Instant::now() + Duration::from_millis(limits.max_wait_ms.into()), registrations)
+            context.send_news_to(&waiter);
+            let deadline = tokio::time::Instant::now() + Duration::from_millis(limits.max_wait_ms.into());
+            (waiter, deadline, Vec::with_capacity(partitions.len()))
         });
-        if !is_registered && wake_ups() != seen {
-            // Records that arrived before the registration woke nobody, so they must be read now.
-            continue;
+        for partition in partitions[registered..].iter().flatten() {
+            registrations.push(partition.waiters(is_follower).register(waiter));
         }
-        let asleep = Instant::now();
-        let _waiting = broker.metrics.requests.waits(ctx.api_key);
-        is_over = tokio::time::timeout_at(*deadline, waiter.woken()).await.is_err();
-        ctx.waited.add(asleep.elapsed());
+        // Records that arrived before the registration woke nobody, so they must be read now.
+        if wake_ups(&partitions[registered..], is_follower) == seen {
+            let asleep = Instant::now();
+            let _waiting = broker.metrics.requests.waits(ctx.api_key);
+            is_over = tokio::time::timeout_at(*deadline, waiter.woken()).await.is_err();
+            ctx.waited.add(asleep.elapsed());
+        }
+        registered = partitions.len();
+        context.take_news();
+        if context.wanted.len() > registered {
+            partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
+        }
     }
 }
 
+fn wake_ups(partitions: &[Found], is_follower: bool) -> u64 {
+    partitions.iter().flatten().map(|partition| partition.waiters(is_follower).wake_ups()).sum()
+}
+
 /// Returns the partitions of a request in its order, with an error for each that cannot be read.
-fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits: &Limits) -> Vec<Result<Arc<Partition>, ErrorCode>> {
+fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits: &Limits) -> Vec<Found> {
     if limits.follower.is_some() && !limits.is_privileged {
         return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
     }
@@ -224,12 +274,7 @@ fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits:
 
 /// Replaces the partitions of each topic that the client may not read by the error. This includes
 /// those that only its session names, so a revoked right ends with the next request.
-fn deny_unreadable(
-    access: Access<'_>,
-    image: &MetadataImage,
-    wanted: &[WantedPartition],
-    partitions: &mut [Result<Arc<Partition>, ErrorCode>],
-) {
+fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[WantedPartition], partitions: &mut [Found]) {
     let mut start = 0;
     for of_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
         let name = match &of_topic[0].topic {
@@ -243,16 +288,11 @@ fn deny_unreadable(
     }
 }
 
-/// Reads all partitions once. `is_first` is true for the first time in a request.
-fn read(
-    broker: &Broker,
-    wanted: &[WantedPartition],
-    partitions: &[Result<Arc<Partition>, ErrorCode>],
-    limits: &Limits,
-    is_first: bool,
-) -> Pass {
-    let mut pass = Pass { results: Vec::with_capacity(wanted.len()), bytes: 0, urgent: false };
-    for (wanted, partition) in wanted.iter().zip(partitions) {
+/// Reads all partitions of the request once. `is_first` is true for the first time.
+fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &Limits, is_first: bool) -> Pass {
+    let mut pass = Pass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, exhausted: Vec::new() };
+    for (wanted, partition) in context.wanted.iter().zip(partitions) {
+        let wake_ups = wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
         if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
             && let Some(replica) = partition.preferred_replica(&Reader { rack, listener, fetch_offset: wanted.fetch_offset })
             && let Ok(log) = partition.log()
@@ -289,6 +329,9 @@ fn read(
         };
         let data = match outcome {
             Ok(FetchOutcome::Data(info)) => {
+                if context.is_incremental() && is_exhausted(&info, wanted.fetch_offset, limits.isolation) {
+                    pass.exhausted.push((pass.results.len(), wake_ups));
+                }
                 // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
                 let records = if info.first_entry_incomplete { Records::default() } else { info.records };
                 pass.bytes += records.len();
@@ -341,6 +384,16 @@ fn read(
         pass.results.push((wanted.topic.clone(), data));
     }
     pass
+}
+
+/// Returns whether the same read would return the same until the partition wakes its reader.
+fn is_exhausted(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
+    match isolation {
+        // A new high watermark does not wake followers, so it must have reached the end too.
+        FetchIsolation::LogEnd => fetch_offset == info.log_end_offset && fetch_offset == info.high_watermark,
+        FetchIsolation::HighWatermark => fetch_offset >= info.high_watermark,
+        FetchIsolation::TransactionCommitted => fetch_offset >= info.last_stable_offset,
+    }
 }
 
 /// Withholds the records if the follower is not in sync and the limit for copies is exceeded (KIP-73).
@@ -433,3 +486,6 @@ fn respond(
     }
     response
 }
+
+#[cfg(test)]
+mod tests;

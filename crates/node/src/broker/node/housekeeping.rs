@@ -44,6 +44,7 @@ pub(crate) fn start(config: &BrokerConfig, broker: &Arc<Broker>) -> JoinSet<()> 
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         broker.replicas.take_failed_logs_offline();
         broker.replicas.open_missing_logs();
+        broker.replicas.wake_after_retention();
         broker.replicas.log_dirs().remove_deleted();
     });
     every(initial, config.log_retention_check_interval_ms, |broker| {

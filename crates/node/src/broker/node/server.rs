@@ -195,7 +195,12 @@ impl Server {
     }
 
     #[cfg(test)]
-    pub(super) fn broker(&self) -> &crate::broker::context::Broker {
+    pub(in crate::broker) fn stop_housekeeping(&mut self) {
+        self.broker_role().housekeeping.abort_all();
+    }
+
+    #[cfg(test)]
+    pub(in crate::broker) fn broker(&self) -> &crate::broker::context::Broker {
         &self.broker.as_ref().expect("the node is a broker").broker
     }
 

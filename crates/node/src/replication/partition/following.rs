@@ -99,6 +99,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             Ok(())
         })
+        .inspect(|_| self.waiters.wake_all())
     }
 
     /// Continues where the leader's log, which has other offsets, allows it.
@@ -123,6 +124,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             Ok(())
         })
+        .inspect(|_| self.waiters.wake_all())
     }
 
     /// Changes the log while this broker follows under `leader_epoch`, and returns its position

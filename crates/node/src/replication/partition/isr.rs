@@ -28,6 +28,7 @@ impl<L: ReplicaLog> Partition<L> {
             let state = self.state();
             let Ok(log) = state.leader_log(self.host.broker_id) else { return };
             let Some(mut followers) = state.followers() else { return };
+            followers.note_resting_fetches(&state.registration.isr);
             let wants_change = followers.maybe_shrink(self.host.broker_id, &state.moment(&self.host, log, &image.cluster));
             drop(followers);
             (wants_change, state.advance_high_watermark(&self.host))

@@ -7,6 +7,7 @@ use super::Partition;
 use crate::protocol::error_code::ErrorCode;
 use crate::replication::leader::{FollowerFetch, Moment, Reader};
 use crate::replication::replica_log::ReplicaLog;
+use crate::replication::waiters::news::Watch;
 use crate::storage::errors::ReadError;
 use crate::storage::log::{FetchIsolation, ReadInfo};
 
@@ -102,10 +103,26 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(outcome)
     }
 
+    /// Lets a follower that has fetched at the log's end skip this partition until it changes, if the
+    /// leader needs nothing more from its fetches. Returns the watch that `begin` gives for that.
+    pub(crate) fn rest_follower(
+        &self,
+        follower: &FollowerFetch,
+        fetch_offset: i64,
+        begin: impl FnOnce() -> Option<Arc<Watch>>,
+    ) -> Option<Arc<Watch>> {
+        let state = self.state();
+        let isr = &state.registration.isr;
+        let mut followers = state.followers().filter(|followers| followers.may_rest(follower, fetch_offset, isr))?;
+        let watch = begin()?;
+        followers.rest(follower.replica_id, Arc::clone(&watch), isr);
+        Some(watch)
+    }
+
     /// Source: `Partition.updateFollowerFetchState`.
     fn note_fetch(&self, params: &FetchParams, follower: &FollowerFetch, log_end_offset: i64) -> Result<(), ErrorCode> {
         let image = self.host.image();
-        let (advanced, wants_change) = {
+        let (advanced, wants_change, is_overtaken) = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
             let log = state.leader_log(self.host.broker_id)?;
@@ -117,8 +134,14 @@ impl<L: ReplicaLog> Partition<L> {
             let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
             let high_watermark = if progressed.end { followers.high_watermark(&moment) } else { None };
             let advanced = high_watermark.is_some_and(|offset| log.maybe_commit(offset));
-            (advanced || progressed.start, wants_change)
+            let is_overtaken = (progressed.end || progressed.start) && followers.is_resting(follower.replica_id);
+            (advanced || progressed.start, wants_change, is_overtaken)
         };
+        if is_overtaken {
+            // This may be a late request that the follower has given up. Its session must then say
+            // again where the log ends.
+            self.follower_waiters.wake_all();
+        }
         if wants_change {
             self.host.want_isr_change(&self.topic_partition);
         }
@@ -194,7 +217,7 @@ impl Partition {
                 Err(ErrorCode::KafkaStorageError)
             }
         };
-        self.waiters.wake_all();
+        self.wake_all();
         result
     }
 }

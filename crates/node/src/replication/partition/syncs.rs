@@ -96,7 +96,7 @@ impl Partition {
                     return true;
                 }
                 self.sync_state.set(FAILED);
-                let lost = state.lose_log();
+                let lost = state.lose_log(&self.host);
                 drop(state);
                 // A log that is online was only closed, because it was deleted or the node stops.
                 if let (Some(Err(error)), Some(_)) = (failed, lost.filter(|log| !log.is_online())) {

@@ -1,4 +1,5 @@
 mod disks;
+mod resting;
 
 use std::path::Path;
 
