@@ -19,6 +19,8 @@ pub struct Chores {
     deletion_due_ms: AtomicU64,
     high_watermark_moved: AtomicBool,
     has_padding: AtomicBool,
+    /// The number of changes of the logs' configs.
+    config_changes: AtomicU64,
     /// The partitions with segments that were rolled and are not synced yet, and the task that waits
     /// for them.
     rolled: Mutex<(BTreeSet<TopicPartition>, Option<Waker>)>,
@@ -32,6 +34,7 @@ impl Default for Chores {
             deletion_due_ms: AtomicU64::new(u64::MAX),
             high_watermark_moved: AtomicBool::new(false),
             has_padding: AtomicBool::new(false),
+            config_changes: AtomicU64::new(0),
             rolled: Mutex::default(),
             shortened: Mutex::default(),
         }
@@ -90,6 +93,14 @@ impl Chores {
             return Poll::Pending;
         }
         Poll::Ready(std::mem::take(partitions))
+    }
+
+    pub(super) fn note_config_change(&self) {
+        self.config_changes.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(super) fn config_changes(&self) -> u64 {
+        self.config_changes.load(Ordering::Acquire)
     }
 
     /// Notes that retention has moved the start of a log.

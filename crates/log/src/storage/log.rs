@@ -368,6 +368,7 @@ impl Log {
             self.cleaning.abort();
         }
         *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&config);
+        self.chores.note_config_change();
         self.update_flush_settings(&config);
     }
 

@@ -33,7 +33,7 @@ where
         tokio::select! {
             biased;
             () = host.isr_change_wanted() => {}
-            _ = check.tick() => replicas.partitions().iter().for_each(|partition| partition.maybe_shrink_isr()),
+            _ = check.tick() => replicas.take_lagging().iter().for_each(|partition| partition.maybe_shrink_isr()),
         }
         let changes = pending_changes(replicas);
         if changes.is_empty() {

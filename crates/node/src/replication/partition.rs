@@ -25,6 +25,7 @@ mod reads;
 mod succession;
 mod syncs;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::gaps::Gaps;
@@ -95,6 +96,8 @@ pub struct Partition<L = Log> {
     /// The fetches of followers, which read to the log's end.
     follower_waiters: Arc<WaiterSet>,
     sync_state: SyncState,
+    /// Set after each change that can leave a follower or the high watermark behind the log's end.
+    may_lag: AtomicBool,
     state: RwLock<State<L>>,
     gaps: Mutex<Gaps>,
 }
@@ -135,6 +138,7 @@ impl<L: ReplicaLog> Partition<L> {
             waiters: Arc::default(),
             follower_waiters: Arc::default(),
             sync_state: SyncState::default(),
+            may_lag: AtomicBool::new(true),
             state: RwLock::new(state),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
         };
@@ -225,6 +229,7 @@ impl<L: ReplicaLog> Partition<L> {
         }
         let appended = appended?;
         if has_followers {
+            self.note_lag();
             self.follower_waiters.wake_all();
         }
         if advanced || !has_followers {
@@ -301,7 +306,14 @@ impl<L: ReplicaLog> Partition<L> {
         if is_follower { &self.follower_waiters } else { &self.waiters }
     }
 
+    /// Has the next periodic check of the ISRs look at this partition.
+    fn note_lag(&self) {
+        self.may_lag.store(true, Ordering::Release);
+    }
+
+    /// Announces a change of any kind.
     pub(super) fn wake_all(&self) {
+        self.note_lag();
         self.waiters.wake_all();
         self.follower_waiters.wake_all();
     }

@@ -144,6 +144,12 @@ impl Replicas {
         topics.values().flat_map(|hosted| hosted.partitions.values().cloned()).collect()
     }
 
+    /// Returns the partitions whose ISR must be checked; see [`Partition::take_lag`].
+    pub(super) fn take_lagging(&self) -> Vec<Arc<Partition>> {
+        let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+        topics.values().flat_map(|hosted| hosted.partitions.values()).filter(|partition| partition.take_lag()).cloned().collect()
+    }
+
     /// Returns the last image that was applied to the partitions. Coordinators use this one,
     /// because `broker::image()` is updated later, after all publishers.
     pub fn image(&self) -> Arc<MetadataImage> {

@@ -20,10 +20,13 @@ pub(super) struct Hosted {
 pub(super) struct LogsByPartition {
     logs: BTreeMap<TopicPartition, Hosted>,
     counts: BTreeMap<usize, usize>,
+    /// The number of logs that were ever inserted.
+    pub(super) insertions: u64,
 }
 
 impl LogsByPartition {
     pub(super) fn insert(&mut self, topic_partition: TopicPartition, hosted: Hosted) {
+        self.insertions += 1;
         *self.counts.entry(hosted.dir).or_default() += 1;
         if let Some(old) = self.logs.insert(topic_partition, hosted) {
             self.count_out(&old);

@@ -38,8 +38,18 @@ pub(super) struct Cleaners {
     config: RwLock<Arc<CleanerConfig>>,
     throttle: Throttle,
     choosing: Mutex<()>,
+    /// Locked after the map of logs.
+    compacted: Mutex<Compacted>,
     stopping: AtomicBool,
     metrics: Mutex<CleanerMetrics>,
+}
+
+/// The partitions with compaction, so that the cleaners need not ask every log in every round.
+#[derive(Default)]
+struct Compacted {
+    /// The numbers of inserted logs and of changed configs for which the list is complete.
+    as_of: (u64, u64),
+    partitions: Vec<TopicPartition>,
 }
 
 impl Default for Cleaners {
@@ -48,6 +58,7 @@ impl Default for Cleaners {
             config: RwLock::default(),
             throttle: Throttle::new(),
             choosing: Mutex::default(),
+            compacted: Mutex::default(),
             stopping: AtomicBool::new(false),
             metrics: Mutex::default(),
         }
@@ -96,15 +107,23 @@ impl LogDirs {
         gets_ahead
     }
 
+    /// Returns the logs in online directories whose policy includes compaction, sorted by partition.
+    fn compacted(&self) -> Vec<Hosted> {
+        let logs = self.hosted();
+        let mut known = self.cleaners.compacted.lock().unwrap_or_else(PoisonError::into_inner);
+        let as_of = (logs.insertions, self.chores.config_changes());
+        if known.as_of != as_of {
+            let compacted = logs.iter().filter(|(_, hosted)| hosted.log.config().cleanup_policy.compact);
+            *known = Compacted { as_of, partitions: compacted.map(|(topic_partition, _)| topic_partition.clone()).collect() };
+        }
+        let found = known.partitions.iter().filter_map(|topic_partition| logs.get(topic_partition));
+        found.filter(|hosted| self.is_online(hosted)).cloned().collect()
+    }
+
     fn filthiest(&self) -> Option<(Hosted, Cleanable)> {
         let now_ms = self.options.clock.now_ms();
-        let compacted: Vec<Hosted> = {
-            let wanted = |hosted: &&Hosted| {
-                let cleaning = hosted.log.cleaning();
-                self.is_online(hosted) && hosted.log.config().cleanup_policy.compact && cleaning.is_idle() && !cleaning.is_uncleanable()
-            };
-            self.hosted().values().filter(wanted).cloned().collect()
-        };
+        let mut compacted = self.compacted();
+        compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.cleaning().is_uncleanable());
         let (mut filthiest, mut max_ratio, mut max_overdue_ms) = (None::<(f64, Hosted, Cleanable)>, 0.0f64, 0);
         for hosted in compacted {
             let Ok(found) = self.dirs[hosted.dir].health.note(cleaner::cleanable(&hosted.log, now_ms)) else { continue };
@@ -192,7 +211,7 @@ impl LogDirs {
     /// Applies retention to compacted logs. A log that is being cleaned keeps its segments until
     /// its round ends.
     fn delete_old_segments_of_compacted(&self) {
-        for log in self.logs().iter().filter(|log| log.config().cleanup_policy.compact) {
+        for Hosted { log, .. } in self.compacted().iter().filter(|hosted| hosted.log.config().cleanup_policy.compact) {
             if self.cleaners.stopping.load(Ordering::Acquire) {
                 return;
             }

@@ -25,6 +25,11 @@ impl Followers {
         self.resting.push((replica_id, watch));
     }
 
+    /// Returns whether the log of every follower is known to end at this offset.
+    pub(crate) fn all_end_at(&self, offset: i64) -> bool {
+        self.progress.iter().all(|follower| follower.log_end_offset == offset)
+    }
+
     pub(crate) fn is_resting(&self, replica_id: i32) -> bool {
         self.resting.iter().any(|(resting, watch)| *resting == replica_id && watch.is_open())
     }

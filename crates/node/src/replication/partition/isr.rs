@@ -2,6 +2,7 @@
 //! `Partition.maybeShrinkIsr`, `Partition.submitAlterPartition`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::Partition;
 use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
@@ -19,6 +20,12 @@ pub struct AcceptedIsr {
 }
 
 impl<L: ReplicaLog> Partition<L> {
+    /// Returns whether [`Partition::maybe_shrink_isr`] may have something to do. The caller must then
+    /// call that.
+    pub(in crate::replication) fn take_lag(&self) -> bool {
+        self.may_lag.load(Ordering::Acquire) && self.may_lag.swap(false, Ordering::AcqRel)
+    }
+
     /// Has the followers leave the ISR that have not been caught up for `replica.lag.time.max.ms`.
     /// Also looks at the high watermark again, which no longer waits for a follower that was about
     /// to join the ISR and has stopped.
@@ -29,7 +36,11 @@ impl<L: ReplicaLog> Partition<L> {
             let Ok(log) = state.leader_log(self.host.broker_id) else { return };
             let Some(mut followers) = state.followers() else { return };
             followers.note_resting_fetches(&state.registration.isr);
-            let wants_change = followers.maybe_shrink(self.host.broker_id, &state.moment(&self.host, log, &image.cluster));
+            let moment = state.moment(&self.host, log, &image.cluster);
+            let wants_change = followers.maybe_shrink(self.host.broker_id, &moment);
+            if moment.high_watermark < moment.log_end_offset || !followers.all_end_at(moment.log_end_offset) {
+                self.note_lag();
+            }
             drop(followers);
             (wants_change, state.advance_high_watermark(&self.host))
         };

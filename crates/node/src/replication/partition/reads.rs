@@ -134,6 +134,9 @@ impl<L: ReplicaLog> Partition<L> {
             let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
             let high_watermark = if progressed.end { followers.high_watermark(&moment) } else { None };
             let advanced = high_watermark.is_some_and(|offset| log.maybe_commit(offset));
+            if progressed.end {
+                self.note_lag();
+            }
             let is_overtaken = (progressed.end || progressed.start) && followers.is_resting(follower.replica_id);
             (advanced || progressed.start, wants_change, is_overtaken)
         };

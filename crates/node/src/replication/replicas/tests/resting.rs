@@ -47,9 +47,8 @@ impl Resting {
     }
 
     fn is_thrown_out(&self) -> bool {
-        let held = self.it.replicas.partition("t", 0).expect("the partition");
-        held.maybe_shrink_isr();
-        held.pending_isr_change().is_some()
+        self.it.replicas.take_lagging().iter().for_each(|partition| partition.maybe_shrink_isr());
+        self.it.replicas.partition("t", 0).expect("the partition").pending_isr_change().is_some()
     }
 }
 
@@ -73,6 +72,7 @@ fn a_dead_follower_stays_until_it_lacks_a_record() {
     follower.fetch_after(500);
     follower.pass(MAX_LAG_MS + 1);
     assert!(!follower.is_thrown_out());
+    assert!(follower.it.replicas.take_lagging().is_empty(), "the next check leaves the partition out");
     follower.it.append().expect("appended");
     assert!(follower.is_thrown_out());
 }
