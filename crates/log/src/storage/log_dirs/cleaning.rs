@@ -245,3 +245,28 @@ impl LogDirs {
         metrics
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::uuid::Uuid;
+    use crate::storage::config::{CleanupPolicy, LogConfig};
+    use crate::storage::log_dirs::tests::{Node, tp};
+
+    #[test]
+    fn the_cleaners_learn_of_new_logs_changed_policies_and_deletions() {
+        let node = Node::new(1);
+        let dirs = node.start();
+        let compact = Arc::new(LogConfig { cleanup_policy: CleanupPolicy { compact: true, delete: false }, ..LogConfig::default() });
+        let compacted = || dirs.compacted().iter().map(|hosted| hosted.log.topic_partition().partition).collect::<Vec<_>>();
+        let first = node.create(&dirs, 0);
+        assert!(compacted().is_empty());
+        dirs.create(&tp(1), Uuid::from_u128(5), None, Arc::clone(&compact)).expect("created");
+        assert_eq!(compacted(), [1]);
+        first.update_config(compact);
+        assert_eq!(compacted(), [0, 1]);
+        first.update_config(Arc::default());
+        dirs.delete(&tp(1)).expect("deleted");
+        assert!(compacted().is_empty());
+    }
+}
