@@ -216,8 +216,8 @@ impl Replicas {
         }
     }
 
-    /// Wakes the readers of the partitions whose log start retention has moved, because fetch sessions
-    /// would not look. Called about once a second.
+    /// Wakes the readers of the partitions whose log start retention has moved, because fetch
+    /// sessions would not look. Called about once a second.
     pub(crate) fn wake_after_retention(&self) {
         for shortened in self.log_dirs.take_shortened() {
             if let Ok(partition) = self.partition(&shortened.topic, shortened.partition) {

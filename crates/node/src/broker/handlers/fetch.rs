@@ -17,6 +17,9 @@
 //!
 //! Differs: a follower without CLUSTER_ACTION does not get a session that can replace those of
 //! clients.
+//!
+//! Differs: a follower that knows a new leader epoch before this broker does is not refused at once.
+//! It would pause before its next try, and writes with `acks=all` would wait for it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -45,6 +48,10 @@ const DEBUGGING_CONSUMER: i32 = -2;
 /// The only `replica.selector.class` that does not always choose the leader.
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
+/// How long a follower waits for this broker to learn of a leader epoch. All brokers read the
+/// metadata within milliseconds.
+const EARLY_FOLLOWER_PATIENCE_MS: u32 = 50;
+
 /// The result of reading all partitions once.
 struct Pass {
     results: Vec<(TopicKey, PartitionData)>,
@@ -52,6 +59,8 @@ struct Pass {
     /// The response must not wait, because a partition has an error or the reader's log has
     /// diverged.
     urgent: bool,
+    /// The follower knows newer metadata of a partition than this broker does.
+    is_early: bool,
     /// The partitions of a session that have nothing more for the reader: the position of each in the
     /// request, and the number of its wake-ups before the read.
     exhausted: Vec<(usize, u64)>,
@@ -211,20 +220,23 @@ async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut Fetch
     let mut waiting = None;
     // The waiter is registered with the partitions before this position.
     let mut registered = 0;
+    // A follower that was early has not shown yet how far it has come.
+    let mut is_first = true;
     loop {
         let seen = wake_ups(&partitions[registered..], is_follower);
-        let pass = read(broker, context, &partitions, limits, waiting.is_none());
+        let pass = read(broker, context, &partitions, limits, is_first);
         if is_over || pass.urgent || pass.bytes >= limits.min_bytes {
             return (pass, partitions);
         }
+        is_first = pass.is_early;
+        let max_wait_ms = if pass.is_early { limits.max_wait_ms.min(EARLY_FOLLOWER_PATIENCE_MS) } else { limits.max_wait_ms };
         // The results are not kept while the request waits, because thousands of requests may wait
         // at once.
         drop(pass);
-        let (waiter, deadline, registrations) = waiting.get_or_insert_with(|| {
+        let (waiter, begun, registrations) = waiting.get_or_insert_with(|| {
             let waiter = Waiter::new();
             context.send_news_to(&waiter);
-            let deadline = tokio::time::Instant::now() + Duration::from_millis(limits.max_wait_ms.into());
-            (waiter, deadline, Vec::with_capacity(partitions.len()))
+            (waiter, tokio::time::Instant::now(), Vec::with_capacity(partitions.len()))
         });
         for partition in partitions[registered..].iter().flatten() {
             registrations.push(partition.waiters(is_follower).register(waiter));
@@ -233,7 +245,7 @@ async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut Fetch
         if wake_ups(&partitions[registered..], is_follower) == seen {
             let asleep = Instant::now();
             let _waiting = broker.metrics.requests.waits(ctx.api_key);
-            is_over = tokio::time::timeout_at(*deadline, waiter.woken()).await.is_err();
+            is_over = tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), waiter.woken()).await.is_err();
             ctx.waited.add(asleep.elapsed());
         }
         registered = partitions.len();
@@ -288,9 +300,10 @@ fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[WantedPa
     }
 }
 
-/// Reads all partitions of the request once. `is_first` is true for the first time.
+/// Reads all partitions of the request once. If `is_first` is true, the offsets show how far a
+/// follower has come.
 fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &Limits, is_first: bool) -> Pass {
-    let mut pass = Pass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, exhausted: Vec::new() };
+    let mut pass = Pass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
         let wake_ups = wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
         if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
@@ -368,7 +381,9 @@ fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &
                 }
             }
             Err(error) => {
-                pass.urgent = true;
+                let is_early = error == ErrorCode::UnknownLeaderEpoch && limits.follower.is_some();
+                pass.is_early |= is_early;
+                pass.urgent |= !is_early;
                 PartitionData {
                     partition_index: wanted.partition,
                     error_code: error.code(),

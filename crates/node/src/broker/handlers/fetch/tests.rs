@@ -319,3 +319,18 @@ async fn a_consumer_of_a_follower_learns_that_the_log_was_cut() {
     leader.partition(3).truncate_to_leader(1, EpochEnd { epoch: 0, end_offset: 0 }).expect("cut");
     assert_eq!(sessions[1].fetch(&[]).await.errors(), [ErrorCode::OffsetOutOfRange]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_knows_a_leader_epoch_first_waits_a_moment_for_the_leader() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    let mut early = FetchRequest { max_wait_ms: i32::MAX, ..request(&[(3, 0)]) };
+    early.topics[0].partitions[0].current_leader_epoch = 1;
+    assert_eq!(follower.send(early.clone()).await.errors(), [ErrorCode::UnknownLeaderEpoch]);
+    let learns = async {
+        leader.publish(PartitionChangeRecord { leader: 1, ..change(3) });
+        leader.append(3);
+    };
+    let (fetched, ()) = tokio::join!(biased; follower.send(early), learns);
+    assert_eq!(fetched.with_records(), [3]);
+}
