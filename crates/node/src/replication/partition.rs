@@ -5,8 +5,9 @@
 //! - Only the leader appends for clients, under the leader epoch from the metadata.
 //! - The high watermark advances when every in-sync replica has the records. If this broker is
 //!   alone in the ISR, that is at once.
-//! - Every change of the high watermark, the leadership or the log itself wakes the waiters. A new
-//!   log end wakes the followers that wait for records.
+//! - Every change of the high watermark, the leadership or the log itself wakes the waiters. All but
+//!   the high watermark wake the followers too. Fetch sessions rely on both, because they do not
+//!   read a partition again before it wakes them.
 //! - A partition with one replica pays for no others: it has no [`Followers`].
 //!
 //! Locks, in the order in which they are taken: the state, the followers' progress or the gaps, the
@@ -24,6 +25,7 @@ mod reads;
 mod succession;
 mod syncs;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::gaps::Gaps;
@@ -94,6 +96,8 @@ pub struct Partition<L = Log> {
     /// The fetches of followers, which read to the log's end.
     follower_waiters: Arc<WaiterSet>,
     sync_state: SyncState,
+    /// Set after each change that can leave a follower or the high watermark behind the log's end.
+    may_lag: AtomicBool,
     state: RwLock<State<L>>,
     gaps: Mutex<Gaps>,
 }
@@ -134,6 +138,7 @@ impl<L: ReplicaLog> Partition<L> {
             waiters: Arc::default(),
             follower_waiters: Arc::default(),
             sync_state: SyncState::default(),
+            may_lag: AtomicBool::new(true),
             state: RwLock::new(state),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
         };
@@ -224,6 +229,7 @@ impl<L: ReplicaLog> Partition<L> {
         }
         let appended = appended?;
         if has_followers {
+            self.note_lag();
             self.follower_waiters.wake_all();
         }
         if advanced || !has_followers {
@@ -300,7 +306,14 @@ impl<L: ReplicaLog> Partition<L> {
         if is_follower { &self.follower_waiters } else { &self.waiters }
     }
 
-    fn wake_all(&self) {
+    /// Has the next periodic check of the ISRs look at this partition.
+    fn note_lag(&self) {
+        self.may_lag.store(true, Ordering::Release);
+    }
+
+    /// Announces a change of any kind.
+    pub(super) fn wake_all(&self) {
+        self.note_lag();
         self.waiters.wake_all();
         self.follower_waiters.wake_all();
     }
@@ -323,7 +336,7 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Removes the log, because its directory is offline.
     pub fn set_offline(&self) {
-        self.state_mut().lose_log();
+        self.state_mut().lose_log(&self.host);
         self.wake_all();
     }
 
@@ -376,7 +389,7 @@ impl<L: ReplicaLog> Partition<L> {
         if error.is_full() && self.log().is_ok_and(|log| log.is_online()) {
             return;
         }
-        if self.state_mut().lose_log().is_some() {
+        if self.state_mut().lose_log(&self.host).is_some() {
             tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
             self.wake_all();
         }
@@ -502,7 +515,8 @@ impl<L: ReplicaLog> State<L> {
     }
 
     /// Goes on without a log, whose directory is offline.
-    fn lose_log(&mut self) -> Option<Arc<L>> {
+    fn lose_log(&mut self, host: &Host) -> Option<Arc<L>> {
+        host.note_missing_log();
         self.leading_since = None;
         self.followers = None;
         self.log.take()

@@ -145,6 +145,12 @@ impl Replicas {
         topics.values().flat_map(|hosted| hosted.partitions.values().cloned()).collect()
     }
 
+    /// Returns the partitions whose ISR must be checked; see [`Partition::take_lag`].
+    pub(super) fn take_lagging(&self) -> Vec<Arc<Partition>> {
+        let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+        topics.values().flat_map(|hosted| hosted.partitions.values()).filter(|partition| partition.take_lag()).cloned().collect()
+    }
+
     /// Returns the last image that was applied to the partitions. Coordinators use this one,
     /// because `broker::image()` is updated later, after all publishers.
     pub fn image(&self) -> Arc<MetadataImage> {
@@ -189,7 +195,13 @@ impl Replicas {
     /// Retries to create logs that could not be created when their partitions were assigned,
     /// because the disk was full. Called about once a second.
     pub fn open_missing_logs(&self) {
+        if !self.host.take_missing_log() {
+            return;
+        }
         let missing: Vec<_> = self.partitions().into_iter().filter(|partition| partition.log().is_err()).collect();
+        if !missing.is_empty() {
+            self.host.note_missing_log();
+        }
         self.assign_fetchers(&missing);
         for partition in &missing {
             // An image that is being applied may wait for a disk, and the next call tries again.
@@ -207,6 +219,16 @@ impl Replicas {
             partition.set_online(log);
             self.share_syncs(partition);
             self.assign_fetchers([partition]);
+        }
+    }
+
+    /// Wakes the readers of the partitions whose log start retention has moved, because fetch
+    /// sessions would not look. Called about once a second.
+    pub(crate) fn wake_after_retention(&self) {
+        for shortened in self.log_dirs.take_shortened() {
+            if let Ok(partition) = self.partition(&shortened.topic, shortened.partition) {
+                partition.wake_all();
+            }
         }
     }
 
@@ -304,6 +326,9 @@ impl Replicas {
             *hosted = HostedTopic { id: topic.id, partitions: HashMap::new() };
         }
         hosted.partitions.insert(index, Arc::clone(&partition));
+        if partition.log().is_err() {
+            self.host.note_missing_log();
+        }
         Some(partition)
     }
 

@@ -100,6 +100,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             Ok(())
         })
+        .inspect(|_| self.waiters.wake_all())
     }
 
     /// Returns whether this replica must ask where the leader's log starts before it fetches.
@@ -143,6 +144,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             Ok(())
         })
+        .inspect(|_| self.waiters.wake_all())
     }
 
     /// Changes the log while this broker follows under `leader_epoch`, and returns its position
