@@ -1,6 +1,10 @@
-//! The HTTP endpoint for operators. It serves `/metrics` for Prometheus, and `/health` (the process
-//! works) and `/ready` (it serves clients) for programs that start and watch servers. `/health` and
-//! `/ready` answer with one line and with status 200 or 503.
+//! The HTTP endpoint for operators. It serves `/metrics` for Prometheus, and three probes for
+//! programs that start and watch servers: `/health` (the process works), `/serving` (it serves
+//! clients) and `/ready` (the next server may be stopped). A probe answers with one line and with
+//! status 200 or 503.
+//!
+//! Invariant: the probes need neither TLS nor a login, because a kubelet has no client certificate
+//! and no secrets. So a port with TLS also takes plain HTTP, and refuses only `/metrics` there.
 //!
 //! Invariant: clients of this port never slow the server's real clients down. So there are only a
 //! few connections at once, the requests are short, and each has a time limit.
@@ -12,16 +16,23 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ottla_security::secret::Secret;
+use ottla_security::tls::ServerTls;
+use ottla_security::transport::TlsStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use crate::exposition::Format;
 
@@ -30,6 +41,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Nobody waits for a scrape that takes longer: Prometheus waits 10 s by default.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// The first byte of a TLS handshake.
+const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// A future of any type.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -44,16 +57,52 @@ pub trait Observed: Send + Sync {
 
     /// Returns the reason why clients should use another server for now, if there is one. The
     /// endpoint asks only a healthy server.
-    fn unready(&self) -> Option<&'static str>;
+    fn not_serving(&self) -> Option<&'static str>;
+
+    /// Returns the reason why no other server should be stopped yet, if there is one. The endpoint
+    /// asks only a server that serves.
+    fn unready(&self) -> Option<String>;
 
     /// Writes a failure of the endpoint to the log. The endpoint continues.
     fn report(&self, failure: Failure);
 }
 
+/// What `/metrics` asks of its clients.
+#[derive(Clone, Debug, Default)]
+pub struct Guard {
+    pub tls: Option<Arc<ServerTls>>,
+    /// `USERNAME:PASSWORD`, for HTTP's basic authentication.
+    pub login: Option<Secret>,
+}
+
+impl Guard {
+    /// Returns the response for a client that may not read the metrics.
+    fn refusal(&self, request: &Request<Incoming>, is_encrypted: bool) -> Option<Response<Full<Bytes>>> {
+        if self.tls.is_some() && !is_encrypted {
+            return Some(line(StatusCode::FORBIDDEN, "/metrics needs TLS: use https"));
+        }
+        let login = self.login.as_ref()?;
+        let header = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
+        let basic = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
+        if basic.and_then(|(_, encoded)| STANDARD.decode(encoded.trim()).ok()).is_some_and(|guess| login.matches(&guess)) {
+            return None;
+        }
+        let mut response = line(StatusCode::UNAUTHORIZED, "/metrics needs the right user name and password");
+        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"metrics\", charset=\"UTF-8\""));
+        Some(response)
+    }
+}
+
+/// A connection with or without TLS. The HTTP server is compiled once for both.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
 /// What went wrong with a connection to the endpoint.
 #[derive(Debug)]
 pub enum Failure {
     Accept(io::Error),
+    Handshake(SocketAddr, io::Error),
     Connection(SocketAddr, hyper::Error),
     /// The connection was still open at its time limit, so the endpoint closed it.
     TooLong(SocketAddr),
@@ -61,22 +110,21 @@ pub enum Failure {
 
 /// Serves the endpoint until the future is dropped. The future is boxed so that the HTTP server is
 /// compiled once, in this crate, and not in each crate that awaits it.
-pub fn serve(observed: Arc<dyn Observed>, listener: TcpListener) -> Pending<'static, ()> {
-    Box::pin(accept(observed, listener))
+pub fn serve(observed: Arc<dyn Observed>, guard: Guard, listener: TcpListener) -> Pending<'static, ()> {
+    Box::pin(accept(observed, guard, listener))
 }
 
-async fn accept(observed: Arc<dyn Observed>, listener: TcpListener) {
+async fn accept(observed: Arc<dyn Observed>, guard: Guard, listener: TcpListener) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, address)) => {
-                let observed = Arc::clone(&observed);
+                let (observed, guard) = (Arc::clone(&observed), guard.clone());
                 tokio::spawn(async move {
-                    match tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(Arc::clone(&observed), stream)).await {
-                        Ok(Ok(())) => {}
-                        Ok(Err(failure)) => observed.report(Failure::Connection(address, failure)),
-                        Err(_) => observed.report(Failure::TooLong(address)),
+                    let served = timeout(CONNECTION_TIMEOUT, serve_connection(Arc::clone(&observed), guard, stream, address)).await;
+                    if let Err(failure) = served.unwrap_or(Err(Failure::TooLong(address))) {
+                        observed.report(failure);
                     }
                     drop(permit);
                 });
@@ -89,29 +137,54 @@ async fn accept(observed: Arc<dyn Observed>, listener: TcpListener) {
     }
 }
 
-async fn serve_connection(observed: Arc<dyn Observed>, stream: TcpStream) -> hyper::Result<()> {
-    let service = service_fn(move |request| {
-        let observed = Arc::clone(&observed);
-        async move { Ok::<_, Infallible>(answer(&*observed, &request).await) }
+async fn serve_connection(observed: Arc<dyn Observed>, guard: Guard, stream: TcpStream, address: SocketAddr) -> Result<(), Failure> {
+    let opened = timeout(HEADER_TIMEOUT, open(guard.tls.as_deref(), stream)).await.map_err(|_| Failure::TooLong(address))?;
+    let (stream, is_encrypted) = opened.map_err(|error| Failure::Handshake(address, error))?;
+    let service = service_fn(move |request: Request<Incoming>| {
+        let (observed, guard) = (Arc::clone(&observed), guard.clone());
+        async move { Ok::<_, Infallible>(answer(&*observed, &guard, is_encrypted, &request).await) }
     });
-    http1::Builder::new().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).serve_connection(TokioIo::new(stream), service).await
+    let connection =
+        http1::Builder::new().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).serve_connection(TokioIo::new(stream), service);
+    connection.await.map_err(|error| Failure::Connection(address, error))
 }
 
-async fn answer(observed: &dyn Observed, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+/// Does the TLS handshake if the client begins one. Returns the connection, and whether it has TLS.
+async fn open(tls: Option<&ServerTls>, stream: TcpStream) -> io::Result<(Box<dyn Stream>, bool)> {
+    let mut first = [0];
+    if let Some(tls) = tls
+        && stream.peek(&mut first).await? == 1
+        && first == [HANDSHAKE_RECORD]
+    {
+        let encrypted: Box<dyn Stream> = Box::new(TlsStream::accept(stream, tls).await.map_err(|(error, _)| error)?);
+        return Ok((encrypted, true));
+    }
+    let plain: Box<dyn Stream> = Box::new(stream);
+    Ok((plain, false))
+}
+
+async fn answer(observed: &dyn Observed, guard: &Guard, is_encrypted: bool, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return line(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }
     match request.uri().path() {
         "/metrics" => {
+            if let Some(refusal) = guard.refusal(request, is_encrypted) {
+                return refusal;
+            }
             let format = accepted(request.headers().get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
             let mut response = Response::new(Full::from(observed.metrics(format).await));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
             response
         }
         "/health" => verdict(observed.unhealthy()),
-        "/ready" => verdict(observed.unhealthy().or_else(|| observed.unready())),
-        "/" => line(StatusCode::OK, "/metrics /health /ready"),
-        _ => line(StatusCode::NOT_FOUND, "not found; there are /metrics, /health and /ready"),
+        "/serving" => verdict(observed.unhealthy().or_else(|| observed.not_serving())),
+        "/ready" => {
+            let objection = observed.unhealthy().or_else(|| observed.not_serving()).map(str::to_owned);
+            verdict(objection.or_else(|| observed.unready()).as_deref())
+        }
+        "/" => line(StatusCode::OK, "/metrics /health /serving /ready"),
+        _ => line(StatusCode::NOT_FOUND, "not found; there are /metrics, /health, /serving and /ready"),
     }
 }
 
@@ -132,14 +205,14 @@ fn accepted<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
     if open_metrics > 0.0 && open_metrics >= others { Format::OpenMetrics } else { Format::Text }
 }
 
-fn verdict(objection: Option<&'static str>) -> Response<Full<Bytes>> {
+fn verdict(objection: Option<&str>) -> Response<Full<Bytes>> {
     match objection {
         None => line(StatusCode::OK, "ok"),
         Some(text) => line(StatusCode::SERVICE_UNAVAILABLE, text),
     }
 }
 
-fn line(status: StatusCode, text: &'static str) -> Response<Full<Bytes>> {
+fn line(status: StatusCode, text: &str) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::from(format!("{text}\n")));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -154,8 +227,8 @@ mod tests {
     use super::*;
 
     struct Server {
-        unhealthy: Option<&'static str>,
-        unready: Option<&'static str>,
+        /// Why it is not healthy, why it does not serve, and why it is not ready.
+        objections: [Option<&'static str>; 3],
         failures: UnboundedSender<Failure>,
     }
 
@@ -165,11 +238,15 @@ mod tests {
         }
 
         fn unhealthy(&self) -> Option<&'static str> {
-            self.unhealthy
+            self.objections[0]
         }
 
-        fn unready(&self) -> Option<&'static str> {
-            self.unready
+        fn not_serving(&self) -> Option<&'static str> {
+            self.objections[1]
+        }
+
+        fn unready(&self) -> Option<String> {
+            self.objections[2].map(str::to_owned)
         }
 
         fn report(&self, failure: Failure) {
@@ -177,11 +254,11 @@ mod tests {
         }
     }
 
-    async fn start(unhealthy: Option<&'static str>, unready: Option<&'static str>) -> (SocketAddr, UnboundedReceiver<Failure>) {
+    async fn start(objections: [Option<&'static str>; 3]) -> (SocketAddr, UnboundedReceiver<Failure>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let (failures, reported) = mpsc::unbounded_channel();
-        tokio::spawn(serve(Arc::new(Server { unhealthy, unready, failures }), listener));
+        tokio::spawn(serve(Arc::new(Server { objections, failures }), Guard::default(), listener));
         (address, reported)
     }
 
@@ -197,20 +274,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_is_ready_only_if_it_is_healthy_too() {
-        for (unhealthy, unready, health, ready) in [
-            (None, None, "200 ok", "200 ok"),
-            (None, Some("starting"), "200 ok", "503 starting"),
-            (Some("broken"), None, "503 broken", "503 broken"),
+        for (objections, expected) in [
+            ([None, None, None], ["200 ok", "200 ok", "200 ok"]),
+            ([None, None, Some("behind")], ["200 ok", "200 ok", "503 behind"]),
+            ([None, Some("starting"), Some("behind")], ["200 ok", "503 starting", "503 starting"]),
+            ([Some("broken"), None, None], ["503 broken", "503 broken", "503 broken"]),
         ] {
-            let (address, _) = start(unhealthy, unready).await;
-            assert_eq!([ask(address, "GET /health").await, ask(address, "GET /ready").await], [health, ready]);
+            let (address, _) = start(objections).await;
+            assert_eq!([ask(address, "GET /health").await, ask(address, "GET /serving").await, ask(address, "GET /ready").await], expected);
             assert_eq!(ask(address, "GET /metrics").await, "200 Text");
         }
     }
 
     #[tokio::test]
     async fn a_malformed_request_is_reported_and_the_endpoint_continues() {
-        let (address, mut reported) = start(None, None).await;
+        let (address, mut reported) = start([None; 3]).await;
         assert_eq!(ask(address, "not a request").await, "400 ");
         assert!(matches!(reported.recv().await, Some(Failure::Connection(..))));
         assert_eq!(ask(address, "POST /metrics").await, "405 only GET");

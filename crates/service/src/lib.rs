@@ -1,7 +1,7 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
-//! It holds what a process needs that runs until it is stopped. [`endpoint`] serves `/metrics`,
-//! `/health` and `/ready` over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the
+//! It holds what a process needs that runs until it is stopped. [`endpoint`] serves `/metrics` and
+//! the probes over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the
 //! log, and [`signals`] waits for the request to stop.
 //!
 //! Invariant: it knows nothing of brokers or their data, so it never uses `ottla-log` or

@@ -30,11 +30,11 @@ fn start_with(args: &[&str]) -> (Broker, String) {
 }
 
 /// The head and the body of the answer to `request`, such as `GET /metrics`.
-fn http(address: &str, request: &str, accept: Option<&str>) -> (String, String) {
+fn http(address: &str, request: &str, header: Option<&str>) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("the endpoint listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-    let accept = accept.map(|accept| format!("Accept: {accept}\r\n")).unwrap_or_default();
-    write!(stream, "{request} HTTP/1.1\r\nHost: {address}\r\n{accept}Connection: close\r\n\r\n").expect("sent");
+    let header = header.map(|header| format!("{header}\r\n")).unwrap_or_default();
+    write!(stream, "{request} HTTP/1.1\r\nHost: {address}\r\n{header}Connection: close\r\n\r\n").expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("an answer");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
@@ -105,7 +105,7 @@ fn the_format_is_the_one_that_the_client_accepts() {
         (Some("text/plain"), "text/plain; version=0.0.4"),
         (Some("application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5"), "application/openmetrics-text; version=1.0.0"),
     ] {
-        let (head, body) = http(&address, "GET /metrics", accept);
+        let (head, body) = http(&address, "GET /metrics", accept.map(|accept| format!("Accept: {accept}")).as_deref());
         assert!(head.to_ascii_lowercase().contains(&format!("content-type: {content_type}; charset=utf-8")), "{accept:?}: {head}");
         let page = Page::parse(&body, content_type.starts_with("application"));
         assert_eq!(page.value("kafka_server_kafkaserver_brokerstate"), 3.0);
@@ -122,146 +122,6 @@ fn a_single_replica_is_enough_whatever_min_insync_replicas_says() {
     assert_eq!(metrics.value("kafka_server_replicamanager_atminisrpartitioncount"), 3.0);
     assert_eq!(metrics.value("kafka_cluster_partition_atminisr{partition=\"0\",topic=\"single\"}"), 1.0);
 }
-
-/// What the usual dashboards and alert rules ask for: those made for the rules that Prometheus' JMX
-/// exporter has for Kafka, for Strimzi's, and for kafka_exporter. First the labels that they select or
-/// group by.
-const WANTED: &[(&[&str], &[&str])] = &[
-    (
-        &[],
-        &[
-            "kafka_brokers",
-            "kafka_controller_controllerstats_uncleanleaderelections_total",
-            "kafka_controller_kafkacontroller_activebrokercount",
-            "kafka_controller_kafkacontroller_activecontrollercount",
-            "kafka_controller_kafkacontroller_fencedbrokercount",
-            "kafka_controller_kafkacontroller_globalpartitioncount",
-            "kafka_controller_kafkacontroller_globaltopiccount",
-            "kafka_controller_kafkacontroller_lastappliedrecordlagms",
-            "kafka_controller_kafkacontroller_metadataerrorcount",
-            "kafka_controller_kafkacontroller_offlinepartitionscount",
-            "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-            "kafka_coordinator_group_groupmetadatamanager_numgroups",
-            "kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance",
-            "kafka_coordinator_group_groupmetadatamanager_numgroupsdead",
-            "kafka_coordinator_group_groupmetadatamanager_numgroupsempty",
-            "kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance",
-            "kafka_coordinator_group_groupmetadatamanager_numgroupsstable",
-            "kafka_log_logflushstats_logflushrateandtimems_count",
-            "kafka_log_logmanager_offlinelogdirectorycount",
-            "kafka_network_requestchannel_requestqueuesize",
-            "kafka_network_requestchannel_responsequeuesize",
-            "kafka_network_socketserver_networkprocessoravgidle_percent",
-            "kafka_network_socketserver_networkprocessoravgidlepercent",
-            "kafka_server_brokertopicmetrics_bytesin_total",
-            "kafka_server_brokertopicmetrics_bytesout_total",
-            "kafka_server_brokertopicmetrics_bytesrejected_total",
-            "kafka_server_brokertopicmetrics_failedfetchrequests_total",
-            "kafka_server_brokertopicmetrics_failedproducerequests_total",
-            "kafka_server_brokertopicmetrics_fetchmessageconversions_total",
-            "kafka_server_brokertopicmetrics_messagesin_total",
-            "kafka_server_brokertopicmetrics_producemessageconversions_total",
-            "kafka_server_brokertopicmetrics_replicationbytesin_total",
-            "kafka_server_brokertopicmetrics_replicationbytesout_total",
-            "kafka_server_brokertopicmetrics_totalfetchrequests_total",
-            "kafka_server_brokertopicmetrics_totalproducerequests_total",
-            "kafka_server_fetchsessioncache_incrementalfetchsessionevictions_total",
-            "kafka_server_fetchsessioncache_numincrementalfetchsessions",
-            "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
-            "kafka_server_kafkaserver_brokerstate",
-            "kafka_server_raft_metrics_append_records_rate",
-            "kafka_server_raft_metrics_commit_latency_avg",
-            "kafka_server_raft_metrics_current_epoch",
-            "kafka_server_raft_metrics_current_leader",
-            "kafka_server_raft_metrics_election_latency_max",
-            "kafka_server_raft_metrics_fetch_records_rate",
-            "kafka_server_raft_metrics_high_watermark",
-            "kafka_server_raftchannelmetrics_incoming_byte_total",
-            "kafka_server_raftchannelmetrics_outgoing_byte_total",
-            "kafka_server_raftchannelmetrics_request_total",
-            "kafka_server_raftchannelmetrics_response_total",
-            "kafka_server_raftmetrics_append_records_rate",
-            "kafka_server_raftmetrics_commit_latency_avg",
-            "kafka_server_raftmetrics_current_epoch",
-            "kafka_server_raftmetrics_current_leader",
-            "kafka_server_raftmetrics_current_vote",
-            "kafka_server_raftmetrics_fetch_records_rate",
-            "kafka_server_raftmetrics_high_watermark",
-            "kafka_server_raftmetrics_log_end_offset",
-            "kafka_server_replicamanager_atminisrpartitioncount",
-            "kafka_server_replicamanager_failedisrupdates_total",
-            "kafka_server_replicamanager_isrexpands_total",
-            "kafka_server_replicamanager_isrshrinks_total",
-            "kafka_server_replicamanager_leadercount",
-            "kafka_server_replicamanager_offlinereplicacount",
-            "kafka_server_replicamanager_partitioncount",
-            "kafka_server_replicamanager_partitionswithlatetransactionscount",
-            "kafka_server_replicamanager_underminisrpartitioncount",
-            "kafka_server_replicamanager_underreplicatedpartitions",
-        ],
-    ),
-    (&["current_state"], &["kafka_server_raftmetrics_current_state"]),
-    (&["state"], &["kafka_server_raft_metrics_current_state_info"]),
-    (&["id", "address"], &["kafka_broker_info"]),
-    (&["delayedOperation"], &["kafka_server_delayedoperationpurgatory_purgatorysize"]),
-    (
-        &["clientId"],
-        &[
-            "kafka_server_replicafetchermanager_failedpartitionscount",
-            "kafka_server_replicafetchermanager_maxlag",
-            "kafka_server_replicafetchermanager_minfetchrate",
-        ],
-    ),
-    (&["listener"], &["kafka_server_socket_server_metrics_connection_count", "kafka_server_socketservermetrics_connection_count"]),
-    (&["request", "version"], &["kafka_network_requestmetrics_requests_total"]),
-    (&["request", "error"], &["kafka_network_requestmetrics_errors_total"]),
-    (&["quantile"], &["kafka_log_logflushstats_logflushrateandtimems"]),
-    (
-        &["request", "quantile"],
-        &[
-            "kafka_network_requestmetrics_localtimems",
-            "kafka_network_requestmetrics_remotetimems",
-            "kafka_network_requestmetrics_requestqueuetimems",
-            "kafka_network_requestmetrics_responsequeuetimems",
-            "kafka_network_requestmetrics_responsesendtimems",
-            "kafka_network_requestmetrics_throttletimems",
-            "kafka_network_requestmetrics_totaltimems",
-        ],
-    ),
-    (
-        &["topic"],
-        &[
-            "kafka_server_brokertopicmetrics_bytesin_total",
-            "kafka_server_brokertopicmetrics_bytesout_total",
-            "kafka_server_brokertopicmetrics_messagesin_total",
-            "kafka_topic_partitions",
-        ],
-    ),
-    (
-        &["topic", "partition"],
-        &[
-            "kafka_cluster_partition_atminisr",
-            "kafka_cluster_partition_insyncreplicascount",
-            "kafka_cluster_partition_replicascount",
-            "kafka_cluster_partition_underminisr",
-            "kafka_cluster_partition_underreplicated",
-            "kafka_log_log_logendoffset",
-            "kafka_log_log_logstartoffset",
-            "kafka_log_log_numlogsegments",
-            "kafka_log_log_size",
-            "kafka_topic_partition_current_offset",
-            "kafka_topic_partition_in_sync_replica",
-            "kafka_topic_partition_leader",
-            "kafka_topic_partition_leader_is_preferred",
-            "kafka_topic_partition_oldest_offset",
-            "kafka_topic_partition_replicas",
-            "kafka_topic_partition_under_replicated_partition",
-        ],
-    ),
-    (&["consumergroup"], &["kafka_consumergroup_members"]),
-    (&["consumergroup", "topic"], &["kafka_consumergroup_current_offset_sum", "kafka_consumergroup_lag_sum"]),
-    (&["consumergroup", "topic", "partition"], &["kafka_consumergroup_current_offset", "kafka_consumergroup_lag"]),
-];
 
 /// Commits an offset of a topic's first partition, as soon as the group has a coordinator.
 fn commit(client: &mut Connection, group: &str, topic: &str, offset: i64) {
@@ -289,10 +149,11 @@ fn dashboards_find_their_metrics() {
     assert_eq!(client.produce("metered", 0, batch(&["a", "b", "c"]), 1).error_code, 0);
     commit(&mut client, "readers", "metered", 1);
     let page = metrics(&address);
-    for (labels, wanted) in WANTED {
-        let found = page.names(labels);
-        let missing: Vec<_> = wanted.iter().filter(|name| !found.contains(**name)).collect();
-        assert!(missing.is_empty(), "with the labels {labels:?}: {missing:?}");
+    // A node that is its whole cluster holds no election.
+    let wanted = include_str!("../../monitoring/wanted.txt").lines().filter(|line| !line.starts_with('#') && !line.contains("election_"));
+    for line in wanted {
+        let words: Vec<&str> = line.split(' ').collect();
+        assert!(page.names(&words[1..]).contains(words[0]), "{line} is missing");
     }
     assert_eq!(page.value("kafka_consumergroup_lag_sum{consumergroup=\"readers\",topic=\"metered\"}"), 2.0);
     for summary in ["kafka_network_requestmetrics_totaltimems", "kafka_log_logflushstats_logflushrateandtimems"] {
@@ -303,7 +164,7 @@ fn dashboards_find_their_metrics() {
 #[test]
 fn health_and_readiness_are_one_line() {
     let (_broker, address) = start();
-    for path in ["/health", "/ready"] {
+    for path in ["/health", "/serving", "/ready"] {
         assert_eq!(get(&address, &format!("GET {path}")), ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     }
     assert_eq!(get(&address, "GET /nothing").0, "HTTP/1.1 404 Not Found");
@@ -315,4 +176,48 @@ fn an_address_that_is_none_is_refused() {
     let output = command(&["--ephemeral", "--override", "metrics.listener=9404"]).args(["--listen", "127.0.0.1:0"]).output().expect("runs");
     assert!(!output.status.success());
     assert_eq!(String::from_utf8_lossy(&output.stderr), "ottla serve: metrics.listener=9404: expected HOST:PORT\n");
+}
+
+#[test]
+fn a_login_guards_the_metrics_and_not_the_probes() {
+    let (_broker, address) = start_with(&["--override", "metrics.username=a", "--override", "metrics.password=b"]);
+    // These are a:b, a:c and a: in base64.
+    for (credentials, status) in [("Basic YTpi", 200), ("basic YTpi", 200), ("Basic YTpj", 401), ("Basic YTo=", 401), ("Bearer YTpi", 401)]
+    {
+        let (head, body) = http(&address, "GET /metrics", Some(&format!("Authorization: {credentials}")));
+        assert!(head.starts_with(&format!("HTTP/1.1 {status}")), "{credentials}: {head}");
+        assert_eq!(body.contains("kafka_"), status == 200, "{credentials}");
+    }
+    assert_eq!(get(&address, "GET /metrics").0, "HTTP/1.1 401 Unauthorized");
+    assert_eq!(get(&address, "GET /ready").0, "HTTP/1.1 200 OK");
+}
+
+#[test]
+fn a_guard_that_would_not_work_is_refused() {
+    for (setting, cause) in [
+        ("metrics.username=a", "must both have a value"),
+        ("metrics.password=", "must both have a value"),
+        ("metrics.ssl.client.auth=required", "has no effect without TLS"),
+        ("metrics.ssl.client.auht=required", "is not a setting of TLS"),
+        ("metrics.listener=https://127.0.0.1:0", "TLS needs a certificate: set metrics.ssl.keystore.location"),
+        ("metrics.listener=htps://127.0.0.1:0", "expected HOST:PORT"),
+        ("metrics.per.partition.enable=no", "neither true nor false"),
+    ] {
+        let words = ["--ephemeral", "--until-stdin-ends", "--override", "metrics.listener=127.0.0.1:0", "--override", setting];
+        let output = command(&words).args(["--listen", "127.0.0.1:0"]).stdin(Stdio::null()).output().expect("runs");
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause), "{setting}: {output:?}");
+    }
+}
+
+#[test]
+fn the_series_of_single_partitions_can_be_left_out() {
+    let (broker, address) = start_with(&["--override", "metrics.per.partition.enable=false"]);
+    let mut client = broker.connect();
+    client.create_topic("metered", 1);
+    assert_eq!(client.produce("metered", 0, batch(&["a", "b", "c"]), 1).error_code, 0);
+    commit(&mut client, "readers", "metered", 1);
+    let page = metrics(&address);
+    assert!(page.names(&["partition"]).is_empty(), "{:?}", page.names(&["partition"]));
+    assert_eq!(page.value("kafka_consumergroup_lag_sum{consumergroup=\"readers\",topic=\"metered\"}"), 2.0);
+    assert!(page.value("kafka_log_logmanager_size_bytes") > 0.0);
 }

@@ -43,13 +43,19 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
     }
     assert!(TcpStream::connect(&clients).is_err(), "the clients' port is closed");
     assert!(get(&metrics, "GET /health").0.contains("200") && get(&metrics, "GET /ready").0.contains("503"));
+    let page = get(&metrics, "GET /metrics").1;
+    assert!(page.contains("kafka_server_raftmetrics_current_leader -1.0") && !page.contains("offlinepartitionscount"), "{page}");
     let second = command(&["--ephemeral", "--listen", &clients, "--until-stdin-ends"]).output().expect("runs");
     assert!(String::from_utf8_lossy(&second.stderr).contains("is in use"), "the port is taken all the same: {second:?}");
 
     cluster.start_nodes(&[2, 3]);
     let ready = BufReader::new(first.0.stdout.take().expect("piped")).lines().next();
     assert!(ready.is_some() && TcpStream::connect(&clients).is_ok());
-    assert!(get(&metrics, "GET /ready").0.contains("200"));
+    let end = Instant::now() + PATIENCE;
+    while !get(&metrics, "GET /ready").0.contains("200") {
+        assert!(Instant::now() < end, "{:?}", get(&metrics, "GET /ready"));
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

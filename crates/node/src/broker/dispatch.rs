@@ -287,7 +287,8 @@ pub(crate) async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<Han
             Measured::new(work, Arc::clone(account)).await.map(|reply| Handled { reply, throttle_ms: node.quotas.settle(&ctx, true) })
         }
     };
-    node.metrics.requests.handled(ctx.api_key, ctx.api_version, ctx.request_bytes, started.elapsed(), ctx.waited.duration());
+    let kind = (ctx.api_key, ctx.connection.fetches_as_follower());
+    node.metrics.requests.handled(kind, ctx.api_version, ctx.request_bytes, started.elapsed(), ctx.waited.duration());
     handled
 }
 

@@ -124,6 +124,8 @@ pub struct ConnectionFacts {
     pub(crate) rights: RememberedRights,
     /// The [`ProduceWait`] of the newest request, or 0.
     produce_wait: AtomicU8,
+    /// Whether the newest Fetch came from a follower.
+    fetches_as_follower: AtomicBool,
 }
 
 impl ConnectionFacts {
@@ -146,6 +148,14 @@ impl ConnectionFacts {
     pub(crate) fn produce_wait(&self) -> Option<ProduceWait> {
         let code = self.produce_wait.load(Ordering::Relaxed);
         [ProduceWait::Replicas, ProduceWait::Sync].into_iter().find(|&wait| wait as u8 == code)
+    }
+
+    pub(crate) fn set_fetches_as_follower(&self, is_follower: bool) {
+        self.fetches_as_follower.store(is_follower, Ordering::Relaxed);
+    }
+
+    pub(crate) fn fetches_as_follower(&self) -> bool {
+        self.fetches_as_follower.load(Ordering::Relaxed)
     }
 
     pub(crate) fn last_used(&self) -> Option<Instant> {

@@ -40,6 +40,10 @@ impl Followed {
             log_start_offset: data.log_start_offset,
         };
         let position = self.partition.append_as_follower(self.leader_epoch, &fetched)?;
+        self.partition.copy_state.copied(data.high_watermark);
+        if !records.is_empty() {
+            host.counters.incoming.add(records.len(), self.partition.registration().adding_replicas.contains(&host.broker_id));
+        }
         self.is_in_sync = position.fetch_offset >= data.high_watermark;
         Ok(position)
     }
@@ -197,6 +201,9 @@ impl Copies {
             return self.leave(key);
         }
         followed.failures += 1;
+        if matches!(error, PartitionAppendError::Log(_)) {
+            followed.partition.copy_state.failed();
+        }
         match &error {
             PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
             PartitionAppendError::Refused(_) => debug!("{name}: broker {} refuses to be copied: {error}", self.leader),

@@ -12,6 +12,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::image::MetadataImage;
 
+use super::counters::Counters;
 use super::throttle::{Side, Throttle};
 
 /// The broker that the partitions are on.
@@ -24,6 +25,7 @@ pub struct Host {
     pub leader_throttle: Throttle,
     /// Limits what this broker copies from leaders.
     pub follower_throttle: Throttle,
+    pub(crate) counters: Counters,
     image: RwLock<Arc<MetadataImage>>,
     /// The id of this process in the broker's registration, if it waits for one.
     incarnation_id: OnceLock<Uuid>,
@@ -41,6 +43,7 @@ impl Host {
             max_lag_ms,
             leader_throttle: Throttle::new(Side::Leader),
             follower_throttle: Throttle::new(Side::Follower),
+            counters: Counters::default(),
             image: RwLock::default(),
             incarnation_id: OnceLock::new(),
             is_registered: AtomicBool::new(true),

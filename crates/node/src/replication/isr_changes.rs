@@ -2,6 +2,7 @@
 //! request, and one request at a time. Source: `AlterPartitionManager`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
@@ -53,6 +54,9 @@ type Changes = Vec<(Arc<Partition>, IsrChange)>;
 /// after a pause.
 fn take_response(host: &Host, changes: &Changes, response: &AlterPartitionResponse) -> bool {
     let error = ErrorCode::from_code(response.error_code);
+    let results = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let made = results.filter(|result| error == ErrorCode::None && result.error_code == ErrorCode::None.code()).count();
+    host.counters.failed_isr_updates.fetch_add(changes.len().saturating_sub(made) as u64, Ordering::Relaxed);
     if error != ErrorCode::None {
         debug!("the controller refused to change {} partitions: {}", changes.len(), error.name());
         changes.iter().for_each(|(partition, _)| host.want_isr_change(partition.topic_partition()));
@@ -118,5 +122,43 @@ fn accepted(data: &alter_partition_response::PartitionData) -> Result<AcceptedIs
             leader_recovery_state: LeaderRecoveryState::from_code(data.leader_recovery_state).ok_or(ErrorCode::UnknownServerError)?,
         }),
         error => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::clock::SystemClock;
+    use crate::common::topic_partition::TopicPartition;
+    use crate::common::uuid::Uuid;
+    use crate::metadata::image::PartitionRegistration;
+
+    #[test]
+    fn a_change_that_the_controller_has_not_made_is_counted() {
+        let (host, topic_id) = (Arc::new(Host::new(1, SystemClock::shared(), 1000)), Uuid::from_u128(1000));
+        let registration = PartitionRegistration {
+            replicas: vec![1, 2],
+            directories: Vec::new(),
+            isr: vec![1, 2],
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            leader: 1,
+            leader_recovery_state: LeaderRecoveryState::Recovered,
+            leader_epoch: 0,
+            partition_epoch: 0,
+        };
+        let partition = Arc::new(Partition::new(&host, TopicPartition::new("t", 0), topic_id, Arc::new(registration), None));
+        let changes: Changes = vec![(partition, IsrChange { leader_epoch: 0, partition_epoch: 0, isr: vec![(1, -1)] })];
+        let failed_after = |of_request: ErrorCode, of_partition: ErrorCode| {
+            let partitions = vec![alter_partition_response::PartitionData { error_code: of_partition.code(), ..Default::default() }];
+            let topics = vec![alter_partition_response::TopicData { topic_id, partitions, ..Default::default() }];
+            take_response(&host, &changes, &AlterPartitionResponse { error_code: of_request.code(), topics, ..Default::default() });
+            host.counters.failed_isr_updates.load(Ordering::Relaxed)
+        };
+        assert_eq!(failed_after(ErrorCode::None, ErrorCode::None), 0);
+        assert_eq!(failed_after(ErrorCode::None, ErrorCode::IneligibleReplica), 1);
+        assert_eq!(failed_after(ErrorCode::NotController, ErrorCode::None), 2);
     }
 }

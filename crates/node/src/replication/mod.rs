@@ -8,7 +8,7 @@
 //! [`fetcher`] copies partitions from other brokers, by the decisions in `copies`, and
 //! [`isr_changes`] asks the controller for changes of the in-sync replicas. [`host`] holds what all
 //! partitions share, [`replica_log`] says what they need of their logs, and [`throttle`] limits how
-//! fast they are copied.
+//! fast they are copied. `counters` has what the metrics show of all this.
 //!
 //! Invariant: nothing here responds to a client or to another broker; the handlers do.
 //! Invariant: no lock is held over an `await`.
@@ -17,6 +17,7 @@
 
 pub mod append_queue;
 mod copies;
+pub(crate) mod counters;
 pub mod fetcher;
 pub mod follower;
 mod gaps;

@@ -26,6 +26,7 @@ mod syncs;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::counters::CopyState;
 use super::gaps::Gaps;
 use super::host::Host;
 use super::leader::{Followers, Moment};
@@ -96,6 +97,7 @@ pub struct Partition<L = Log> {
     sync_state: SyncState,
     state: RwLock<State<L>>,
     gaps: Mutex<Gaps>,
+    pub(crate) copy_state: CopyState,
 }
 
 struct State<L> {
@@ -136,6 +138,7 @@ impl<L: ReplicaLog> Partition<L> {
             sync_state: SyncState::default(),
             state: RwLock::new(state),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
+            copy_state: CopyState::default(),
         };
         let failed = partition.state_mut().take_role(&partition.host, true);
         partition.note(failed);

@@ -12,6 +12,7 @@ pub(crate) mod endpoint;
 mod group_bounds;
 mod listeners;
 mod log_config;
+mod metrics;
 mod prefixes;
 mod references;
 mod schema;
@@ -28,6 +29,7 @@ pub use dynamic::DynamicConfig;
 pub(crate) use dynamic::{Reconfigurable, is_reconfigurable};
 pub use endpoint::{Endpoint, SecurityProtocol};
 pub(crate) use listeners::connections_max_idle;
+pub(crate) use metrics::{MetricsConfig, split_scheme};
 pub use schema::NodeConfigSchema;
 pub(crate) use structured::connection_overrides;
 
@@ -39,8 +41,8 @@ use crate::security::acl::Authorizer;
 use crate::security::settings::Settings;
 use crate::storage::config::LogConfig;
 
-/// The config that enables the endpoint for metrics, as `HOST:PORT`. Kafka does not have this
-/// config, and treats it as one of a plug-in.
+/// The config that enables the endpoint for metrics, as `[https://]HOST:PORT`. Kafka does not have
+/// this config, and treats it as one of a plug-in.
 pub(crate) const METRICS_LISTENER: &str = "metrics.listener";
 /// The config that lets the header of a compressed batch stand for its records. Kafka does not have
 /// this one either.
@@ -580,7 +582,10 @@ fn definition(name: &str) -> Option<&'static Definition> {
 
 /// Returns whether the value of a config is a password or a key.
 pub(crate) fn is_secret(name: &str) -> bool {
-    definition(name).is_some_and(Definition::is_sensitive) || BEYOND_KAFKA.contains(&(variables::without_prefixes(name), true))
+    let name = metrics::tls_setting(name).unwrap_or(name);
+    name == metrics::PASSWORD
+        || definition(name).is_some_and(Definition::is_sensitive)
+        || BEYOND_KAFKA.contains(&(variables::without_prefixes(name), true))
 }
 
 /// Returns whether this program knows a config, or whether it belongs to a plug-in that is refused
@@ -588,6 +593,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, DEATH_WATCH_ENABLE].contains(&name)
+        || metrics::is_known(name)
         || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()

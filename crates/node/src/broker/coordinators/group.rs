@@ -424,11 +424,11 @@ impl GroupCoordinator {
     }
 
     /// Returns the size of every group on this broker, except those of shards that are still
-    /// loading.
+    /// loading. It does not wait for replication, so it may show what is not committed yet.
     pub(crate) async fn group_sizes(&self) -> Vec<GroupSize> {
         let mut all = Vec::new();
         for partition in self.runtime.partitions() {
-            let read = self.runtime.read(partition, |shard| {
+            let read = self.runtime.run_now(partition, |shard, _| {
                 let groups = shard.groups().map(|group| GroupSize {
                     group_id: group.group_id().to_owned(),
                     group_type: group.group_type(),
@@ -443,11 +443,11 @@ impl GroupCoordinator {
     }
 
     /// Returns every offset that the groups on this broker have committed, except those of shards
-    /// that are still loading.
+    /// that are still loading. It does not wait for replication either.
     pub(crate) async fn committed_offsets(&self) -> Vec<GroupOffset> {
         let mut all = Vec::new();
         for partition in self.runtime.partitions() {
-            let read = self.runtime.read(partition, |shard| {
+            let read = self.runtime.run_now(partition, |shard, _| {
                 let committed = shard.offsets().iter().map(|(group, topic, partition, committed)| GroupOffset {
                     group_id: group.to_owned(),
                     topic: topic.to_owned(),

@@ -109,6 +109,7 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         _ => (request.replica_id, -1),
     };
     let follower = (replica_id >= 0).then_some((replica_id, broker_epoch));
+    ctx.connection.set_fetches_as_follower(follower.is_some());
     let is_privileged = follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
     if is_privileged {
         ctx.exempt_from_quotas();
@@ -153,8 +154,9 @@ async fn answer(broker: &Broker, ctx: &RequestContext, context: &FetchContext, l
     }
     let (session_id, results) = broker.fetch_sessions.close(context, results, broker.clock.monotonic_ms());
     let image = broker.image();
-    if limits.follower.is_none() {
-        count(broker, &image, &results);
+    match limits.follower {
+        None => count(broker, &image, &results),
+        Some((follower, _)) => count_copied(broker, &image, follower, &results),
     }
     respond(broker, &image, ctx, session_id, results)
 }
@@ -386,6 +388,17 @@ fn count(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, Partition
         for (_, data) in of_topic {
             let bytes = data.records.as_ref().map_or(0, Records::len);
             counters.fetched((data.error_code == ErrorCode::None.code()).then_some(bytes));
+        }
+    }
+}
+
+/// Counts the bytes that a follower gets.
+fn count_copied(broker: &Broker, image: &MetadataImage, follower: i32, results: &[(TopicKey, PartitionData)]) {
+    for (topic, data) in results {
+        let bytes = data.records.as_ref().map_or(0, Records::len);
+        if bytes > 0 {
+            let registration = topic_of(image, topic).and_then(|topic| topic.partition(data.partition_index));
+            broker.replicas.host().counters.outgoing.add(bytes, registration.is_some_and(|it| it.adding_replicas.contains(&follower)));
         }
     }
 }

@@ -5,6 +5,8 @@
 //! Only the leader answers with records, also those that are not committed yet. All others name the
 //! leader. If there is nothing new, the leader waits as long as the request allows.
 
+use std::time::Instant;
+
 use crate::broker::context::Node;
 use crate::broker::quorum::METADATA_TOPIC_ID;
 use crate::broker::quorum_parts::leader_endpoint;
@@ -39,8 +41,10 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchRequ
         last_fetched_epoch: partition.last_fetched_epoch,
         max_bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(MAX_BYTES),
     };
-    let waiting = node.metrics.requests.waits(ctx.api_key);
+    ctx.connection.set_fetches_as_follower(replica_id >= 0);
+    let (waiting, began) = (node.metrics.requests.waits(ctx.api_key), Instant::now());
     let answered = node.controller.fetch_metadata_log(asked, partition.high_watermark, max_wait_ms).await;
+    ctx.waited.add(began.elapsed());
     drop(waiting);
     let Some(answered) = answered else { return refused(ErrorCode::BrokerNotAvailable) };
 

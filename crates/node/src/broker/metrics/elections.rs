@@ -1,5 +1,9 @@
-//! Counts the elections in which records were lost or might have been. Source:
-//! `ControllerMetricsChanges`, `TopicDelta`.
+//! Counts what the changes of partitions in the metadata show: the elections in which records were
+//! lost or might have been, and the replicas that leave or join an ISR. Sources:
+//! `ControllerMetricsChanges`, `TopicDelta`, `AlterPartitionListener`.
+//!
+//! Differs: Kafka's leader counts only the changes of an ISR that it has asked for. Here it also
+//! counts those of the controller, which removes a broker that is fenced or stops.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,11 +15,23 @@ use crate::metadata::publisher::Publisher;
 /// Counts elections from the start of the node on. It learns of them from the metadata.
 #[derive(Debug, Default)]
 pub(crate) struct Elections {
+    node_id: i32,
     unclean: AtomicU64,
     from_eligible: AtomicU64,
+    isr_shrinks: AtomicU64,
+    isr_expands: AtomicU64,
 }
 
 impl Elections {
+    pub(crate) fn new(node_id: i32) -> Elections {
+        Elections { node_id, ..Elections::default() }
+    }
+
+    /// Returns how many replicas have left, and how many have joined, an ISR that this node leads.
+    pub(super) fn isr_changes(&self) -> (u64, u64) {
+        (self.isr_shrinks.load(Ordering::Relaxed), self.isr_expands.load(Ordering::Relaxed))
+    }
+
     /// Returns the number of elections in which the new leader was not in sync.
     pub(super) fn unclean(&self) -> u64 {
         self.unclean.load(Ordering::Relaxed)
@@ -39,6 +55,13 @@ impl Publisher for Elections {
             for &index in &changes.partitions {
                 let after = image.topics.partition(&topic.name, index);
                 let (Some(before), Some(after)) = (before.partition(index), after) else { continue };
+                if after.leader == self.node_id {
+                    // A replica that a reassignment has removed has not fallen behind.
+                    let left = before.isr.iter().filter(|&id| !after.isr.contains(id) && after.replicas.contains(id)).count();
+                    let joined = after.isr.iter().filter(|&id| !before.isr.contains(id)).count();
+                    self.isr_shrinks.fetch_add(left as u64, Ordering::Relaxed);
+                    self.isr_expands.fetch_add(joined as u64, Ordering::Relaxed);
+                }
                 if after.leader == before.leader || !after.has_leader() {
                     continue;
                 }
@@ -63,7 +86,7 @@ mod tests {
 
     #[test]
     fn elections_count_from_the_second_leader_on() {
-        let elections = Elections::default();
+        let elections = Elections::new(2);
         let mut image = Arc::new(MetadataImage::default());
         let mut publish = |records: Vec<MetadataRecord>| {
             let mut delta = MetadataDelta::new(Arc::clone(&image));
@@ -79,10 +102,12 @@ mod tests {
 
         let elect = |leader, isr: &[i32]| PartitionChangeRecord { topic_id, leader, isr: Some(isr.to_vec()), ..Default::default() };
         assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 0));
+        assert_eq!(elections.isr_changes(), (1, 0));
         let eligible = PartitionChangeRecord { eligible_leader_replicas: Some(vec![2]), ..elect(-1, &[]) };
         assert_eq!(publish(vec![eligible.into()]), (0, 0));
         assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 1));
         let unclean = PartitionChangeRecord { leader_recovery_state: 1, ..elect(1, &[1]) };
         assert_eq!(publish(vec![unclean.into()]), (1, 1));
+        assert_eq!(elections.isr_changes(), (1, 1), "the last change is of another leader");
     }
 }

@@ -2,29 +2,83 @@
 //! [`ottla_service::endpoint`] is the server.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use ottla_service::endpoint::{self, Failure, Pending};
+use ottla_service::endpoint::{self, Failure, Guard, Pending};
 use ottla_service::exposition::Format;
-use tracing::{debug, warn};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tracing::{debug, info, warn};
 
-use super::scrape;
+use super::readiness;
+use super::scrape::{self, Subject};
+use crate::broker::config::{BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol};
 use crate::broker::context::{Broker, Node};
+use crate::broker::tasks::{boxed, spawn_blocking};
+use crate::security::settings::{SettingError, Settings};
+use crate::security::tls::ServerTls;
+
+/// How often the files of keys and certificates are read.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The parts of a node that the endpoint reports on. Each is set once it has started.
-#[derive(Default)]
 pub(crate) struct Observed {
     pub(crate) node: OnceLock<Arc<Node>>,
     pub(crate) broker: OnceLock<Arc<Broker>>,
+    config: MetricsConfig,
+    guard: Guard,
+}
+
+impl Observed {
+    /// Reads the endpoint's keys, if it has TLS.
+    pub(crate) fn new(config: &BrokerConfig) -> Result<Arc<Observed>, String> {
+        let config = MetricsConfig::of(config)?;
+        let tls = config.tls.as_ref().map(|settings| ServerTls::new(settings, SecurityProtocol::Ssl)).transpose();
+        let tls = tls.map_err(|error| format!("{METRICS_LISTENER}: {error}"))?;
+        tls.iter().flat_map(ServerTls::warnings).for_each(|warning| warn!("{METRICS_LISTENER}: {warning}"));
+        if tls.is_none() && config.login.is_some() {
+            warn!("the password for /metrics travels unencrypted; set {METRICS_LISTENER}=https://HOST:PORT");
+        }
+        let guard = Guard { tls: tls.map(Arc::new), login: config.login.clone() };
+        Ok(Arc::new(Observed { node: OnceLock::new(), broker: OnceLock::new(), config, guard }))
+    }
+
+    /// Answers on `listeners` until the returned tasks are dropped.
+    pub(crate) fn serve(self: &Arc<Self>, listeners: Vec<TcpListener>) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        for listener in listeners {
+            tasks.spawn(boxed(endpoint::serve(Arc::<Observed>::clone(self), self.guard.clone(), listener)));
+        }
+        if let Some((tls, settings)) = self.guard.tls.clone().zip(self.config.tls.clone()) {
+            tasks.spawn(boxed(follow_renewals(tls, settings)));
+        }
+        tasks
+    }
+}
+
+/// Uses renewed files of keys and certificates for new connections.
+async fn follow_renewals(tls: Arc<ServerTls>, settings: Settings) {
+    let mut logged: Option<SettingError> = None;
+    loop {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let (tls, settings) = (Arc::clone(&tls), settings.clone());
+        let Ok(reloaded) = spawn_blocking(move || tls.reload(&settings)).await else { return };
+        match &reloaded {
+            Ok(true) => info!("{METRICS_LISTENER} uses its new certificates"),
+            Err(error) if logged.as_ref() != Some(error) => warn!("{METRICS_LISTENER} keeps its certificates: {error}"),
+            Ok(false) | Err(_) => {}
+        }
+        logged = reloaded.err();
+    }
 }
 
 impl endpoint::Observed for Observed {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
-        Box::pin(async move {
-            match self.broker.get() {
-                Some(broker) => scrape::scrape(broker, format).await,
-                None => scrape::of_process(format),
-            }
-        })
+        // The broker is set last, so its node is there too.
+        let broker = self.broker.get().map(Arc::as_ref);
+        let node = self.node.get().map(Arc::as_ref);
+        let subject = Subject { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };
+        Box::pin(scrape::scrape(subject, format))
     }
 
     fn unhealthy(&self) -> Option<&'static str> {
@@ -34,7 +88,7 @@ impl endpoint::Observed for Observed {
         self.node.get()?.controller.has_failed().then_some("the controller has failed")
     }
 
-    fn unready(&self) -> Option<&'static str> {
+    fn not_serving(&self) -> Option<&'static str> {
         let Some(node) = self.node.get() else { return Some("starting: loading the logs") };
         if node.is_stopping() {
             return Some("shutting down");
@@ -46,13 +100,22 @@ impl endpoint::Observed for Observed {
         if self.broker.get().is_none() {
             return Some("starting: waiting for the active controller");
         }
-        (!node.image().cluster.is_active(node.node_id())).then_some("fenced: not registered with the controller")
+        match node.image().cluster.broker(node.node_id()) {
+            Some(own) if own.is_active() => None,
+            Some(own) if own.in_controlled_shutdown => Some("shutting down: handing the partitions over"),
+            _ => Some("fenced: not registered with the controller"),
+        }
+    }
+
+    fn unready(&self) -> Option<String> {
+        readiness::objection(self.node.get()?)
     }
 
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(failure) => warn!("accepting a metrics connection failed: {failure}"),
             Failure::Connection(address, failure) => debug!(%address, "a metrics connection failed: {failure}"),
+            Failure::Handshake(address, failure) => debug!(%address, "the TLS handshake of a metrics connection failed: {failure}"),
             Failure::TooLong(address) => debug!(%address, "a metrics connection took too long"),
         }
     }

@@ -12,21 +12,25 @@
 //! - [`requests`] has the number of requests, the errors, the sizes and the latency histograms of
 //!   each API. It always counts, with a few relaxed atomic additions for each request.
 //! - [`topics`] has the records and bytes that pass through each topic. It always counts.
-//! - [`elections`] counts the elections that the metadata shows.
+//! - [`elections`] counts the elections and the changes of ISRs that the metadata shows.
 //! - [`scrape`] looks up everything else when a client asks for it: partitions, logs, groups, the
 //!   quorum and the process.
 //! - [`recent`] keeps the counters of earlier scrapes, to compute quantiles and rates of the last
 //!   minutes.
 //! - [`telemetry`] receives the metrics that clients push (KIP-714).
-//! - [`endpoint`] answers `/metrics`, `/health` and `/ready` if `metrics.listener` is set. The HTTP
-//!   server and the text formats are in [`ottla_service`].
+//! - [`endpoint`] answers `/metrics` and the probes if `metrics.listener` is set, and [`readiness`]
+//!   decides about `/ready`. The HTTP server and the text formats are in [`ottla_service`].
 //!
+//! Invariant: a metric is true or absent. None is a constant.
+//! Invariant: a scrape never waits for replication, and for another node or the quorum's thread
+//! only briefly.
 //! Invariant: nothing here takes a lock that a request holds while it waits. Sources:
 //! `RequestMetrics`, `BrokerTopicMetrics`, and the gauges of `ReplicaManager` and
 //! `KafkaController`.
 
 mod elections;
 pub(super) mod endpoint;
+mod readiness;
 mod recent;
 mod requests;
 mod scrape;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla_service::exposition::Distribution;
 
 use super::requests::ApiReading;
+use crate::broker::quorum::QuorumMeasures;
 use crate::common::histogram::Observations;
 
 /// The length of "the last minutes". Kafka's own histograms give about half of their weight to
@@ -27,15 +28,14 @@ pub(super) struct Readings {
     pub(super) flushes: Observations,
     /// The total working time of all threads that serve requests.
     pub(super) busy: Duration,
-    pub(super) metadata_end_offset: i64,
-    pub(super) metadata_commits: Observations,
+    pub(super) quorum: QuorumMeasures,
 }
 
 impl Readings {
     /// Returns the distribution of one of the durations of an API's requests, since `earlier` and
     /// since the start.
     pub(super) fn durations(&self, earlier: &Readings, api: &ApiReading, of: fn(&ApiReading) -> &Observations) -> Distribution {
-        let before = earlier.requests.iter().find(|before| before.key == api.key);
+        let before = earlier.requests.iter().find(|before| before.name == api.name);
         let total = of(api).clone();
         Distribution { recent: before.map_or_else(|| total.clone(), |before| total.since(of(before))), total }
     }

@@ -39,16 +39,23 @@ struct ApiMetrics {
 #[derive(Debug)]
 pub(crate) struct RequestMetrics {
     by_key: Box<[ApiMetrics]>,
+    /// The fetches of followers. Those in `by_key` are the consumers'.
+    follower_fetches: ApiMetrics,
 }
+
+/// A request's API, and whether its connection fetches as a follower.
+type Kind = (ApiKey, bool);
 
 /// The values of an API's counters at one moment.
 #[derive(Clone, Debug)]
 pub(super) struct ApiReading {
-    pub(super) key: ApiKey,
+    /// Kafka's value of the label `request`.
+    pub(super) name: &'static str,
     /// The number of requests for each version that clients have used.
     pub(super) requests: Vec<(usize, u64)>,
     pub(super) request_bytes: u64,
-    /// The number of responses for each error, including NONE.
+    /// The number of responses for each error, including NONE. It is empty for FetchConsumer and
+    /// FetchFollower, because the errors are only counted for Fetch as a whole.
     pub(super) errors: Vec<(ErrorCode, u64)>,
     pub(super) total: Observations,
     pub(super) local: Observations,
@@ -70,7 +77,7 @@ impl Drop for Waiting<'_> {
 impl Default for RequestMetrics {
     fn default() -> RequestMetrics {
         let keys = ApiKey::all().map(|key| usize::try_from(key.code()).unwrap_or(0) + 1).max().unwrap_or(0);
-        RequestMetrics { by_key: std::iter::repeat_with(ApiMetrics::default).take(keys).collect() }
+        RequestMetrics { by_key: std::iter::repeat_with(ApiMetrics::default).take(keys).collect(), follower_fetches: ApiMetrics::default() }
     }
 }
 
@@ -79,10 +86,14 @@ impl RequestMetrics {
         self.by_key.get(usize::try_from(key.code()).ok()?)
     }
 
+    fn of_kind(&self, kind: Kind) -> Option<&ApiMetrics> {
+        if kind == (ApiKey::Fetch, true) { Some(&self.follower_fetches) } else { self.of(kind.0) }
+    }
+
     /// Counts a request of `bytes` that was handled in `elapsed`. `waited` is the part of that time
     /// in which it waited for something else.
-    pub(crate) fn handled(&self, key: ApiKey, version: i16, bytes: usize, elapsed: Duration, waited: Duration) {
-        let Some(api) = self.of(key) else { return };
+    pub(crate) fn handled(&self, kind: Kind, version: i16, bytes: usize, elapsed: Duration, waited: Duration) {
+        let Some(api) = self.of_kind(kind) else { return };
         if let Some(count) = usize::try_from(version).ok().and_then(|version| api.requests.get(version)) {
             count.fetch_add(1, Ordering::Relaxed);
         }
@@ -95,8 +106,8 @@ impl RequestMetrics {
 
     /// Counts a response that was sent in `send`, `total` after its request had arrived. `throttle`
     /// is the time for which the connection is not read afterwards.
-    pub(crate) fn sent(&self, key: ApiKey, send: Duration, total: Duration, throttle: Duration) {
-        let Some(api) = self.of(key) else { return };
+    pub(crate) fn sent(&self, kind: Kind, send: Duration, total: Duration, throttle: Duration) {
+        let Some(api) = self.of_kind(kind) else { return };
         api.send.observe(send);
         api.total.observe(total);
         if !throttle.is_zero() {
@@ -132,40 +143,53 @@ impl RequestMetrics {
     }
 
     /// Returns the counters of the APIs that clients have used, by key. Produce and Fetch are
-    /// always included, because every dashboard shows them.
+    /// always included, because every dashboard shows them. A Fetch counts twice: once under its own
+    /// name, and once under the kind of its sender.
     pub(super) fn read(&self) -> Vec<ApiReading> {
-        let read = |key: ApiKey| {
-            let api = self.of(key)?;
-            let requests: Vec<(usize, u64)> = api
-                .requests
-                .iter()
-                .enumerate()
-                .map(|(version, count)| (version, count.load(Ordering::Relaxed)))
-                .filter(|&(_, count)| count > 0)
-                .collect();
-            if requests.is_empty() && !matches!(key, ApiKey::Produce | ApiKey::Fetch) {
-                return None;
+        let mut readings = Vec::new();
+        for key in ApiKey::all() {
+            let Some(api) = self.of(key) else { continue };
+            if key == ApiKey::Fetch {
+                readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api, &self.follower_fetches]) });
+                readings.extend([sum("FetchConsumer", &[api]), sum("FetchFollower", &[&self.follower_fetches])]);
+            } else if key == ApiKey::Produce || api.requests.iter().any(|count| count.load(Ordering::Relaxed) > 0) {
+                readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api]) });
             }
-            let mut errors = vec![(ErrorCode::None, api.successes.load(Ordering::Relaxed))];
-            let others = api.errors.lock().unwrap_or_else(PoisonError::into_inner);
-            errors.extend(others.iter().map(|(&code, &count)| (ErrorCode::from_code(code), count)));
-            // Most requests neither wait nor are throttled, and those durations are then not
-            // recorded. They count as 0 here.
-            let (local, send) = (api.local.read(), api.send.read());
-            let (handled, sent) = (local.count(), send.count());
-            Some(ApiReading {
-                key,
-                requests,
-                request_bytes: api.request_bytes.load(Ordering::Relaxed),
-                errors,
-                total: api.total.read(),
-                local,
-                remote: api.remote.read().with_zeros(handled),
-                send,
-                throttle: api.throttle.read().with_zeros(sent),
-            })
-        };
-        ApiKey::all().filter_map(read).collect()
+        }
+        readings
+    }
+}
+
+impl ApiMetrics {
+    fn errors(&self) -> Vec<(ErrorCode, u64)> {
+        let mut errors = vec![(ErrorCode::None, self.successes.load(Ordering::Relaxed))];
+        let others = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        errors.extend(others.iter().map(|(&code, &count)| (ErrorCode::from_code(code), count)));
+        errors
+    }
+}
+
+/// Returns the counters of `parts` added up, without the errors.
+fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiReading {
+    let durations = |of: fn(&ApiMetrics) -> &Histogram| {
+        let mut all = Observations::default();
+        parts.iter().for_each(|part| all.add(&of(part).read()));
+        all
+    };
+    let of_version = |version: usize| (version, parts.iter().map(|part| part.requests[version].load(Ordering::Relaxed)).sum::<u64>());
+    // Most requests neither wait nor are throttled, and those durations are then not recorded. They
+    // count as 0 here.
+    let (local, send) = (durations(|api| &api.local), durations(|api| &api.send));
+    ApiReading {
+        name,
+        requests: (0..VERSIONS).map(of_version).filter(|&(_, count)| count > 0).collect(),
+        request_bytes: parts.iter().map(|part| part.request_bytes.load(Ordering::Relaxed)).sum(),
+        errors: Vec::new(),
+        total: durations(|api| &api.total),
+        remote: durations(|api| &api.remote).with_zeros(local.count()),
+        throttle: durations(|api| &api.throttle).with_zeros(send.count()),
+        local,
+        send,
     }
 }
 
@@ -176,12 +200,13 @@ mod tests {
     #[test]
     fn an_api_that_nobody_asked_for_is_not_shown_unless_dashboards_do() {
         let metrics = RequestMetrics::default();
-        metrics.handled(ApiKey::Fetch, 18, 100, Duration::from_millis(510), Duration::from_millis(500));
+        metrics.handled((ApiKey::Fetch, true), 18, 100, Duration::from_millis(510), Duration::from_millis(500));
         metrics
             .answered(ApiKey::Fetch, |visit| [ErrorCode::None, ErrorCode::OffsetOutOfRange].iter().for_each(|error| visit(error.code())));
-        metrics.sent(ApiKey::Fetch, Duration::from_millis(1), Duration::from_millis(511), Duration::ZERO);
+        metrics.sent((ApiKey::Fetch, true), Duration::from_millis(1), Duration::from_millis(511), Duration::ZERO);
         let read = metrics.read();
-        assert_eq!(read.iter().map(|api| api.key).collect::<Vec<_>>(), [ApiKey::Produce, ApiKey::Fetch]);
+        let counts: Vec<(&str, u64)> = read.iter().map(|api| (api.name, api.total.count())).collect();
+        assert_eq!(counts, [("Produce", 0), ("Fetch", 1), ("FetchConsumer", 0), ("FetchFollower", 1)]);
         assert!(read[0].requests.is_empty());
         let fetch = &read[1];
         assert_eq!(fetch.requests, [(18, 1)]);

@@ -7,6 +7,7 @@ mod ends;
 mod groups;
 mod node;
 mod partitions;
+mod replication;
 mod requests;
 
 use std::sync::{Arc, PoisonError};
@@ -15,52 +16,88 @@ use std::time::Duration;
 use ottla_service::exposition::{Exposition, Format};
 
 use super::recent::Readings;
-use crate::broker::context::Broker;
+use crate::broker::context::{Broker, Node};
+use crate::security::tls::ServerTls;
+
+/// How long a scrape waits for the quorum's thread, whose disk may hang.
+const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What a scrape reports on.
+pub(super) struct Subject<'a> {
+    /// `None` while the logs are loaded.
+    pub(super) node: Option<&'a Node>,
+    /// `None` until the broker serves, and on a node that is only a controller.
+    pub(super) broker: Option<&'a Broker>,
+    /// That of the endpoint itself.
+    pub(super) tls: Option<&'a ServerTls>,
+    /// Whether single partitions have series.
+    pub(super) per_partition: bool,
+}
 
 /// Returns the text of all metrics with their current values.
-pub(super) async fn scrape(broker: &Arc<Broker>, format: Format) -> String {
+pub(super) async fn scrape(subject: Subject<'_>, format: Format) -> String {
     let mut out = Exposition::new(format);
-    let image = broker.image();
-    let quorum = broker.controller.describe_quorum().await;
-    let now = Arc::new(Readings {
-        at_ms: broker.clock.monotonic_ms(),
-        requests: broker.metrics.requests.read(),
-        flushes: broker.replicas.log_dirs().flushes(),
-        busy: busy(),
-        metadata_end_offset: quorum.as_ref().map_or(0, |quorum| quorum.log_end_offset),
-        metadata_commits: quorum.as_ref().map(|quorum| quorum.commit_times.clone()).unwrap_or_default(),
-    });
-    let earlier = broker.metrics.recent.lock().unwrap_or_else(PoisonError::into_inner).compare(&now);
-    // The first scrape covers the whole time since the start, when every value except the
-    // metadata's offset was 0.
-    let earlier = earlier.unwrap_or_else(|| Arc::new(Readings { metadata_end_offset: now.metadata_end_offset, ..Readings::default() }));
-    requests::requests(&mut out, broker, &now, &earlier);
-    requests::topics(&mut out, broker, &image);
-    partitions::partitions(&mut out, broker, &image);
-    partitions::directories(&mut out, broker, &now, &earlier);
-    partitions::cleaner(&mut out, broker);
-    cluster::cluster(&mut out, broker, &image);
-    if let Some(quorum) = &quorum {
-        cluster::quorum(&mut out, broker, &image, quorum, &now, &earlier);
+    if let Some(node) = subject.node {
+        let (now, earlier) = readings(node, subject.broker);
+        of_node(&mut out, node, subject.broker.is_some(), &now, &earlier).await;
+        authentication::certificates(&mut out, node, subject.tls);
+        if let Some(broker) = subject.broker {
+            of_broker(&mut out, broker, subject.per_partition, &now, &earlier);
+            groups::groups(&mut out, broker, subject.per_partition).await;
+        }
     }
-    cluster::other_nodes(&mut out);
-    access::authorizer(&mut out, broker, &image);
-    groups::groups(&mut out, broker).await;
-    groups::share_coordinator(&mut out, broker);
-    node::telemetry(&mut out, broker);
-    node::connections(&mut out, broker);
-    authentication::logins(&mut out, broker);
-    authentication::certificates(&mut out, broker);
-    node::idleness(&mut out, &now, &earlier);
     node::process(&mut out);
     out.into_text()
 }
 
-/// Returns the metrics of a node on which no broker serves.
-pub(super) fn of_process(format: Format) -> String {
-    let mut out = Exposition::new(format);
-    node::process(&mut out);
-    out.into_text()
+/// Returns the counters as they are now, and as they were some minutes ago.
+fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Readings>) {
+    let now = Arc::new(Readings {
+        at_ms: node.clock.monotonic_ms(),
+        requests: node.metrics.requests.read(),
+        flushes: broker.map(|broker| broker.replicas.log_dirs().flushes()).unwrap_or_default(),
+        busy: busy(),
+        quorum: node.controller.measures(),
+    });
+    let earlier = node.metrics.recent.lock().unwrap_or_else(PoisonError::into_inner).compare(&now);
+    // The first scrape covers the whole time since the start, when every value was 0.
+    (now, earlier.unwrap_or_default())
+}
+
+/// Writes what a node has in each of its roles.
+async fn of_node(out: &mut Exposition, node: &Node, serves: bool, now: &Readings, earlier: &Readings) {
+    let quorum = tokio::time::timeout(QUORUM_PATIENCE, node.controller.describe_quorum()).await.ok().flatten();
+    let image = node.image();
+    requests::requests(out, now, earlier);
+    if node.config().is_broker() {
+        cluster::broker_state(out, node, &image, serves);
+    }
+    cluster::errors(out, node);
+    if let Some(quorum) = &quorum {
+        cluster::quorum(out, quorum, now, earlier);
+    }
+    // Until the quorum has a leader the image is empty, and its counts would all be false.
+    if image.features.metadata_version.is_some() {
+        cluster::cluster(out, node, &image);
+        cluster::applied(out, node, &image, quorum.as_ref());
+        access::authorizer(out, node, &image);
+    }
+    node::connections(out, node);
+    authentication::logins(out, node);
+    node::idleness(out, now, earlier);
+}
+
+fn of_broker(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &Readings, earlier: &Readings) {
+    let image = broker.image();
+    requests::waiting(out, broker);
+    requests::topics(out, broker, &image);
+    partitions::partitions(out, broker, &image, per_partition);
+    partitions::directories(out, broker, now, earlier);
+    partitions::cleaner(out, broker);
+    replication::replication(out, broker);
+    groups::share_coordinator(out, broker, per_partition);
+    node::telemetry(out, broker);
+    node::fetch_sessions(out, broker);
 }
 
 /// Returns how long the runtime's threads, which serve all requests, have worked so far.

@@ -147,7 +147,12 @@ async fn respond(
             socket.write_frame(frame).await.map_err(|error| debug!(%address, "writing a response failed: {error}")).ok()?;
             if let Some(api_key) = api_key {
                 let throttle = Duration::from_millis(u64::from(throttle_ms));
-                node.metrics.requests.sent(api_key, handled.elapsed(), arrived.elapsed(), throttle);
+                node.metrics.requests.sent(
+                    (api_key, peer.connection.fetches_as_follower()),
+                    handled.elapsed(),
+                    arrived.elapsed(),
+                    throttle,
+                );
             }
         }
         Reply::Nothing => {}

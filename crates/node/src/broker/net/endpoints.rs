@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::host_name;
 use super::ports::{self, Reserved, SocketOptions, host_and_port, is_wildcard};
 use crate::broker::authentication::{Authentication, Gate};
-use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER};
+use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme};
 use crate::broker::node::start_error::StartError;
 use crate::broker::request_context::ListenerKind;
 use crate::metadata::image;
@@ -112,7 +112,8 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
         return Ok(Vec::new());
     };
     let invalid = || StartError::Config(format!("{METRICS_LISTENER}={address}: expected HOST:PORT"));
-    let (host, port) = split_host_port(address, Brackets::Any).ok_or_else(invalid)?;
+    let (scheme, rest) = split_scheme(address);
+    let (host, port) = split_host_port(rest, Brackets::Any).filter(|(host, _)| !host.contains('/')).ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
     // This port opens before the others, and must not take one of theirs.
     let address_of = |host: &str| host.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
@@ -123,7 +124,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
     }
     let (sockets, port) = reserve(host, port, config, &Ports::new()).await?;
     let listeners = listen(sockets)?;
-    info!("metrics on http://{}/metrics", host_and_port(if is_wildcard(host) { "localhost" } else { host }, port));
+    info!("metrics on {scheme}://{}/metrics", host_and_port(if is_wildcard(host) { "localhost" } else { host }, port));
     Ok(listeners)
 }
 

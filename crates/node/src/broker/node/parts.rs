@@ -46,7 +46,7 @@ impl NodeParts {
         NodeParts {
             authentication,
             quotas: Arc::new(Quotas::new(dynamic_config.static_config(), Arc::clone(&clock))),
-            elections: Arc::default(),
+            elections: Arc::new(Elections::new(dynamic_config.static_config().node_id)),
             metadata: Arc::new(MetadataCache::new()),
             dynamic_config,
             clock,

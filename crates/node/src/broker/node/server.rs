@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_service::endpoint;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
@@ -86,10 +85,8 @@ impl Server {
         check_config(&config)?;
         // Loading the logs and finding the other nodes can take minutes, and a probe without an answer
         // would have the node restarted.
-        let (mut chores, observed) = (JoinSet::new(), Arc::new(Observed::default()));
-        for listener in endpoints::open_metrics(&config).await? {
-            chores.spawn(boxed(endpoint::serve(Arc::<Observed>::clone(&observed), listener)));
-        }
+        let observed = Observed::new(&config).map_err(StartError::Config)?;
+        let mut chores = observed.serve(endpoints::open_metrics(&config).await?);
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);
         let is_new = format_if_new(&format, &mut random)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 use super::description::QuorumDescription;
+use super::measures::{Measuring, QuorumMeasures};
 use super::messages::RaftMessage;
 use super::snapshot_files::SnapshotFiles;
 use crate::broker::controller_link::link::ControllerLink;
@@ -75,6 +76,7 @@ pub struct ControllerHandle {
     pub(super) link: ControllerLink,
     pub(super) failure: watch::Receiver<Option<String>>,
     pub(super) refused_leaders: Arc<AtomicU64>,
+    pub(super) measuring: Arc<Measuring>,
 }
 
 impl std::fmt::Debug for ControllerHandle {
@@ -369,6 +371,16 @@ impl ControllerHandle {
         self.refused_leaders.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn measures(&self) -> QuorumMeasures {
+        self.measuring.read()
+    }
+
+    /// Returns whether this node leads a majority, or has all that a leader had committed a moment
+    /// ago.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.measuring.is_caught_up(self.clock.monotonic_ms())
+    }
+
     /// Waits until the controller has failed and cannot continue, and returns the reason: a disk
     /// error, for example, or a record that it does not understand. The node must then stop. If the
     /// controller is closed without a failure, this function never returns.
@@ -416,6 +428,7 @@ impl ControllerHandle {
             link: ControllerLink::new(node_id, leader, connections, published_offset),
             failure: watch::channel(None).1,
             refused_leaders: Arc::default(),
+            measuring: Arc::default(),
         }
     }
 }

@@ -33,6 +33,7 @@ mod committed_offset;
 mod description;
 mod feed;
 mod handle;
+mod measures;
 mod messages;
 mod metadata_log;
 mod peer_requests;
@@ -53,6 +54,7 @@ use std::time::Duration;
 use self::active::{ControllerParameters, Intervals};
 pub use self::description::{QuorumDescription, ReplicaDescription};
 pub use self::handle::{ControllerHandle, QuorumLeader};
+pub(crate) use self::measures::QuorumMeasures;
 pub use self::messages::Address;
 pub(crate) use self::messages::Announcement;
 use self::metadata_log::MetadataLog;
@@ -478,6 +480,7 @@ impl Quorum {
             link: ControllerLink::new(thread.node_id, thread.leader.subscribe(), self.connections, thread.published_offset.clone()),
             failure: thread.failure.subscribe(),
             refused_leaders: Arc::clone(&thread.refused_leaders),
+            measuring: Arc::clone(&thread.measuring),
         };
         let run = move || {
             let _inside = runtime.as_ref().map(|runtime| runtime.enter());

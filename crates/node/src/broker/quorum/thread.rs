@@ -34,6 +34,7 @@ use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
 use super::feed::{Committed, Feed, WaitingResponse};
 use super::handle::{Message, QuorumLeader};
+use super::measures::Measuring;
 use super::messages::{Address, RaftMessage};
 use super::metadata_log::MetadataLog;
 use super::peers::{Notice, Peers};
@@ -102,6 +103,7 @@ pub(super) struct QuorumThread {
     pub(super) failure: watch::Sender<Option<String>>,
     /// How many leaders this node has refused because they lack committed records.
     pub(super) refused_leaders: Arc<AtomicU64>,
+    pub(super) measuring: Arc<Measuring>,
 
     controlling: Controlling,
     controller: ControllerParameters,
@@ -210,6 +212,7 @@ impl QuorumThread {
             kraft_version: Arc::new(AtomicI16::new(kraft_version)),
             failure: watch::Sender::new(None),
             refused_leaders: Arc::default(),
+            measuring: Arc::default(),
             controlling: Controlling::No,
             controller: parts.controller,
             broker_epoch: Arc::new(AtomicI64::new(-1)),
@@ -500,6 +503,7 @@ impl QuorumThread {
 
     fn handle(&mut self, event: Event) -> Result<(), QuorumError> {
         let commands = self.engine.handle(event, self.clock.monotonic_ms());
+        self.measuring.look_at(&self.engine);
         self.carry_out(commands)
     }
 

@@ -3,7 +3,9 @@
 use ottla_service::exposition::{Exposition, Labels};
 
 use crate::broker::authentication::Outcome;
-use crate::broker::context::Broker;
+use crate::broker::config::METRICS_LISTENER;
+use crate::broker::context::Node;
+use crate::security::tls::ServerTls;
 
 const DAY_MS: f64 = 86_400_000.0;
 
@@ -15,8 +17,8 @@ const COUNTERS: [(Outcome, &str, &str); 5] = [
     (Outcome::Expired, "expired_connections_killed_count", "Connections that were closed because their session had ended."),
 ];
 
-pub(super) fn logins(out: &mut Exposition, broker: &Broker) {
-    let gates = broker.authentication.gates();
+pub(super) fn logins(out: &mut Exposition, node: &Node) {
+    let gates = node.authentication.gates();
     if gates.is_empty() {
         return;
     }
@@ -31,12 +33,13 @@ pub(super) fn logins(out: &mut Exposition, broker: &Broker) {
     }
 }
 
-pub(super) fn certificates(out: &mut Exposition, broker: &Broker) {
-    let (now_ms, mut samples) = (broker.clock.now_ms(), Vec::new());
-    for gate in broker.authentication.gates() {
-        for certificate in gate.tls.iter().flat_map(|tls| tls.certificates()) {
-            let labels =
-                Labels::new([("listener", gate.listener.as_str()), ("store", certificate.store), ("subject", &certificate.subject)]);
+/// `own` belongs to the endpoint for metrics.
+pub(super) fn certificates(out: &mut Exposition, node: &Node, own: Option<&ServerTls>) {
+    let (now_ms, gates, mut samples) = (node.clock.now_ms(), node.authentication.gates(), Vec::new());
+    let listeners = gates.iter().map(|gate| (gate.listener.as_str(), gate.tls.as_ref())).chain([(METRICS_LISTENER, own)]);
+    for (listener, tls) in listeners {
+        for certificate in tls.into_iter().flat_map(ServerTls::certificates) {
+            let labels = Labels::new([("listener", listener), ("store", certificate.store), ("subject", &certificate.subject)]);
             samples.push((labels, (certificate.not_after_ms - now_ms) as f64 / DAY_MS));
         }
     }

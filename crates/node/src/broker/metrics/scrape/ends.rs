@@ -16,7 +16,7 @@ use crate::protocol::messages::ListOffsetsRequest;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 /// How long a scrape waits for the leaders, which it asks all at once.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_secs(1);
 const CONSUMER: i32 = -1;
 const LATEST_TIMESTAMP: i64 = -1;
 

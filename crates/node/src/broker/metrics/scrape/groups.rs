@@ -12,12 +12,11 @@ use crate::common::topic_name;
 use crate::coordinator::group::GroupType;
 
 /// For each gauge: the end of its name, the state that it counts, and its help text.
-const CLASSIC_GROUPS_BY_STATE: [(&str, &str, &str); 5] = [
+const CLASSIC_GROUPS_BY_STATE: [(&str, &str, &str); 4] = [
     ("preparingrebalance", "PreparingRebalance", "Classic groups that wait for their members."),
     ("completingrebalance", "CompletingRebalance", "Classic groups that wait for their leader's assignment."),
     ("stable", "Stable", "Classic groups at rest."),
     ("empty", "Empty", "Classic groups without members."),
-    ("dead", "Dead", "Classic groups that are being removed."),
 ];
 
 /// For each gauge: the type of group that it counts, its help text, and the possible states.
@@ -27,12 +26,13 @@ const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 3] = [
     (GroupType::Streams, "Streams groups, by state.", &["Empty", "NotReady", "Assigning", "Reconciling", "Stable"]),
 ];
 
-pub(super) async fn groups(out: &mut Exposition, broker: &Broker) {
+/// `per_partition` says whether single partitions have series.
+pub(super) async fn groups(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     let groups = broker.groups.group_sizes().await;
     by_type_and_state(out, &groups);
     let sizes = groups.iter().map(|group| (Labels::one("consumergroup", &group.group_id), group.members as f64));
     out.gauge("kafka_consumergroup_members", "Members of a group.", sizes);
-    offsets(out, broker).await;
+    offsets(out, broker, per_partition).await;
 }
 
 fn by_type_and_state(out: &mut Exposition, groups: &[GroupSize]) {
@@ -57,11 +57,12 @@ fn by_type_and_state(out: &mut Exposition, groups: &[GroupSize]) {
     }
 }
 
-async fn offsets(out: &mut Exposition, broker: &Broker) {
+async fn offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     let offsets = broker.groups.committed_offsets().await;
     out.value("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Offsets committed by groups.", offsets.len() as f64);
     let labels: Vec<Labels> = offsets
         .iter()
+        .filter(|_| per_partition)
         .map(|it| Labels::new([("consumergroup", it.group_id.as_str()), ("topic", &it.topic), ("partition", &it.partition.to_string())]))
         .collect();
     let ends = ends::high_watermarks(broker, &offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect()).await;
@@ -98,7 +99,7 @@ async fn offsets(out: &mut Exposition, broker: &Broker) {
     );
 }
 
-pub(super) fn share_coordinator(out: &mut Exposition, broker: &Broker) {
+pub(super) fn share_coordinator(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     out.count(
         "kafka_server_share_coordinator_metrics_write",
         "Writes of what share groups have done in partitions.",
@@ -107,7 +108,7 @@ pub(super) fn share_coordinator(out: &mut Exposition, broker: &Broker) {
     out.gauge(
         "kafka_server_share_coordinator_metrics_last_pruned_offset",
         "The offset up to which a partition of the share groups' states was last cut.",
-        broker.share_coordinator.pruned().into_iter().map(|(partition, offset)| {
+        broker.share_coordinator.pruned().into_iter().filter(|_| per_partition).map(|(partition, offset)| {
             let labels = Labels::new([("topic", topic_name::SHARE_GROUP_STATE), ("partition", &partition.to_string())]);
             (labels, offset as f64)
         }),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_service::exposition::{Exposition, Labels};
 
-use crate::broker::context::Broker;
+use crate::broker::context::{Broker, Node};
 use crate::broker::metrics::recent::Readings;
 use crate::broker::metrics::telemetry::TelemetryCounters;
 
@@ -25,8 +25,8 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
     counter("unknown_subscription_request", "Metrics of clients that answered another subscription than theirs.", unknown_subscriptions);
 }
 
-pub(super) fn connections(out: &mut Exposition, broker: &Broker) {
-    let connections = broker.metrics.connections();
+pub(super) fn connections(out: &mut Exposition, node: &Node) {
+    let connections = node.metrics.connections();
     let labels: Vec<Labels> = connections.iter().map(|(listener, ..)| Labels::one("listener", listener)).collect();
     let open = || labels.iter().zip(connections.iter().map(|(_, open, _)| *open as f64));
     let created = || labels.iter().zip(connections.iter().map(|(_, _, created)| *created as f64));
@@ -37,6 +37,9 @@ pub(super) fn connections(out: &mut Exposition, broker: &Broker) {
         out.counter(&name("connection_creation"), "Connections accepted, by listener.", created());
         out.counter(&name("connection_close"), "Connections closed, by listener.", closed());
     }
+}
+
+pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
     let (sessions, partitions) = broker.fetch_sessions.size();
     out.value("kafka_server_fetchsessioncache_numincrementalfetchsessions", "Fetch sessions.", sessions as f64);
     out.value("kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", "Partitions in fetch sessions.", partitions as f64);

@@ -18,6 +18,7 @@ const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;
 
 /// The current state of a replica on this broker.
 struct Replica {
+    /// They are empty if single partitions have no series.
     labels: Labels,
     registration: Arc<PartitionRegistration>,
     /// `None` while its directory is offline.
@@ -34,10 +35,6 @@ impl Replica {
 
     fn is_led(&self) -> bool {
         self.min_isr.is_some()
-    }
-
-    fn is_under_replicated(&self) -> bool {
-        self.registration.isr.len() < self.registration.replicas.len()
     }
 
     fn is_under_min_isr(&self) -> bool {
@@ -58,13 +55,25 @@ impl Replica {
     }
 }
 
-fn replicas(broker: &Broker) -> Vec<Replica> {
+/// Returns whether a partition has fewer replicas in sync than it is meant to have. Those that a
+/// reassignment is still adding do not count. Source: `OngoingReassignmentState.replicationFactor`.
+fn is_under_replicated(registration: &PartitionRegistration) -> bool {
+    registration.isr.len() + registration.adding_replicas.len() < registration.replicas.len()
+}
+
+fn labels(topic: &str, partition: i32) -> Labels {
+    Labels::new([("topic", topic), ("partition", &partition.to_string())])
+}
+
+fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     let mut partitions = broker.replicas.partitions();
-    partitions.sort_by(|a, b| a.topic_partition().cmp(b.topic_partition()));
+    if per_partition {
+        partitions.sort_by(|a, b| a.topic_partition().cmp(b.topic_partition()));
+    }
     let replica = |partition: &Arc<crate::replication::partition::Partition>| {
         let TopicPartition { topic, partition: index } = partition.topic_partition();
         Replica {
-            labels: Labels::new([("topic", topic.as_str()), ("partition", &index.to_string())]),
+            labels: if per_partition { labels(topic, *index) } else { Labels::none() },
             registration: partition.registration(),
             log: partition.log().ok(),
             min_isr: partition.min_insync_replicas(),
@@ -73,13 +82,35 @@ fn replicas(broker: &Broker) -> Vec<Replica> {
     partitions.iter().map(replica).collect()
 }
 
-pub(super) fn partitions(out: &mut Exposition, broker: &Broker, image: &MetadataImage) {
-    let replicas = replicas(broker);
+/// `per_partition` says whether single partitions have series.
+pub(super) fn partitions(out: &mut Exposition, broker: &Broker, image: &MetadataImage, per_partition: bool) {
+    let replicas = replicas(broker, per_partition);
     counts(out, broker, &replicas);
-    logs(out, &replicas);
-    states(out, &replicas);
+    if per_partition {
+        logs(out, &replicas);
+        // Only the leader reports on a partition as a whole, so that sums over the brokers are right.
+        let led: Vec<&Replica> = replicas.iter().filter(|replica| replica.is_led()).collect();
+        states(out, &led);
+        for_kafka_exporter(out, &led, &leaderless(image, broker));
+    }
     let topics = image.topics.iter().map(|topic| (Labels::one("topic", &topic.name), topic.partition_count() as f64));
     out.gauge("kafka_topic_partitions", "Partitions of a topic.", topics);
+}
+
+/// Returns the partitions without a leader if this broker reports on them. The unfenced broker with
+/// the lowest id does, because all their replicas may be dead.
+fn leaderless<'a>(image: &'a MetadataImage, broker: &Broker) -> Vec<(Labels, &'a PartitionRegistration)> {
+    // The partitions learn of an election before the image does, and no series may occur twice.
+    let is_led = |topic: &str, index: i32| broker.replicas.partition(topic, index).is_ok_and(|partition| partition.is_leader());
+    let mut found = Vec::new();
+    if image.cluster.brokers.values().filter(|other| !other.fenced).map(|other| other.id).min() == Some(broker.node_id()) {
+        for topic in image.topics.iter() {
+            let partitions =
+                topic.partitions.iter().filter(|&(&index, registration)| !registration.has_leader() && !is_led(&topic.name, index));
+            found.extend(partitions.map(|(&index, registration)| (labels(&topic.name, index), &**registration)));
+        }
+    }
+    found
 }
 
 /// Writes numbers of replicas, which alerts use.
@@ -92,7 +123,7 @@ fn counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
     count("partitioncount", "Replicas on this broker.", &|_| true);
     count("leadercount", "Partitions that this broker leads.", &|replica| replica.registration.leader == broker.node_id());
     count("underreplicatedpartitions", "Led partitions with fewer in-sync replicas than replicas.", &|replica| {
-        replica.is_led() && replica.is_under_replicated()
+        replica.is_led() && is_under_replicated(&replica.registration)
     });
     let help = "Led partitions with fewer in-sync replicas than min.insync.replicas asks for.";
     count("underminisrpartitioncount", help, &Replica::is_under_min_isr);
@@ -108,6 +139,8 @@ fn counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
     let producers: usize = replicas.iter().filter_map(|replica| replica.log.as_ref()).map(|log| log.producer_id_count()).sum();
     let help = "Producers whose sequences are remembered, in each partition.";
     out.value("kafka_server_replicamanager_produceridcount", help, producers as f64);
+    let bytes: f64 = replicas.iter().filter_map(|replica| replica.log.as_ref()).fold(0.0, |sum, log| sum + log.size_bytes() as f64);
+    out.value("kafka_log_logmanager_size_bytes", "Bytes of all partitions' logs on this broker.", bytes);
 }
 
 fn logs(out: &mut Exposition, replicas: &[Replica]) {
@@ -121,49 +154,43 @@ fn logs(out: &mut Exposition, replicas: &[Replica]) {
     gauge("kafka_cluster_partition_laststableoffsetlag", "Records above the last stable offset.", |log| {
         (log.high_watermark() - log.last_stable_offset()).max(0) as f64
     });
-    gauge("kafka_topic_partition_current_offset", "The offset after a partition's last readable record.", |log| {
-        log.high_watermark() as f64
-    });
-    gauge("kafka_topic_partition_oldest_offset", "The first offset of a partition.", |log| log.log_start_offset() as f64);
 }
 
-/// Writes the state of each partition from the metadata, under the names of Kafka and of
-/// kafka_exporter.
-fn states(out: &mut Exposition, replicas: &[Replica]) {
-    let mut gauge = |names: &[&str], help: &str, value: fn(&Replica) -> f64| {
-        for name in names {
-            out.gauge(name, help, replicas.iter().map(|replica| (&replica.labels, value(replica))));
-        }
+/// Writes the state of each led partition under Kafka's names.
+fn states(out: &mut Exposition, led: &[&Replica]) {
+    let mut gauge = |name: &str, help: &str, value: fn(&Replica) -> f64| {
+        out.gauge(&format!("kafka_cluster_partition_{name}"), help, led.iter().map(|&replica| (&replica.labels, value(replica))));
     };
-    gauge(&["kafka_cluster_partition_replicascount", "kafka_topic_partition_replicas"], "Replicas of a partition.", |replica| {
-        replica.registration.replicas.len() as f64
+    gauge("replicascount", "Replicas of a partition.", |replica| replica.registration.replicas.len() as f64);
+    gauge("insyncreplicascount", "Replicas of a partition that are in sync.", |replica| replica.isr() as f64);
+    gauge("underreplicated", "1 for a partition with fewer in-sync replicas than replicas.", |replica| {
+        flag(is_under_replicated(&replica.registration))
     });
-    gauge(
-        &["kafka_cluster_partition_insyncreplicascount", "kafka_topic_partition_in_sync_replica"],
-        "Replicas of a partition that are in sync.",
-        |replica| replica.isr() as f64,
-    );
-    gauge(
-        &["kafka_cluster_partition_underreplicated", "kafka_topic_partition_under_replicated_partition"],
-        "1 for a partition with fewer in-sync replicas than replicas.",
-        |replica| flag(replica.is_under_replicated()),
-    );
-    gauge(
-        &["kafka_cluster_partition_underminisr"],
-        "1 for a partition with fewer in-sync replicas than min.insync.replicas asks for.",
-        |replica| flag(replica.is_under_min_isr()),
-    );
-    gauge(
-        &["kafka_cluster_partition_atminisr"],
-        "1 for a partition with just as many in-sync replicas as min.insync.replicas asks for.",
-        |replica| flag(replica.is_at_min_isr()),
-    );
-    gauge(&["kafka_topic_partition_leader"], "The broker that leads a partition; -1 without a leader.", |replica| {
-        f64::from(replica.registration.leader)
+    gauge("underminisr", "1 for a partition with fewer in-sync replicas than min.insync.replicas asks for.", |replica| {
+        flag(replica.is_under_min_isr())
     });
-    gauge(&["kafka_topic_partition_leader_is_preferred"], "1 for a partition that its first replica leads.", |replica| {
-        flag(replica.registration.leader == replica.registration.preferred_replica())
+    gauge("atminisr", "1 for a partition with just as many in-sync replicas as min.insync.replicas asks for.", |replica| {
+        flag(replica.is_at_min_isr())
     });
+}
+
+/// Writes the offsets and the state of partitions under the names of kafka_exporter.
+fn for_kafka_exporter(out: &mut Exposition, led: &[&Replica], leaderless: &[(Labels, &PartitionRegistration)]) {
+    let mut offset = |name: &str, help: &str, value: fn(&Log) -> i64| {
+        out.gauge(name, help, led.iter().filter_map(|replica| Some((&replica.labels, value(replica.log.as_deref()?) as f64))));
+    };
+    offset("kafka_topic_partition_current_offset", "The offset after a partition's last readable record.", |log| log.high_watermark());
+    offset("kafka_topic_partition_oldest_offset", "The first offset of a partition.", |log| log.log_start_offset());
+    let mut gauge = |name: &str, help: &str, value: fn(&PartitionRegistration) -> f64| {
+        let led = led.iter().map(|replica| (&replica.labels, value(&replica.registration)));
+        let leaderless = leaderless.iter().map(|(labels, registration)| (labels, value(registration)));
+        out.gauge(&format!("kafka_topic_partition_{name}"), help, led.chain(leaderless));
+    };
+    gauge("replicas", "Replicas of a partition.", |it| it.replicas.len() as f64);
+    gauge("in_sync_replica", "Replicas of a partition that are in sync.", |it| it.isr.len() as f64);
+    gauge("under_replicated_partition", "1 for a partition with fewer in-sync replicas than replicas.", |it| flag(is_under_replicated(it)));
+    gauge("leader", "The broker that leads a partition; -1 without a leader.", |it| f64::from(it.leader));
+    gauge("leader_is_preferred", "1 for a partition that its first replica leads.", |it| flag(it.leader == it.preferred_replica()));
 }
 
 pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings, earlier: &Readings) {

@@ -142,6 +142,7 @@ impl QuorumThread {
                     self.fetch_failed();
                 } else if !has_failed {
                     self.fetching.failures = 0;
+                    self.measuring.leader_answered(high_watermark);
                     self.first_image_offset = self.first_image_offset.or(high_watermark);
                     if has_records {
                         self.check_own_vote();
