@@ -197,6 +197,9 @@ fn respond(
     };
     for it in fetched {
         let (topic_id, partition_index) = it.partition;
+        if let Some(topic) = image.topics.topic_by_id(topic_id) {
+            broker.metrics.topics.of(&topic.name).fetched(it.error.is_none().then_some(it.records.len()));
+        }
         let mut data = PartitionData {
             partition_index,
             records: Some(it.records),

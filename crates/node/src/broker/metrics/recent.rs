@@ -53,13 +53,16 @@ pub(super) struct Recent {
 
 impl Recent {
     /// Returns the readings with which `now` must be compared: the newest ones that are at least as
-    /// old as the window, or else the oldest ones. Returns `None` at the first scrape.
-    pub(super) fn compare(&mut self, now: &Arc<Readings>) -> Option<Arc<Readings>> {
+    /// old as the window, or else those of the start, when every value was 0.
+    pub(super) fn compare(&mut self, now: &Arc<Readings>) -> Arc<Readings> {
+        if self.earlier.is_empty() {
+            self.earlier.push_back(Arc::default());
+        }
         let is_older = |readings: &Arc<Readings>, ms| readings.at_ms + ms <= now.at_ms;
         while self.earlier.get(1).is_some_and(|next| is_older(next, WINDOW_MS)) {
             self.earlier.pop_front();
         }
-        let earlier = self.earlier.front().cloned();
+        let earlier = Arc::clone(&self.earlier[0]);
         if self.earlier.back().is_none_or(|last| is_older(last, INTERVAL_MS)) {
             self.earlier.push_back(Arc::clone(now));
         }
@@ -76,16 +79,16 @@ mod tests {
         let mut recent = Recent::default();
         let mut scrape = |seconds: u64| {
             let now = Arc::new(Readings { at_ms: seconds * 1000, ..Readings::default() });
-            recent.compare(&now).map(|earlier| earlier.at_ms / 1000)
+            recent.compare(&now).at_ms / 1000
         };
-        assert_eq!(scrape(10), None);
-        assert_eq!(scrape(25), Some(10));
+        assert_eq!(scrape(10), 0);
+        assert_eq!(scrape(25), 0);
         for seconds in (40..1000).step_by(15) {
             scrape(seconds);
         }
-        // The scrapes at 10, 70, 130 seconds and so on were kept.
-        assert_eq!(scrape(1000), Some(670));
+        // The scrapes at 70, 130, 190 seconds and so on were kept.
+        assert_eq!(scrape(1000), 670);
         // After an hour without scrapes, only the last one is left.
-        assert_eq!(scrape(4600), Some(970));
+        assert_eq!(scrape(4600), 970);
     }
 }

@@ -60,8 +60,7 @@ fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Reading
         quorum: node.controller.measures(),
     });
     let earlier = node.metrics.recent.lock().unwrap_or_else(PoisonError::into_inner).compare(&now);
-    // The first scrape covers the whole time since the start, when every value was 0.
-    (now, earlier.unwrap_or_default())
+    (now, earlier)
 }
 
 /// Writes what a node has in each of its roles.

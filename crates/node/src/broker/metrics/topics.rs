@@ -38,8 +38,8 @@ counters! {
     bytes_rejected: "bytesrejected", "Bytes of batches that were refused.";
     total_produce_requests: "totalproducerequests", "Partitions in Produce requests.";
     failed_produce_requests: "failedproducerequests", "Partitions that Produce failed for.";
-    total_fetch_requests: "totalfetchrequests", "Partitions in Fetch requests.";
-    failed_fetch_requests: "failedfetchrequests", "Partitions that Fetch failed for.";
+    total_fetch_requests: "totalfetchrequests", "Partitions in responses to consumers.";
+    failed_fetch_requests: "failedfetchrequests", "Partitions that a consumer could not fetch.";
 }
 
 impl TopicCounters {
@@ -82,8 +82,8 @@ pub(crate) struct TopicMetrics {
 }
 
 impl TopicMetrics {
-    /// Returns a topic's counters. The caller should call this only once for each topic of a
-    /// request, and only for topics that exist.
+    /// Returns a topic's counters. The caller should call this rarely, because it takes a lock, and
+    /// only for topics that exist.
     pub(crate) fn of(&self, topic: &str) -> Arc<TopicCounters> {
         if let Some(found) = self.by_topic.read().unwrap_or_else(PoisonError::into_inner).get(topic) {
             return Arc::clone(found);
