@@ -1,0 +1,123 @@
+# Prometheus' alert rules for ottla. Scrape all nodes of a cluster, its controllers too, under one
+# job of their own. No rule needs the series of single partitions. docs/metrics.md has the rest.
+groups:
+  - name: ottla
+    rules:
+      - alert: KafkaNodeDown
+        expr: up == 0 and on (job) count by (job) (last_over_time(kafka_server_raftmetrics_current_epoch[1d]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          description: Read its log, and start it again.
+      - alert: KafkaNoActiveController
+        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} does not have exactly one active controller."
+          description: Start a majority of the controllers, and check that all of them are scraped.
+      - alert: KafkaOfflinePartitions
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions of {{ $labels.job }} have no leader."
+          description: kafka-topics --describe --unavailable-partitions lists them. Start a broker that was in their ISR.
+      - alert: KafkaUnderMinIsr
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions of {{ $labels.job }} refuse writes with acks=all."
+          description: kafka-topics --describe --under-min-isr-partitions lists them. Bring their replicas back.
+      - alert: KafkaLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} has failed."
+          description: kafka-log-dirs --describe names it. Mend or replace the disk, and restart the node.
+      - alert: KafkaMetadataErrors
+        expr: kafka_controller_kafkacontroller_metadataerrorcount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has refused a leader of the quorum, or its controller has failed."
+          description: Its log says why, and what to do.
+      - alert: KafkaUncleanElection
+        expr: max by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has elected a replica that was not in sync, so records may be lost."
+          description: The log of the active controller names the partition.
+      - alert: KafkaUnderReplicated
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions of {{ $labels.job }} lack replicas."
+          description: Stop no other node. ottla health says which broker is behind.
+      - alert: KafkaBrokerFenced
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A broker of {{ $labels.job }} is fenced."
+          description: Start it, or unregister it if it is gone for good.
+      - alert: KafkaMetadataStale
+        expr: kafka_controller_kafkacontroller_lastappliedrecordlagms > 30000
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has had no metadata for a while."
+          description: Check its way to the controllers, and its clock.
+      - alert: KafkaVoterBehind
+        expr: max by (job, voter) (kafka_server_raftmetrics_voter_lag) > 100
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Controller {{ $labels.voter }} of {{ $labels.job }} lacks metadata."
+          description: Stop no other controller. kafka-metadata-quorum describe --replication shows all voters.
+      - alert: KafkaIsrFlapping
+        expr: changes(kafka_server_replicamanager_isrshrinks_total[10m]) > 2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Followers of {{ $labels.instance }} fall out of sync again and again."
+          description: Look for a slow disk or network at the followers.
+      - alert: KafkaLateTransaction
+        expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} is open for too long, and holds up readers."
+          description: kafka-transactions find-hanging lists it.
+      - alert: KafkaCertificateExpires
+        expr: min by (job, instance) (kafka_server_certificate_expiry_days) < 14
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate or a revocation list of {{ $labels.instance }} ends within two weeks."
+          description: The labels of kafka_server_certificate_expiry_days name it. Renew it.
+      - alert: KafkaGroupStuck
+        expr: >-
+          delta(kafka_consumergroup_lag_sum[10m]) > 0
+          and delta(kafka_consumergroup_current_offset_sum[10m]) == 0
+          and on (job, consumergroup) kafka_consumergroup_members > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} has members, but commits nothing of {{ $labels.topic }}."
+          description: Read the log of its application.
+      - alert: KafkaThreadsBusy
+        expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is more than 80 % busy."
+          description: Give it more processors, or move partitions away.
+      - alert: KafkaFewFileDescriptors
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) kafka_server_raftmetrics_current_epoch
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80 % of its file descriptors."
+          description: Raise the limit, or look for clients that leak connections.

@@ -1,0 +1,218 @@
+# Tests of the alert rules, for `promtool test rules`. In each test the job k has the fault, and
+# the job quiet has what is normal and must not alert.
+rule_files: [../../packaging/monitoring/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="k",instance="a"}', values: 0x60}
+      - {series: 'up{job="quiet",instance="b"}', values: 1x60}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="k",instance="a"}', values: 1x3}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="quiet",instance="b"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaNodeDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a does not answer.
+              description: Read its log, and start it again.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="k",instance="a"}', values: 0x60}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="quiet",instance="b"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaNoActiveController
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k"}
+            exp_annotations:
+              summary: k does not have exactly one active controller.
+              description: Start a majority of the controllers, and check that all of them are scraped.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="k",instance="a"}', values: 2x60}
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaOfflinePartitions
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k"}
+            exp_annotations:
+              summary: Partitions of k have no leader.
+              description: kafka-topics --describe --unavailable-partitions lists them. Start a broker that was in their ISR.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="k",instance="a"}', values: 2x60}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaUnderMinIsr
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k"}
+            exp_annotations:
+              summary: Partitions of k refuse writes with acks=all.
+              description: kafka-topics --describe --under-min-isr-partitions lists them. Bring their replicas back.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{job="k",instance="a"}', values: 1x60}
+      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaLogDirectoryOffline
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: A log directory of a has failed.
+              description: kafka-log-dirs --describe names it. Mend or replace the disk, and restart the node.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_metadataerrorcount{job="k",instance="a"}', values: 1x60}
+      - {series: 'kafka_controller_kafkacontroller_metadataerrorcount{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaMetadataErrors
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a has refused a leader of the quorum, or its controller has failed.
+              description: Its log says why, and what to do.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="k",instance="a"}', values: 0x25 1x30}
+      - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="quiet",instance="b"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaUncleanElection
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k"}
+            exp_annotations:
+              summary: k has elected a replica that was not in sync, so records may be lost.
+              description: The log of the active controller names the partition.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="k",instance="a"}', values: 5x60}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="quiet",instance="b"}', values: 0x24 5x5 0x30}
+    alert_rule_test:
+      - alertname: KafkaUnderReplicated
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k"}
+            exp_annotations:
+              summary: Partitions of k lack replicas.
+              description: Stop no other node. ottla health says which broker is behind.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="k",instance="a"}', values: 1x60}
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="quiet",instance="b"}', values: 0x24 1x5 0x30}
+    alert_rule_test:
+      - alertname: KafkaBrokerFenced
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k"}
+            exp_annotations:
+              summary: A broker of k is fenced.
+              description: Start it, or unregister it if it is gone for good.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_lastappliedrecordlagms{job="k",instance="a"}', values: 0+60000x60}
+      - {series: 'kafka_controller_kafkacontroller_lastappliedrecordlagms{job="quiet",instance="b"}', values: 400x60}
+    alert_rule_test:
+      - alertname: KafkaMetadataStale
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a has had no metadata for a while.
+              description: Check its way to the controllers, and its clock.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_raftmetrics_voter_lag{job="k",instance="a",voter="2"}', values: 0+120x60}
+      - {series: 'kafka_server_raftmetrics_voter_lag{job="quiet",instance="b",voter="2"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaVoterBehind
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", voter: "2"}
+            exp_annotations:
+              summary: Controller 2 of k lacks metadata.
+              description: Stop no other controller. kafka-metadata-quorum describe --replication shows all voters.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_isrshrinks_total{job="k",instance="a"}', values: 0+1x60}
+      - {series: 'kafka_server_replicamanager_isrshrinks_total{job="quiet",instance="b"}', values: 0x10 500x50}
+    alert_rule_test:
+      - alertname: KafkaIsrFlapping
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: Followers of a fall out of sync again and again.
+              description: Look for a slow disk or network at the followers.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="k",instance="a"}', values: 1x60}
+      - {series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaLateTransaction
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: A transaction on a is open for too long, and holds up readers.
+              description: kafka-transactions find-hanging lists it.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_certificate_expiry_days{job="k",instance="a"}', values: 13x60}
+      - {series: 'kafka_server_certificate_expiry_days{job="quiet",instance="b"}', values: 200x60}
+    alert_rule_test:
+      - alertname: KafkaCertificateExpires
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: A certificate or a revocation list of a ends within two weeks.
+              description: The labels of kafka_server_certificate_expiry_days name it. Renew it.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_lag_sum{job="k",instance="a",consumergroup="g",topic="t"}', values: 0+5x60}
+      - {series: 'kafka_consumergroup_lag_sum{job="quiet",instance="b",consumergroup="g",topic="t"}', values: 0+5x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="k",instance="a",consumergroup="g",topic="t"}', values: 7x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="quiet",instance="b",consumergroup="g",topic="t"}', values: 0+9x60}
+      - {series: 'kafka_consumergroup_members{job="k",instance="a",consumergroup="g"}', values: 1x60}
+      - {series: 'kafka_consumergroup_members{job="quiet",instance="b",consumergroup="g"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaGroupStuck
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a", consumergroup: "g", topic: "t"}
+            exp_annotations:
+              summary: Group g has members, but commits nothing of t.
+              description: Read the log of its application.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="k",instance="a"}', values: 0.1x60}
+      - {series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="quiet",instance="b"}', values: 0.6x60}
+    alert_rule_test:
+      - alertname: KafkaThreadsBusy
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a is more than 80 % busy.
+              description: Give it more processors, or move partitions away.
+  - interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="k",instance="a"}', values: 900x60}
+      - {series: 'process_open_fds{job="quiet",instance="b"}', values: 100x60}
+      - {series: 'process_max_fds{job="k",instance="a"}', values: 1024x60}
+      - {series: 'process_max_fds{job="quiet",instance="b"}', values: 1024x60}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="k",instance="a"}', values: 1x60}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="quiet",instance="b"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaFewFileDescriptors
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a uses more than 80 % of its file descriptors.
+              description: Raise the limit, or look for clients that leak connections.
