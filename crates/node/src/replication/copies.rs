@@ -47,6 +47,10 @@ impl Followed {
             log_start_offset: data.log_start_offset,
         };
         let position = self.partition.append_as_follower(self.leader_epoch, &fetched)?;
+        self.partition.copy_state.copied(data.high_watermark);
+        if !records.is_empty() {
+            host.counters.incoming.add(records.len(), self.partition.registration().adding_replicas.contains(&host.broker_id));
+        }
         if position.fetch_offset >= data.high_watermark {
             self.caught_up_ms = Some(now_ms);
         }
@@ -219,6 +223,9 @@ impl Copies {
             return self.leave(key);
         }
         followed.failures += 1;
+        if matches!(error, PartitionAppendError::Log(_)) {
+            followed.partition.copy_state.failed();
+        }
         match &error {
             PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
             PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {

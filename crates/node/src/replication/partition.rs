@@ -28,6 +28,7 @@ mod syncs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::counters::CopyState;
 use super::gaps::Gaps;
 use super::host::Host;
 use super::leader::{Followers, Moment};
@@ -100,6 +101,7 @@ pub struct Partition<L = Log> {
     may_lag: AtomicBool,
     state: RwLock<State<L>>,
     gaps: Mutex<Gaps>,
+    pub(crate) copy_state: CopyState,
 }
 
 struct State<L> {
@@ -141,6 +143,7 @@ impl<L: ReplicaLog> Partition<L> {
             may_lag: AtomicBool::new(true),
             state: RwLock::new(state),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
+            copy_state: CopyState::default(),
         };
         let failed = partition.state_mut().take_role(&partition.host, true);
         partition.note(failed);

@@ -35,6 +35,7 @@ use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
 use super::feed::{Committed, Feed, WaitingResponse};
 use super::handle::{Message, QuorumLeader};
+use super::measures::Measuring;
 use super::messages::{Address, RaftMessage};
 use super::metadata_log::MetadataLog;
 use super::peers::{Notice, Peers};
@@ -104,6 +105,7 @@ pub(super) struct QuorumThread {
     pub(super) failure: watch::Sender<Option<String>>,
     /// How many leaders this node has refused because they lack committed records.
     pub(super) refused_leaders: Arc<AtomicU64>,
+    pub(super) measuring: Arc<Measuring>,
 
     story: Story,
     controlling: Controlling,
@@ -216,6 +218,7 @@ impl QuorumThread {
             failure: watch::Sender::new(None),
             refused_leaders: Arc::default(),
             story: Story::default(),
+            measuring: Arc::default(),
             controlling: Controlling::No,
             controller: parts.controller,
             broker_epoch: Arc::new(AtomicI64::new(-1)),
@@ -511,6 +514,7 @@ impl QuorumThread {
     fn handle(&mut self, event: Event) -> Result<(), QuorumError> {
         self.story.hear(&event);
         let commands = self.engine.handle(event, self.clock.monotonic_ms());
+        self.measuring.look_at(&self.engine);
         self.carry_out(commands)
     }
 

@@ -155,6 +155,7 @@ impl QuorumThread {
                 } else if !has_failed {
                     self.fetching.failures = 0;
                     self.rounds_without_leader = 0;
+                    self.measuring.leader_answered(high_watermark);
                     self.first_image_offset = self.first_image_offset.or(high_watermark);
                     if has_records {
                         self.check_own_vote();
