@@ -19,6 +19,7 @@ use tracing::warn;
 use super::command_line::{Options, Stop};
 use super::{advice, check_properties, parse_config, stays_secure};
 use crate::broker::config::{BrokerConfig, DynamicConfig};
+use crate::broker::metrics::endpoint::Observed;
 use crate::broker::net::endpoints;
 use crate::broker::net::ports::host_and_port;
 use crate::broker::node::founding;
@@ -184,6 +185,7 @@ fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_runn
 }
 
 async fn listeners(config: &BrokerConfig, parts: &NodeParts, stored: Option<&StoredMetadata>, is_running: bool) -> Result<(), StartError> {
+    Observed::new(config).map_err(StartError::Config)?;
     let is_of_listener = |address: &str| config.listeners.iter().any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)));
     let _metrics = match endpoints::open_metrics(config).await {
         // The running node may have this port too.
