@@ -168,8 +168,8 @@ impl<L: ReplicaLog> Partition<L> {
     }
 }
 
-/// A log that was cut in a gap of compaction can span offsets without a batch. It has no epoch then,
-/// so other logs need not be read.
+/// A log that was cut in a gap that it had copied spans offsets without a batch or an epoch. A log
+/// with an epoch is not read, because the leader can check it.
 fn has_no_records(log: &impl ReplicaLog) -> bool {
     let start = log.log_start_offset();
     let has_no_batch = || log.read(start, 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty());
