@@ -79,8 +79,10 @@ $ottlaPrograms = [ordered]@{
         Operand = 'files'
         Flags = [ordered]@{
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--config' = @{ Help = 'Say whether the node with this server.properties can change from Apache Kafka to ottla; it may be running'; Values = 'files' }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--override' = @{ Help = 'With --config: a property that goes before the file''s; may be repeated'; Values = @() }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--repair' = @{ Help = 'Do what recovery does after a crash to every log that needs it; the broker must not be running'; Values = $null }
             '--restore' = @{ Help = 'Put committed records that a follower has cut back into their log; the broker must not be running'; Values = 'files' }
@@ -141,20 +143,23 @@ $ottlaPrograms = [ordered]@{
         }
     }
     'cluster' = @{
-        About = 'Show a cluster''s id and its nodes'' addresses, or forget a broker'
-        Operand = @('cluster-id', 'unregister', 'list-endpoints')
+        About = 'Show a cluster''s id and nodes; add, drain or remove a broker'
+        Operand = @('cluster-id', 'unregister', 'list-endpoints', 'add-broker', 'drain', 'decommission')
         Flags = [ordered]@{
             '--bootstrap-controller' = @{ Help = 'The controllers to connect to first, in place of brokers'; Values = @() }
             '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
             '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
-            '--dry-run' = @{ Help = 'Only say which broker would be forgotten (unregister)'; Values = $null }
+            '--disable-rack-aware' = @{ Help = 'Do not look at the brokers'' racks'; Values = $null }
+            '--dry-run' = @{ Help = 'Show what would be done, and do nothing'; Values = $null }
+            '--force' = @{ Help = 'Also a broker that still holds replicas (unregister)'; Values = $null }
             '--help' = @{ Help = 'Print this help'; Values = $null }
-            '--id' = @{ Help = 'The broker to forget (unregister; -i)'; Values = @() }
+            '--id' = @{ Help = 'The broker (-i); add-broker, drain and decommission take several, as in 4,5'; Values = @() }
             '--include-fenced-brokers' = @{ Help = 'Also brokers that are registered but do not serve (list-endpoints)'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--throttle' = @{ Help = 'The most bytes a second that each broker copies, such as 50m [default: no limit]'; Values = @() }
             '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
@@ -560,6 +565,25 @@ $ottlaPrograms = [ordered]@{
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
     }
+    'health' = @{
+        About = 'Say what is wrong with a cluster, and what to do'
+        Operand = $null
+        Flags = [ordered]@{
+            '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
+            '--can-stop' = @{ Help = 'Only say whether partitions and quorum can do without the node with this id'; Values = 'brokers' }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
+            '--fail-on-warning' = @{ Help = 'Count warnings as problems, such as a certificate that expires soon'; Values = $null }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'The most time that a node may take for an answer [default: 5000]'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--wait' = @{ Help = 'Look again until there is no problem, at most this long, as in 90s [default: 10m]'; Values = @() }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
     'leader-election' = @{
         About = 'Elect leaders of partitions'
         Operand = $null
@@ -618,6 +642,7 @@ $ottlaPrograms = [ordered]@{
             '--controller-directory-id' = @{ Help = 'The id of its metadata directory, as describe shows it (remove-controller; -d)'; Values = @() }
             '--controller-id' = @{ Help = 'The controller to remove (remove-controller; -i)'; Values = @() }
             '--dry-run' = @{ Help = 'Only say what would be done (add-controller, remove-controller)'; Values = $null }
+            '--force' = @{ Help = 'Change the voters even if no majority of them runs afterwards (add-controller, remove-controller)'; Values = $null }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--human-readable' = @{ Help = 'With --replication: how long ago in place of timestamps'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
@@ -727,9 +752,9 @@ $ottlaPrograms = [ordered]@{
             '--remove-broker' = @{ Help = 'Move all away from these brokers, of all topics or those that --topic names'; Values = @() }
             '--replica-alter-log-dirs-throttle' = @{ Help = 'The same between the directories of one broker'; Values = @() }
             '--replication-factor' = @{ Help = 'Give each partition so many replicas'; Values = @() }
-            '--throttle' = @{ Help = 'The most bytes a second that may go between brokers; --verify takes the limit away'; Values = @() }
+            '--throttle' = @{ Help = 'The most bytes a second between brokers, such as 10m; --verify takes the limit away'; Values = @() }
             '--timeout' = @{ Help = 'With --execute and --cancel: the most time until moves between directories begin [default: 10000]; else: to wait for a broker'; Values = @() }
-            '--to-brokers' = @{ Help = 'Spread the partitions over these brokers'; Values = @() }
+            '--to-brokers' = @{ Help = 'Spread the partitions over these brokers, by bytes, racks and leaders'; Values = @() }
             '--topic' = @{ Help = 'The topic, or a regular expression; may be repeated. TOPIC:0,2 means some of its partitions'; Values = 'topics' }
             '--topics-to-move-json-file' = @{ Help = 'The topics for --generate: {"version":1,"topics":[{"topic":"orders"}]}'; Values = 'files' }
             '--verify' = @{ Help = 'Show how far the moves are; when all are done, take the throttles away'; Values = $null }

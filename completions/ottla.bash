@@ -141,13 +141,15 @@ _ottla_check() {
     _ottla_words
     case $flag in
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --config) _ottla_offer_files -f; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --override) :; return ;;
         --restore) _ottla_offer_files -d; return ;;
         --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -d; return; }
-    _ottla_offer $'--color\n--help\n--output\n--quiet\n--repair\n--restore\n--timeout\n--version\n--yes'
+    _ottla_offer $'--color\n--config\n--help\n--output\n--override\n--quiet\n--repair\n--restore\n--timeout\n--version\n--yes'
 }
 
 _ottla_client_compatibility() {
@@ -204,11 +206,12 @@ _ottla_cluster() {
         --id) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --throttle) :; return ;;
         --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    [[ $cur != -* ]] && { _ottla_offer $'cluster-id\nunregister\nlist-endpoints'; return; }
-    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--dry-run\n--help\n--id\n--include-fenced-brokers\n--output\n--profile\n--quiet\n--timeout\n--version\n--yes'
+    [[ $cur != -* ]] && { _ottla_offer $'cluster-id\nunregister\nlist-endpoints\nadd-broker\ndrain\ndecommission'; return; }
+    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--disable-rack-aware\n--dry-run\n--force\n--help\n--id\n--include-fenced-brokers\n--output\n--profile\n--quiet\n--throttle\n--timeout\n--version\n--yes'
 }
 
 _ottla_completion() {
@@ -547,6 +550,23 @@ _ottla_groups() {
     _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--consumer\n--group-type\n--help\n--list\n--output\n--profile\n--protocol\n--quiet\n--share\n--streams\n--timeout\n--version\n--yes'
 }
 
+_ottla_health() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --bootstrap-server) :; return ;;
+        --can-stop) _ottla_offer "$(_ottla_names brokers)"; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --timeout) :; return ;;
+        --wait) [[ $cur != -* ]] && { :; return; } ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--bootstrap-server\n--can-stop\n--color\n--command-config\n--fail-on-warning\n--help\n--output\n--profile\n--quiet\n--timeout\n--version\n--wait\n--yes'
+}
+
 _ottla_leader_election() {
     local cur flag after_equals quote kept
     _ottla_words
@@ -609,7 +629,7 @@ _ottla_metadata_quorum() {
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer $'describe\nadd-controller\nremove-controller'; return; }
-    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--controller-directory-id\n--controller-id\n--dry-run\n--help\n--human-readable\n--output\n--profile\n--quiet\n--replication\n--status\n--timeout\n--version\n--yes'
+    _ottla_offer $'--bootstrap-controller\n--bootstrap-server\n--color\n--command-config\n--controller-directory-id\n--controller-id\n--dry-run\n--force\n--help\n--human-readable\n--output\n--profile\n--quiet\n--replication\n--status\n--timeout\n--version\n--yes'
 }
 
 _ottla_metadata_shell() {
@@ -1012,7 +1032,7 @@ _ottla_verifiable_share_consumer() {
 _ottla() {
     if [[ $COMP_CWORD -eq 1 ]]; then
         local cur=${COMP_WORDS[1]} quote= kept=0
-        _ottla_offer $'acls\nbroker-api-versions\ncertificates\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nquickstart\nreassign-partitions\nreplica-verification\nrun-class\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
+        _ottla_offer $'acls\nbroker-api-versions\ncertificates\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nhealth\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nquickstart\nreassign-partitions\nreplica-verification\nrun-class\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
         return
     fi
     case ${COMP_WORDS[1]} in
@@ -1038,6 +1058,7 @@ _ottla() {
         features|kafka-features) _ottla_features ;;
         get-offsets|kafka-get-offsets) _ottla_get_offsets ;;
         groups|kafka-groups) _ottla_groups ;;
+        health) _ottla_health ;;
         leader-election|kafka-leader-election) _ottla_leader_election ;;
         links) _ottla_links ;;
         log-dirs|kafka-log-dirs) _ottla_log_dirs ;;
