@@ -356,7 +356,7 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
     }
 }
 
-/// Creates the log of broker 2, which is no replica yet, with nothing below `start`.
+/// Creates the log of broker 2, which is not a replica yet, with nothing below `start`.
 fn log_that_starts_at(cluster: &Cluster, start: i64) -> Arc<Log> {
     let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
     let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::default()).expect("created");
