@@ -257,7 +257,9 @@ impl Witness {
         for (before, after) in self.metadata.committed(node.id, &node.metadata_log, from, high_watermark)? {
             self.follow_configs(&after, false);
             let is_new = |id: &i32| after.cluster.broker(*id).map(|it| it.epoch) != before.cluster.broker(*id).map(|it| it.epoch);
-            let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).collect();
+            // No stop counts as clean while the metadata places replicas on a disk that has left `log.dirs`.
+            let has_all_disks = |id: &i32| self.unlisted.iter().all(|(broker, _)| broker != id);
+            let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).filter(has_all_disks).collect();
             for (topic, index, old, new) in changed_partitions(&before, &after) {
                 let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
                 let dropped = returned.iter().find(is_dropped);
