@@ -348,8 +348,9 @@ def move(cluster):
     cluster.ready(5)
     cluster.tool(f"{reassign} --execute --additional --throttle 1000000000")
     hold(cluster, moving[0], 0)
+    # Each of the four responses may end with a part of a batch, which the next one repeats.
     for name in moving[1:]:
-        hold(cluster, name, size)
+        hold(cluster, name, (size, size + 4 * size // 400))
     hold(cluster, FETCHERS + "maxlag", 0)
     cluster.tool(f"{reassign} --verify")
 
@@ -368,7 +369,6 @@ def deaths(cluster):
     unclean = "kafka_controller_controllerstats_uncleanleaderelections_total"
     cluster.tool("topics --create --topic risky --replica-assignment 5:6 --config unclean.leader.election.enable=true")
     cluster.tool("topics --create --topic lonely --replica-assignment 6")
-    cluster.tool("topics --create --topic behind --replica-assignment 4:6")
     cluster.ready(*BROKERS)
     hold(cluster, unclean, 0, [1])
     hold(cluster, REPLICAS + "isrshrinks_total", 0)
@@ -379,6 +379,8 @@ def deaths(cluster):
     hold_partitions(cluster)
     hold(cluster, "kafka_topic_partition_leader", -1, topic="lonely")
     cluster.ready(4, 5)
+    # No throttle holds back a follower that was in sync a moment ago, so this one must never have been.
+    cluster.tool("topics --create --topic behind --replica-assignment 4:6")
     fill(cluster, "behind")
     cluster.kill(5)
     hold(cluster, CONTROLLER + "fencedbrokercount", 2, [4])
@@ -398,7 +400,8 @@ def deaths(cluster):
     cluster.tool("configs --alter --broker 4 --add-config leader.replication.throttled.rate=1000")
     cluster.start(6)
     until("/ready to name the ISR", lambda: "not in the ISR of 1 of" in cluster.get(6, "/ready")[1])
-    assert cluster.get(6, "/serving")[0] == 200 and cluster.partitions()["behind", 0][2] == [4]
+    assert cluster.get(6, "/serving")[0] == 200
+    assert cluster.partitions()["behind", 0][2] == [4]
     cluster.tool("configs --alter --broker 4 --delete-config leader.replication.throttled.rate")
     cluster.ready(6)
     joined = sum(leader == 4 and 6 in isr for leader, _, isr in cluster.partitions().values())
