@@ -320,6 +320,14 @@ mod tests {
     }
 
     #[test]
+    fn the_guards_of_the_metrics_change_only_with_a_restart() {
+        assert_eq!(
+            verdict((4, "1"), &[("metrics.password", SET, Some("new")), ("metrics.ssl.client.auth", SET, Some("required"))]),
+            invalid("Cannot update these configs dynamically: [metrics.password, metrics.ssl.client.auth]")
+        );
+    }
+
+    #[test]
     fn changes_that_a_broker_cannot_take_are_refused_in_kafkas_words() {
         assert_eq!(
             verdict((4, "1"), &[("num.partitions", SET, Some("5"))]),

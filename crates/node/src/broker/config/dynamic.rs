@@ -294,7 +294,9 @@ impl Publisher for DynamicConfig {
 
 /// Returns whether only a restart changes this broker config.
 fn is_static(name: &str) -> bool {
-    OF_AUTHORIZER.contains(&name) || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
+    OF_AUTHORIZER.contains(&name)
+        || super::metrics::is_known(name)
+        || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
 }
 
 /// Returns whether this is a config for keys and certificates without the prefix of a listener.
