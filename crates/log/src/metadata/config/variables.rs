@@ -57,7 +57,14 @@ pub fn property(variable: &str) -> Option<String> {
 pub fn property_from_file(variable: &str) -> Option<String> {
     let whole = property(variable)?;
     let name = whole.strip_suffix(".file")?;
-    (is_known(name) && !is_known(&whole)).then(|| name.to_owned())
+    let is_setting = |name: &str| is_known(name) || guards_metrics(name);
+    (is_setting(name) && !is_setting(&whole)).then(|| name.to_owned())
+}
+
+/// Returns whether a property is for the login or the TLS of the endpoint for metrics.
+fn guards_metrics(property: &str) -> bool {
+    let Some(name) = property.strip_prefix("metrics.") else { return false };
+    matches!(name, "username" | "password") || (name.starts_with("ssl.") && is_known(name))
 }
 
 /// Returns whether this is a property of a node or of one of its listeners.
@@ -98,6 +105,8 @@ mod tests {
         assert_eq!(property_from_file("KAFKA_SSL_KEY_PASSWORD_FILE").as_deref(), Some("ssl.key.password"));
         let of_a_listener = "KAFKA_LISTENER_NAME_CLIENT_SSL_KEY_PASSWORD_FILE";
         assert_eq!(property_from_file(of_a_listener).as_deref(), Some("listener.name.client.ssl.key.password"));
+        assert_eq!(property_from_file("KAFKA_METRICS_PASSWORD_FILE").as_deref(), Some("metrics.password"));
+        assert_eq!(property_from_file("KAFKA_METRICS_SSL_KEY_PASSWORD_FILE").as_deref(), Some("metrics.ssl.key.password"));
         for other in ["KAFKA_LOG_DIRS", "KAFKA_NO_SUCH_FILE"] {
             assert_eq!(property_from_file(other), None, "{other}");
         }
