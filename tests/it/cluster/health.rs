@@ -5,7 +5,11 @@ use crate::tools::call;
 
 /// Returns the exit code, and the kinds of the problems.
 async fn health(cluster: &Cluster, options: &str) -> (Option<i32>, Vec<String>) {
-    let output = call(&format!("ottla health --bootstrap-server {} --output json {options}", cluster.bootstrap())).output().await;
+    health_at(&cluster.bootstrap(), options).await
+}
+
+async fn health_at(servers: &str, options: &str) -> (Option<i32>, Vec<String>) {
+    let output = call(&format!("ottla health --bootstrap-server {servers} --output json {options}")).output().await;
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
     let findings = report["checks"].as_array().expect("checks").iter().flat_map(|check| check["findings"].as_array().expect("findings"));
     let kinds = findings.filter(|it| it["severity"] == "problem").map(|it| it["kind"].as_str().expect("a kind").to_owned()).collect();
@@ -66,4 +70,21 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
         }
         assert!(Instant::now() < end, "{output:?}");
     }
+}
+
+#[tokio::test]
+async fn what_only_one_broker_has_does_not_let_another_stop() {
+    let mut cluster = Cluster::planned();
+    let outside = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound").to_string();
+    let text = std::fs::read_to_string(&cluster.nodes[0].properties).expect("text");
+    let mut text = text.replace("\nlisteners=", &format!("\nlisteners=OUTSIDE://{outside},"));
+    text.push_str("listener.security.protocol.map=OUTSIDE:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n");
+    std::fs::write(&cluster.nodes[0].properties, text).expect("written");
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster.create("t", 3).await;
+    assert_eq!(health(&cluster, "--wait 60s").await, (Some(0), Vec::new()));
+
+    let (code, kinds) = health_at(&outside, "--can-stop 2").await;
+    assert!(code == Some(1) && kinds.contains(&"wouldFallBelowMinIsr".to_owned()), "{kinds:?}");
 }

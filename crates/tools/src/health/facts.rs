@@ -78,7 +78,7 @@ pub(super) enum Broker {
         /// `None` on a listener without TLS.
         certificates: Option<Known<Vec<CertificateInfo>>>,
     },
-    /// The cluster lists it as running, but it does not answer.
+    /// The cluster counts on it, but it does not answer or has no address on this listener.
     Unreachable(Unreachable),
     /// It is fenced, or has replicas without being registered.
     Fenced,

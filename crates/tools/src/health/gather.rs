@@ -70,6 +70,15 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     let Visits { mut brokers, connections, mut stored_topics } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
+    // A broker that lacks this listener is in no list of brokers, and yet it may serve. One in an
+    // ISR is fenced only if it is the last there, and then the list of fenced brokers has it.
+    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
+        if fenced.is_ok() || partition.isr_nodes.len() > 1 {
+            for id in &partition.isr_nodes {
+                brokers.entry(*id).or_insert_with(without_address);
+            }
+        }
+    }
     let mut topics = Vec::new();
     let mut unlisted_topics = None;
     for topic in metadata.topics {
@@ -123,6 +132,10 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
 fn unreachable(error: &ClientError) -> Unreachable {
     let has_expired = matches!(error.authentication(), Some(AuthenticationError::Tls(cause)) if cause.contains("expired"));
     Unreachable { reason: error.to_string(), has_expired }
+}
+
+fn without_address() -> Broker {
+    Broker::Unreachable(Unreachable { reason: "it has no address on this listener".to_owned(), has_expired: false })
 }
 
 /// All that a task needs to connect to one broker.
