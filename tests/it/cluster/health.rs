@@ -79,12 +79,19 @@ async fn what_only_one_broker_has_does_not_let_another_stop() {
     let text = std::fs::read_to_string(&cluster.nodes[0].properties).expect("text");
     let mut text = text.replace("\nlisteners=", &format!("\nlisteners=OUTSIDE://{outside},"));
     text.push_str("listener.security.protocol.map=OUTSIDE:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n");
+    text.push_str("min.insync.replicas=3\n");
     std::fs::write(&cluster.nodes[0].properties, text).expect("written");
-    (1..=3).for_each(|id| cluster.format(id));
+    for node in &cluster.nodes {
+        // With ELR, one value of min.insync.replicas would hold for all brokers.
+        let (file, feature) = (node.properties.display().to_string(), "eligible.leader.replicas.version=0");
+        tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file, "--feature", feature]);
+    }
     cluster.start_nodes(&[1, 2, 3]);
     cluster.create("t", 3).await;
     assert_eq!(health(&cluster, "--wait 60s").await, (Some(0), Vec::new()));
 
-    let (code, kinds) = health_at(&outside, "--can-stop 2").await;
-    assert!(code == Some(1) && kinds.contains(&"wouldFallBelowMinIsr".to_owned()), "{kinds:?}");
+    for servers in [cluster.bootstrap(), outside] {
+        let (code, kinds) = health_at(&servers, "--can-stop 2").await;
+        assert!(code == Some(1) && kinds.contains(&"wouldFallBelowMinIsr".to_owned()), "{servers}: {kinds:?}");
+    }
 }

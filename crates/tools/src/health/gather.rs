@@ -97,7 +97,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     }
     let unlisted_topics = none_is_hidden(&source, stored_topics).await.err().or(unlisted_topics);
     let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
-    let min_isrs = min_isrs(&source, &names).await;
+    let min_isrs = largest_min_isrs(&source, &connections, &names).await;
     let topics = topics.into_iter().zip(min_isrs).map(|((name, partitions), min_isr)| Topic { name, min_isr, partitions });
 
     let mut facts = Facts {
@@ -309,10 +309,46 @@ async fn none_is_hidden(source: &Connection, names: BTreeSet<String>) -> Known<(
     Ok(())
 }
 
-/// Returns `min.insync.replicas` of each topic, in the order of `names`.
-async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<usize>> {
+/// A topic's `min.insync.replicas` on one broker.
+#[derive(Clone, Copy)]
+struct MinIsr {
+    replicas: usize,
+    /// Whether the topic has no value of its own, and so takes the broker's.
+    is_inherited: bool,
+}
+
+/// Returns `min.insync.replicas` of each topic, in the order of `names`. Without ELR the brokers'
+/// values may differ, and any replica may become the leader, so the largest counts.
+async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Connection>, names: &[&str]) -> Vec<Known<usize>> {
+    let told = min_isrs(source, names).await;
+    let mut of_brokers: Known<usize> = Ok(0);
+    // One topic that inherits shows a broker's value for all of them.
+    let heir = told.iter().position(|it| matches!(it, Ok(MinIsr { is_inherited: true, .. })));
+    if let Some(heir) = heir {
+        for connection in connections.values() {
+            if connection.is_closed() {
+                continue;
+            }
+            for other in min_isrs(connection, &names[heir..=heir]).await {
+                of_brokers = of_brokers.and_then(|largest| other.map(|it| largest.max(it.replicas)));
+            }
+        }
+    }
+    let mut values = Vec::new();
+    for min_isr in told {
+        values.push(match min_isr {
+            Ok(MinIsr { replicas, is_inherited: true }) => of_brokers.clone().map(|largest| largest.max(replicas)),
+            own => own.map(|it| it.replicas),
+        });
+    }
+    values
+}
+
+/// Returns what one broker tells of each topic, in the order of `names`.
+async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<MinIsr>> {
     const KEY: &str = "min.insync.replicas";
     const TOPIC: i8 = 2;
+    const DYNAMIC_TOPIC_CONFIG: i8 = 1;
     let resource = |name: &&str| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: (*name).to_owned(),
@@ -335,6 +371,8 @@ async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<usize>> {
             let code = result.map_or(0, |result| result.error_code);
             let config = result.and_then(|result| result.configs.iter().find(|config| config.name == KEY));
             let value = config.and_then(|config| config.value.as_deref()?.parse::<usize>().ok());
+            let is_inherited = config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
+            let value = value.map(|replicas| MinIsr { replicas, is_inherited });
             let value = value.ok_or_else(|| Gap::lasting(format!("the brokers do not tell {KEY}")));
             values.push(accepted(code, "DescribeConfigs on some topics, to read min.insync.replicas").and(value));
         }
