@@ -114,6 +114,15 @@ fn a_directory_without_a_node_is_a_problem_and_is_not_created() {
 }
 
 #[test]
+fn a_directory_that_is_left_out_is_a_problem() {
+    let node = Node::new(&["a", "b"]);
+    assert_eq!(check(&["--config", &node.config(&[ANY_PORT])]).0, Some(0));
+    let config = node.config(&[ANY_PORT, &format!("log.dirs={}", node.path("a").display())]);
+    let (code, said) = check(&["--config", &config]);
+    assert!(code == Some(1) && said.contains("problem: directories: log.dirs lacks the node's directory"), "{said}");
+}
+
+#[test]
 fn flags_that_would_do_nothing_are_refused() {
     for words in [&["--config", "file", "--repair"][..], &["--config", "file", "DIR"], &["--override", "a=b", "DIR"]] {
         assert_eq!(check(words), (Some(2), String::new()), "{words:?}");

@@ -30,9 +30,11 @@ use crate::broker::quorum::{Quorum, StoredMetadata};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::errors::one_line;
 use crate::common::random::Random;
+use crate::common::uuid::Uuid;
 use crate::metadata::config::directory_names;
 use crate::metadata::image::{self, MetadataImage};
 use crate::storage::log_dirs::{LogDirs, OpenError};
+use crate::storage::meta_properties::MetaProperties;
 
 /// How often the metadata log of a running node is read, because the node may remove a file meanwhile.
 const READ_ATTEMPTS: usize = 5;
@@ -101,6 +103,9 @@ impl Check {
         let Some(parts) = self.step(LISTENERS, || Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))) else { return };
         let stored = if has_directories { self.step(METADATA, || metadata(&options, &config, &parts, is_running)) } else { None };
         self.step(LISTENERS, || runtime.block_on(listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::explained));
+        if let Some(stored) = &stored {
+            self.step(DIRECTORIES, || no_directory_is_left_out(&config, &stored.image));
+        }
     }
 
     fn settings(&mut self, file: &str, overrides: &[&str]) -> Option<(Options, BrokerConfig)> {
@@ -164,6 +169,29 @@ fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<
         }
         online -= 1;
         warn!("the log directory {} would be offline: {error}", dir.display());
+    }
+    Ok(())
+}
+
+/// Fails if the broker has registered a directory that may have replicas and is not in `log.dirs`.
+/// A start does not refuse this, because that is how a disk is given up, but it creates them empty.
+fn no_directory_is_left_out(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+    let Some(broker) = image.cluster.broker(config.node_id) else { return Ok(()) };
+    let mut present = Vec::new();
+    for dir in &config.log_dirs {
+        // An unreadable directory may be the missing one, and has its own warning.
+        let Ok(Some(properties)) = MetaProperties::read(dir) else { return Ok(()) };
+        present.push(properties.directory_id);
+    }
+    for id in broker.directories.iter() {
+        let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+        let is_there = |assigned: Uuid| assigned == *id || assigned == image::directory::UNASSIGNED;
+        if !present.contains(&Some(*id)) && partitions.any(|partition| partition.directory(config.node_id).is_some_and(is_there)) {
+            bail!(
+                "log.dirs lacks the node's directory with directory.id={id}, so a start would create its replicas again, without \
+                 records; add it, and give each --override that the node has"
+            );
+        }
     }
     Ok(())
 }
