@@ -45,8 +45,8 @@ const EVICTION_MS: u64 = 120_000;
 /// No topic has a longer name. A request with one gets no session, because the name would be hashed
 /// for each partition while all sessions are locked.
 const MAX_NAME_BYTES: usize = 255;
-/// In this time every partition is read once, a few with each request. That limits the harm of a
-/// change that wakes nobody, such as one that a program makes to a log directly.
+/// In this time every partition is read once, a few with each request; rounding down can double it.
+/// That limits the harm of a change that wakes nobody, such as one that a program makes to a log.
 const SWEEP_MS: u64 = 300_000;
 
 /// A topic as the request names it: by id from version 13 on, and by name before.
