@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ottla::client::Producer;
 use ottla::client::config::ClientKind;
+use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::placement::{ask, create, eventually};
@@ -137,7 +137,7 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_throttled_move_refuses_no_write() {
+async fn a_throttle_holds_up_no_member_of_the_isr() {
     let cluster = Cluster::start();
     create(&cluster, "busy", "1:2:3");
     create(&cluster, "large", "1");
@@ -161,8 +161,9 @@ async fn a_throttled_move_refuses_no_write() {
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &once)).await.expect("connects");
     for _ in 0..10 {
         send(&producer, "busy", 0, "in the ISR").await;
-        // The replica that is being added does not count towards min.insync.replicas.
-        send(&producer, "large", 0, "one replica").await;
     }
+    // As in Kafka, the replica that is being added counts towards min.insync.replicas.
+    let record = ProducerRecord { topic: "large", partition: Some(0), value: Some("one replica".as_bytes()), ..Default::default() };
+    assert!(producer.send(record).await.expect("accepted").wait().await.is_err(), "one of two replicas has acknowledged a write");
     assert!(done(&cluster, "kafka-reassign-partitions --list").contains("large-0"), "the move is still throttled");
 }

@@ -543,13 +543,9 @@ impl<L: ReplicaLog> State<L> {
     /// Returns `min.insync.replicas`, but at most the number of replicas. Source:
     /// `Partition.effectiveMinIsr`.
     fn effective_min_insync_replicas(&self, log: &L) -> i64 {
-        // Differs: Kafka counts the replica that a move adds, so a partition with fewer replicas
-        // than the minimum refuses `acks=all` until the copy is complete. The replica is left out
-        // only if the move ends when it joins the ISR. Otherwise it could leave the ISR again as an
-        // eligible leader, and the high watermark must not pass such a replica.
-        let PartitionRegistration { replicas, adding_replicas, removing_replicas, elr, .. } = &*self.registration;
-        let adds_one = adding_replicas.len() == 1 && removing_replicas.len() <= 1 && elr.is_empty();
-        i64::from(log.config().min_insync_replicas).min(replicas.len() as i64 - i64::from(adds_one))
+        // A replica that a move adds must count. The move may have ended before the metadata here
+        // says so, and the controller then takes that replica for an eligible leader (KIP-966).
+        i64::from(log.config().min_insync_replicas).min(self.registration.replicas.len() as i64)
     }
 
     /// Compares the client's leader epoch with the current one (KIP-320).
