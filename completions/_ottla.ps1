@@ -152,7 +152,7 @@ $ottlaPrograms = [ordered]@{
             '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
             '--disable-rack-aware' = @{ Help = 'Do not look at the brokers'' racks'; Values = $null }
             '--dry-run' = @{ Help = 'Show what would be done, and do nothing'; Values = $null }
-            '--force' = @{ Help = 'Also a broker that still holds replicas (unregister)'; Values = $null }
+            '--force' = @{ Help = 'Also a broker that holds a last replica (unregister)'; Values = $null }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--id' = @{ Help = 'The broker (-i); add-broker, drain and decommission take several, as in 4,5'; Values = @() }
             '--include-fenced-brokers' = @{ Help = 'Also brokers that are registered but do not serve (list-endpoints)'; Values = $null }

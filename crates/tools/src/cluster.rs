@@ -2,7 +2,7 @@
 //! that will not come back.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
-//! old for a request, and `unregister` needs `--force` for a broker that holds replicas. Beyond
+//! old for a request, and `unregister` needs `--force` for a broker with a last replica. Beyond
 //! Kafka: `--dry-run`, a question on a terminal before a broker is unregistered, and the commands
 //! that add and remove brokers ([`resize`]). Source: `org.apache.kafka.tools.ClusterTool`.
 
@@ -62,7 +62,7 @@ fn command() -> Command {
             value("throttle", "BYTES", "The most bytes a second that each broker copies, such as 50m [default: no limit]"),
             flag("disable-rack-aware", "Do not look at the brokers' racks"),
             flag("dry-run", "Show what would be done, and do nothing"),
-            flag("force", "Also a broker that still holds replicas (unregister)"),
+            flag("force", "Also a broker that holds a last replica (unregister)"),
             flag("include-fenced-brokers", "Also brokers that are registered but do not serve (list-endpoints)"),
         ])
         .args([server.alias("b"), bootstrap_controller().alias("C"), config.alias("c"), former_command_config("config")])
@@ -169,13 +169,15 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
         });
         if registered.is_none() {
             session.warn(format_args!("controllers do not say whether broker {id} holds replicas; --bootstrap-server checks that"));
-        } else if let Err(failure) = guard::check_empty(&guard::placements(admin).await?, id) {
-            if !is_forced {
-                return Err(failure
-                    .advise(format!("'decommission --id {id}' moves them first, and --force unregisters it with them"))
-                    .into());
+        } else {
+            let placements = guard::placements(admin).await?;
+            if let Err(failure) = guard::check_empty(&placements, id) {
+                if !is_forced && placements.iter().any(|it| it.depends_on(id)) {
+                    let advice = format!("'decommission --id {id}' moves them first, and --force unregisters it with them");
+                    return Err(failure.advise(advice).into());
+                }
+                session.warn(failure);
             }
-            session.warn(failure);
         }
         if dry_run {
             return preview(session, id, registered.is_some(), broker, &state);

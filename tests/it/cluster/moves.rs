@@ -108,7 +108,8 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     eventually(&cluster, "kafka-topics --describe --topic large", |said| (1..=3).all(|id| said.contains(&format!("Leader: {id}"))));
     assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --dry-run"), "Nothing would change.\n");
 
-    refused(&cluster, "kafka-cluster unregister --id 3", "broker 3 still holds 2 replicas");
+    let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
+    assert!(said.0 && said.2.contains("broker 3 still holds 2 replicas"), "{said:?}");
     refused(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: there are 1 brokers for it");
     assert_eq!(done(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
     eventually(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));

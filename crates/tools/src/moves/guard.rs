@@ -7,7 +7,8 @@
 //! | `kafka-reassign-partitions --execute` | [`check_targets`] |
 //! | `kafka-reassign-partitions --cancel` | [`check_cancel`] |
 //! | `kafka-cluster drain`, `decommission` | [`check_source`] |
-//! | `kafka-cluster unregister`, `decommission` | [`check_empty`] |
+//! | `kafka-cluster decommission` | [`check_empty`] |
+//! | `kafka-cluster unregister` | [`Placement::depends_on`] |
 //!
 //! Deleting a topic and an unclean election give up records on purpose, so they ask instead.
 
@@ -25,6 +26,14 @@ pub(crate) struct Placement {
     pub(crate) leader: Option<i32>,
     pub(crate) replicas: Vec<i32>,
     pub(crate) isr: Vec<i32>,
+}
+
+impl Placement {
+    /// Returns whether this broker has a replica, and no other one is in sync. With an empty ISR
+    /// the metadata does not say which replica has all records.
+    pub(crate) fn depends_on(&self, id: i32) -> bool {
+        self.replicas.contains(&id) && self.isr.iter().all(|member| *member == id)
+    }
 }
 
 /// Returns all partitions that the user may describe.
@@ -80,8 +89,7 @@ pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failu
     let held: Vec<&Placement> = placements.iter().filter(|it| it.replicas.contains(&id)).collect();
     let Some(first) = held.first() else { return Ok(()) };
     let holds = format!("broker {id} still holds {}", counted(held.len(), "replica"));
-    // With an empty ISR the metadata does not say which replica has all records.
-    let last: Vec<&Placement> = held.iter().copied().filter(|it| it.isr.iter().all(|member| *member == id)).collect();
+    let last: Vec<&Placement> = held.iter().copied().filter(|it| it.depends_on(id)).collect();
     Err(Failure::new(match last.as_slice() {
         [] => format!("{holds}, such as {}", first.partition),
         [one] => format!("{holds}, and no other broker is in sync for {}", one.partition),
