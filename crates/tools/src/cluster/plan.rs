@@ -116,7 +116,13 @@ async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks:
                 }
             }
             (_, None) => session.warn(format_args!("broker {id} is older than Kafka 4.3 and cannot be cordoned, so new topics may use it")),
-            (_, Some(config)) if config.value.as_deref() != Some("*") => cordons.push(id),
+            (_, Some(config)) if config.value.as_deref() != Some("*") => {
+                let list = config.value.as_deref().unwrap_or_default();
+                if !list.is_empty() && config.source == ConfigSource::DynamicBrokerConfig {
+                    session.warn(format_args!("this replaces {CORDONED}={list} of broker {id}; set that again before you add it back"));
+                }
+                cordons.push(id);
+            }
             (_, Some(_)) => {}
         }
     }
