@@ -64,7 +64,7 @@ fn nodes(facts: &Facts) -> Check {
         "unreachable",
         "start each, or check the network and its advertised.listeners",
     );
-    let advice = "start each, or read its log; if one is gone for good, move its replicas and run 'kafka-cluster unregister'";
+    let advice = "start each, or read its log; if one is gone for good, run 'ottla cluster decommission --id ID'";
     check.list(Status::Problem, "brokerFenced", fenced, "fenced", advice);
     check.skip(facts.unlisted_brokers.as_ref());
     check.summary = format!("{} running, none fenced", counted(facts.brokers.len(), "broker"));
