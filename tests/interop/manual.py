@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from harness import ROOT, sh, wait_for
+from harness import ROOT, wait_for
 from machines import TOPIC, Load, Machine, environment
 
 EXAMPLE = "The cluster of the examples"
@@ -84,7 +84,8 @@ class Cluster:
     def install(self, id, program):
         text = BLOCKS[EXAMPLE][0].replace("node.id=1", f"node.id={id}")
         text = re.sub(r"(//|metrics\.listener=)kafka-1", rf"\1kafka-{id}", text)
-        if self.is_static:
+        # A controller is added only after the quorum has become dynamic.
+        if self.is_static and id != 5:
             text = re.sub(r"controller\.quorum\.bootstrap\.servers=.*", STATIC, text)
         if id == 4:
             text = re.sub(r",controller|,CONTROLLER://.*", "", text)
@@ -131,7 +132,12 @@ class Cluster:
         """Runs a command on a machine, and returns its output."""
         options = {"env": self.variables, "cwd": self.folder, "stdin": subprocess.DEVNULL}
         # Unlike a timeout of Python's, this one also ends the programs that the shell has started.
-        return sh("timeout", "90", "bash", "-ec", self.local(command, id), **options)
+        words = ["timeout", "90", "bash", "-ec", self.local(command, id)]
+        done = subprocess.run(words, capture_output=True, text=True, check=False, **options)
+        # `ottla health` gives its reasons on standard output.
+        said = (done.stdout + done.stderr)[-2500:]
+        assert done.returncode == 0, f"{command}: exit {done.returncode}\n{said}"
+        return done.stdout
 
     def run(self, heading, number=0, node=None):
         """Runs a block and returns its output. `node` takes the place of the node that it names."""
@@ -199,6 +205,8 @@ class Cluster:
 
 
 def roll(cluster):
+    # On a busy machine, a single look can find a voter silent.
+    cluster.ask("ottla health --wait")
     cluster.run("Check health")
     active = cluster.active_controller()
     for node in sorted((1, 2, 3), key=lambda id: id == active):
