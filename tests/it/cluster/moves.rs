@@ -118,7 +118,8 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     let mut last = Running::start(&cluster, "decommission --id 3 --yes");
     last.says("broker 3 is empty; stop it now");
     assert_eq!(cluster.take(3).terminate(), Some(0));
-    assert!(last.0.wait().expect("ends").success());
+    let said = std::io::read_to_string(last.0.stderr.take().expect("a pipe")).expect("text");
+    assert!(last.0.wait().expect("ends").success(), "{said}");
     eventually(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
 }
 
