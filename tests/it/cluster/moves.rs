@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ottla::client::Producer;
 use ottla::client::config::ClientKind;
+use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::placement::{ask, create, eventually};
@@ -108,7 +108,8 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     eventually(&cluster, "kafka-topics --describe --topic large", |said| (1..=3).all(|id| said.contains(&format!("Leader: {id}"))));
     assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --dry-run"), "Nothing would change.\n");
 
-    refused(&cluster, "kafka-cluster unregister --id 3", "broker 3 still holds 2 replicas");
+    let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
+    assert!(said.0 && said.2.contains("broker 3 still holds 2 replicas"), "{said:?}");
     refused(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: there are 1 brokers for it");
     assert_eq!(done(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
     eventually(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));
@@ -117,7 +118,8 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     let mut last = Running::start(&cluster, "decommission --id 3 --yes");
     last.says("broker 3 is empty; stop it now");
     assert_eq!(cluster.take(3).terminate(), Some(0));
-    assert!(last.0.wait().expect("ends").success());
+    let said = std::io::read_to_string(last.0.stderr.take().expect("a pipe")).expect("text");
+    assert!(last.0.wait().expect("ends").success(), "{said}");
     eventually(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
 }
 
@@ -137,7 +139,7 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_throttled_move_refuses_no_write() {
+async fn a_throttle_holds_up_no_member_of_the_isr() {
     let cluster = Cluster::start();
     create(&cluster, "busy", "1:2:3");
     create(&cluster, "large", "1");
@@ -161,8 +163,9 @@ async fn a_throttled_move_refuses_no_write() {
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &once)).await.expect("connects");
     for _ in 0..10 {
         send(&producer, "busy", 0, "in the ISR").await;
-        // The replica that is being added does not count towards min.insync.replicas.
-        send(&producer, "large", 0, "one replica").await;
     }
+    // As in Kafka, the replica that is being added counts towards min.insync.replicas.
+    let record = ProducerRecord { topic: "large", partition: Some(0), value: Some("one replica".as_bytes()), ..Default::default() };
+    assert!(producer.send(record).await.expect("accepted").wait().await.is_err(), "one of two replicas has acknowledged a write");
     assert!(done(&cluster, "kafka-reassign-partitions --list").contains("large-0"), "the move is still throttled");
 }
