@@ -234,7 +234,9 @@ impl Controller {
         let state = self.sessions.state(id);
         let next = self.next_broker_state(state, request, caught_up);
         let mut records = Vec::new();
-        if state != next {
+        // A controller that ended between two batches has left a stopping broker some leaders.
+        let is_due = state != next || (next == BrokerState::ControlledShutdown && self.leads_anything(id));
+        if is_due {
             match next {
                 BrokerState::Fenced | BrokerState::ShutdownNow => self.handle_broker_fenced(id, broker.epoch, &mut records),
                 BrokerState::Unfenced => self.handle_broker_unfenced(id, broker.epoch, &mut records),
@@ -242,7 +244,7 @@ impl Controller {
             }
         }
         self.sessions.touch(id, request.current_metadata_offset, self.now_ms);
-        if next == BrokerState::ControlledShutdown && state != next {
+        if next == BrokerState::ControlledShutdown && is_due {
             let end_offset = self.next_offset + records.len() as i64;
             self.sessions.update_controlled_shutdown_offset(id, end_offset - 1);
         }

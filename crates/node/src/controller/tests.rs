@@ -541,6 +541,28 @@ fn a_controllers_own_broker_is_alive() {
     assert_eq!(cluster.run(Controller::fence_stale_broker), Some(100));
 }
 
+/// Commits only the first two records of a heartbeat, and lets another controller take over.
+fn fail_over_within_heartbeat(cluster: &mut Cluster, broker_id: i32, want_shut_down: bool) {
+    let (broker_epoch, current_metadata_offset) = (cluster.epoch(broker_id), cluster.controller.next_offset());
+    let request = BrokerHeartbeatRequest { broker_id, broker_epoch, current_metadata_offset, want_shut_down, ..Default::default() };
+    let records = cluster.controller.heartbeat(&request).records;
+    cluster.apply(&records[..2]);
+    let (image, next_offset) = (Arc::clone(cluster.controller.image()), cluster.controller.next_offset());
+    cluster.controller.load_snapshot(image, next_offset);
+}
+
+#[test]
+fn the_next_controller_moves_the_remaining_leaders_of_a_stopping_broker() {
+    let mut cluster = Cluster::new(&[1, 2]);
+    cluster.create_one(assigned("a", &[(0, &[1, 2]), (1, &[1, 2])]));
+    fail_over_within_heartbeat(&mut cluster, 1, true);
+    assert_eq!((cluster.partition("a", 0).leader, cluster.partition("a", 1).leader), (2, 1));
+    assert!(!cluster.heartbeat(1, true).should_shut_down);
+    assert_eq!(cluster.partition("a", 1).leader, 2);
+    cluster.heartbeat(2, false);
+    assert!(cluster.heartbeat(1, true).should_shut_down);
+}
+
 #[test]
 fn preferred_leaders_are_put_back() {
     let mut cluster = Cluster::new(&[1, 2]);
