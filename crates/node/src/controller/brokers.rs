@@ -343,6 +343,16 @@ impl Controller {
         self.move_leaders(added, records, |partition| !partition.has_leader());
     }
 
+    /// Returns the elections that are missing if the previous controller ended between two batches
+    /// of an unfencing.
+    ///
+    /// Differs: Kafka leaves these partitions without a leader until the next broker is unfenced.
+    pub(crate) fn missed_elections(&self) -> Vec<VersionedRecord> {
+        let mut records = Vec::new();
+        self.move_leaders(Movement::default(), &mut records, |partition| !partition.has_leader());
+        records
+    }
+
     fn handle_controlled_shutdown(&self, id: i32, epoch: i64, records: &mut Vec<VersionedRecord>) {
         if !self.image.cluster.broker(id).is_some_and(|broker| broker.in_controlled_shutdown) {
             let record =

@@ -46,6 +46,12 @@ impl Decision {
         Some(Decision { text: deeds.text(), cause, partitions: deeds.partitions, is_warning: false })
     }
 
+    /// Describes the [elections](Controller::missed_elections) that a new controller makes up for.
+    pub(crate) fn of_missed_elections(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+        let cause = "the previous controller ended before it had elected them".to_owned();
+        Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
+    }
+
     /// Writes the line. `offset` is that of the first record in the metadata log.
     pub(crate) fn log(&self, offset: i64) {
         let (cause, partitions) = (self.cause.as_str(), self.partitions);

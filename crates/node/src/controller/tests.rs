@@ -564,6 +564,21 @@ fn the_next_controller_moves_the_remaining_leaders_of_a_stopping_broker() {
 }
 
 #[test]
+fn the_next_controller_elects_the_remaining_leaders_of_an_unfenced_broker() {
+    let mut cluster = Cluster::new(&[1]);
+    cluster.create_one(topic("a", 2, 1));
+    cluster.controller.expire_session(1);
+    cluster.run(Controller::fence_stale_broker);
+    assert!(cluster.controller.missed_elections().is_empty(), "a fenced broker cannot lead");
+    fail_over_within_heartbeat(&mut cluster, 1, false);
+    assert_eq!((cluster.partition("a", 0).leader, cluster.partition("a", 1).leader), (1, NO_LEADER));
+    let elections = cluster.controller.missed_elections();
+    cluster.apply(&elections);
+    assert_eq!(cluster.partition("a", 1).leader, 1);
+    assert!(cluster.controller.missed_elections().is_empty());
+}
+
+#[test]
 fn preferred_leaders_are_put_back() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(assigned("a", &[(0, &[1, 2])]));

@@ -96,6 +96,10 @@ impl ControllerParameters {
         // An old metadata.version does not know registrations of controllers and refuses this one.
         // The cluster works without it.
         active.execute(&self.registration.clone().into(), &mut unlimited, usize::MAX, log)?;
+        let elections = active.controller.missed_elections();
+        let decision = Decision::of_missed_elections(&active.controller, &elections);
+        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active.append_divided(elections, MAX_DIVIDED_RECORDS, usize::MAX, log)?;
         Ok(active)
     }
 }
@@ -229,12 +233,24 @@ impl ActiveController {
         }
         let decision = Decision::of(&self.controller, operation, &records).map(|decision| (log.end_offset(), decision));
         let together = if is_divisible(operation) { MAX_DIVIDED_RECORDS } else { usize::MAX };
+        self.append_divided(records, together, max_batch_bytes, log)?;
+        self.decisions.extend(decision);
+        Ok(response)
+    }
+
+    /// Appends records in batches of at most `together`.
+    fn append_divided(
+        &mut self,
+        records: Vec<VersionedRecord>,
+        together: usize,
+        max_batch_bytes: usize,
+        log: &mut MetadataLog,
+    ) -> Result<(), QuorumError> {
         let mut records = records.into_iter();
         while !records.as_slice().is_empty() {
             self.append(records.by_ref().take(together).collect(), max_batch_bytes, log)?;
         }
-        self.decisions.extend(decision);
-        Ok(response)
+        Ok(())
     }
 
     /// Appends records as one batch, and replays them in the controller.
