@@ -1,0 +1,82 @@
+"""Starts three nodes of ottla or of Apache Kafka on this machine, with the same properties."""
+
+import subprocess
+from pathlib import Path
+
+import bench  # This puts the harness on the path.
+import harness
+
+NODES = (1, 2, 3)
+CLUSTER_ID = "Mk3OEYBSD34fcwNTJENDM2"
+
+
+class Cluster:
+    """Three nodes that are each a broker and a controller."""
+
+    def __init__(self, suite: harness.Suite, kind: str) -> None:
+        self.suite, self.kind, self.topics = suite, kind, 0
+        self.ports: dict[int, int] = {node: harness.free_port() for node in NODES}
+        if kind == "apache":
+            suite.need_java()
+            storage, serve = [harness.KAFKA, "storage"], [harness.KAFKA, "serve"]
+        else:
+            storage, serve = [suite.tool("kafka-storage")], [suite.tool("ottla"), "serve"]
+        files = {node: self.write_properties(node) for node in NODES}
+        for node, process in [(node, self.start(node, *storage, "format", "-t", CLUSTER_ID, "-c", files[node])) for node in NODES]:
+            if process.wait() != 0:
+                raise self.failure(node, "could not be formatted")
+        self.processes = {node: self.start(node, *serve, files[node]) for node in NODES}
+        harness.wait_for(self.is_ready, f"three brokers of {kind}", 120)
+
+    def path(self, node: int, suffix: str) -> Path:
+        return Path(self.suite.work, f"{self.kind}-{node}{suffix}")
+
+    def write_properties(self, node: int) -> str:
+        port = self.ports[node]
+        properties = {
+            "process.roles": "broker,controller",
+            "node.id": node,
+            "controller.quorum.voters": ",".join(f"{voter}@127.0.0.1:{self.ports[voter] + 1}" for voter in NODES),
+            "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
+            "controller.listener.names": "CONTROLLER",
+            "inter.broker.listener.name": "PLAINTEXT",
+            "log.dirs": self.path(node, ""),
+            "min.insync.replicas": 2,
+            "auto.create.topics.enable": "false",
+            # With 0, Apache Kafka would look for deleted logs every millisecond.
+            "log.segment.delete.delay.ms": 100,
+            "log.initial.task.delay.ms": 0,
+        }
+        file = self.path(node, ".properties")
+        file.write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
+        return str(file)
+
+    def start(self, node: int, *words: str) -> subprocess.Popen[bytes]:
+        return self.suite.start(words, str(self.path(node, ".log")))
+
+    def failure(self, node: int, what: str) -> SystemExit:
+        return SystemExit(f"node {node} of {self.kind} {what}:\n{self.path(node, '.log').read_text()[-1500:]}")
+
+    def is_ready(self) -> bool:
+        for node, process in self.processes.items():
+            if process.poll() is not None:
+                raise self.failure(node, "has ended")
+        try:
+            # Metadata of no topics begins with the throttle time and the number of brokers.
+            answers = [bench.Connection(port, 5).call(3, 4, bytes(5)) for port in self.ports.values()]
+        except OSError:
+            return False
+        return all(int.from_bytes(answer[4:8], "big") == len(NODES) for answer in answers)
+
+    def cpu_seconds(self) -> float:
+        return float(sum(bench.cpu_seconds(process.pid) for process in self.processes.values()))
+
+    def new_topic_name(self) -> str:
+        self.topics += 1
+        return f"load-{self.topics}"
+
+    def end(self) -> None:
+        # The data is not needed again, and the last nodes of a cluster wait long for a quorum before they stop.
+        for process in self.processes.values():
+            process.kill()
+            process.wait()
