@@ -1,7 +1,7 @@
 //! The floor of the comparison: a server that does only the least that a machine must do to take
 //! and return records. Any Kafka client can talk to it.
 //!
-//!     cargo run --release --example floor -- PORT DIR [PARTITIONS]
+//!     cargo run --release --example floor -- PORT DIR [PARTITIONS [FOLLOWER_PORT ...]]
 //!
 //! For a produce request, the server reads the bytes from the socket into a buffer that it reuses,
 //! compares the CRCs of the batches, stamps their offsets, and writes them to the partition's file.
@@ -9,10 +9,14 @@
 //! else: every topic exists and has PARTITIONS (6) partitions, each connection has its own thread,
 //! and nothing is ever deleted, read back or recovered. The additional cost of a real broker is the
 //! cost of its features; `benches/side-by-side` shows both.
+//!
+//! A follower is another floor. The leader sends each produce request on to all followers, which
+//! check and write its batches in the same way, and it responds only after they all have. Kafka's
+//! followers must ask for records; these need not, so the floor pays for no fetch requests.
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -62,6 +66,7 @@ struct Floor {
     port: u16,
     dir: PathBuf,
     partitions: i32,
+    follower_ports: Vec<u16>,
     open: Mutex<HashMap<(String, i32), Arc<Partition>>>,
     /// Counts the appends. A fetch that waits for records waits until this number changes.
     appends: Mutex<u64>,
@@ -70,13 +75,14 @@ struct Floor {
 
 fn main() -> anyhow::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let [port, dir, rest @ ..] = &words[..] else { anyhow::bail!("floor PORT DIR [PARTITIONS]") };
+    let [port, dir, rest @ ..] = &words[..] else { anyhow::bail!("floor PORT DIR [PARTITIONS [FOLLOWER_PORT ...]]") };
     let partitions = rest.first().map_or(Ok(6), |word| word.parse())?;
     std::fs::create_dir_all(dir)?;
     let floor = Arc::new(Floor {
         port: port.parse()?,
         dir: dir.into(),
         partitions,
+        follower_ports: rest.iter().skip(1).map(|word| word.parse()).collect::<Result<_, _>>()?,
         open: Mutex::default(),
         appends: Mutex::default(),
         appended: Condvar::new(),
@@ -134,20 +140,11 @@ impl Floor {
 
     fn requests(&self, stream: &mut TcpStream) -> io::Result<()> {
         let mut buffer = Vec::new();
+        let mut followers = self.follower_ports.iter().map(|&port| Follower::connect(port)).collect::<io::Result<Vec<_>>>()?;
         loop {
-            let mut size = [0; 4];
-            stream.read_exact(&mut size)?;
-            let size = u32::from_be_bytes(size) as usize;
-            if size > MAX_FRAME_BYTES {
-                return Err(io::ErrorKind::InvalidData.into());
-            }
-            if buffer.len() < size {
-                buffer.resize(size, 0);
-            }
-            stream.read_exact(&mut buffer[..size])?;
-            let frame = &mut buffer[..size];
+            let frame = receive(stream, &mut buffer)?;
             match frame.first_chunk::<2>().map(|key| ApiKey::from_code(i16::from_be_bytes(*key))) {
-                Some(Some(ApiKey::Produce)) => self.produce(stream, frame)?,
+                Some(Some(ApiKey::Produce)) => self.produce(stream, frame, &mut followers)?,
                 Some(Some(ApiKey::Fetch)) => self.fetch(stream, frame)?,
                 _ => self.other(stream, Bytes::copy_from_slice(frame))?,
             }
@@ -170,8 +167,8 @@ impl Floor {
         Ok(new)
     }
 
-    fn produce(&self, stream: &mut TcpStream, frame: &mut [u8]) -> io::Result<()> {
-        let mut request = Fields(frame);
+    fn produce(&self, stream: &mut TcpStream, frame: &mut [u8], followers: &mut [Follower]) -> io::Result<()> {
+        let mut request = Fields(&mut *frame);
         let (_, version, correlation_id) = (request.i16()?, request.i16()?, request.i32()?);
         let (_client_id, _transactional_id) = (request.string()?, request.string()?);
         let (acks, _timeout_ms) = (request.i16()?, request.i32()?);
@@ -201,7 +198,12 @@ impl Floor {
         *self.appends() += 1;
         self.appended.notify_all();
         response.extend(0i32.to_be_bytes());
-        if acks == 0 { Ok(()) } else { send(stream, response) }
+        followers.iter_mut().try_for_each(|follower| follower.send(frame))?;
+        if acks == 0 {
+            return Ok(());
+        }
+        followers.iter_mut().try_for_each(Follower::wait)?;
+        send(stream, response)
     }
 
     fn fetch(&self, stream: &mut TcpStream, frame: &mut [u8]) -> io::Result<()> {
@@ -401,6 +403,51 @@ impl Partition {
         let whole = log.index.get(n + 1).map_or(log.size, |(_, next)| *next);
         (position, (log.size - position).min(max_bytes).max(whole - position), log.next_offset)
     }
+}
+
+/// A connection to a follower. Each connection of a client has its own.
+struct Follower {
+    stream: TcpStream,
+    buffer: Vec<u8>,
+}
+
+impl Follower {
+    fn connect(port: u16) -> io::Result<Follower> {
+        let stream = TcpStream::connect(("127.0.0.1", port))?;
+        stream.set_nodelay(true)?;
+        Ok(Follower { stream, buffer: Vec::new() })
+    }
+
+    /// Sends a request and its size in one system call.
+    fn send(&mut self, frame: &[u8]) -> io::Result<()> {
+        let size = (frame.len() as u32).to_be_bytes();
+        let mut pieces = &mut [IoSlice::new(&size), IoSlice::new(frame)][..];
+        while !pieces.is_empty() {
+            let written = self.stream.write_vectored(pieces)?;
+            IoSlice::advance_slices(&mut pieces, written);
+        }
+        Ok(())
+    }
+
+    /// Waits for the response. A floor that cannot take a batch closes the connection instead.
+    fn wait(&mut self) -> io::Result<()> {
+        receive(&mut self.stream, &mut self.buffer).map(drop)
+    }
+}
+
+/// Reads the next frame into `buffer`, and returns it without its size.
+fn receive<'a>(stream: &mut TcpStream, buffer: &'a mut Vec<u8>) -> io::Result<&'a mut [u8]> {
+    let mut size = [0; 4];
+    stream.read_exact(&mut size)?;
+    let size = u32::from_be_bytes(size) as usize;
+    if size > MAX_FRAME_BYTES {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    if buffer.len() < size {
+        buffer.resize(size, 0);
+    }
+    stream.read_exact(&mut buffer[..size])?;
+    Ok(&mut buffer[..size])
 }
 
 /// Writes the size into the first four bytes of a response, and sends it.
