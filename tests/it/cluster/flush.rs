@@ -1,8 +1,9 @@
-//! `flush.messages=1` on followers: a record counts only when they have synced it.
+//! What a produce request with `acks=all` waits for: the followers' copies, and their syncs.
 
 use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::DescribeConfigsRequest;
 use ottla::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla::protocol::messages::{DescribeConfigsRequest, ProduceRequest};
+use rustix::process::Signal;
 
 use super::*;
 use crate::broker::{Connection, batch, produce_request};
@@ -14,8 +15,8 @@ fn syncs_every_record(connection: &mut Connection, topic: &str) -> bool {
     connection.call(&request, 4).results.remove(0).configs.iter().any(|config| config.value.as_deref() == Some("1"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
+/// Returns a cluster with the topic `t`, and the leader of its one partition.
+async fn patient_cluster() -> (Cluster, i32) {
     let mut cluster = Cluster::planned();
     for node in &cluster.nodes {
         // The follower must stay in the ISR, however slow the machine is.
@@ -26,6 +27,36 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
     cluster.start_nodes(&[1, 2, 3]);
     cluster.create("t", 1).await;
     let leader = cluster.whole("t").await[&0];
+    (cluster, leader)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
+    let (mut cluster, leader) = patient_cluster().await;
+    send(&Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects"), "t", 0, "copied").await;
+    let segment = cluster.dir.path().join(format!("data-{leader}/t-0/{:020}.log", 0));
+    let (follower, leader) = (cluster.take(leader % 3 + 1), cluster.take(leader));
+    follower.signal(Signal::STOP);
+    let mut connection = leader.connect();
+    for value in ["first", "second"] {
+        connection.send(&ProduceRequest { timeout_ms: i32::MAX, ..produce_request("t", 0, batch(&[value]), -1) }, 9);
+    }
+    let end = Instant::now() + PATIENCE;
+    while !String::from_utf8_lossy(&std::fs::read(&segment).expect("read")).contains("second") {
+        assert!(Instant::now() < end, "the second request waits for the first");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(leader.connect().everything("t").len(), 1, "neither is committed");
+    follower.signal(Signal::CONT);
+    connection.read_frame().expect("the first response");
+    let response = connection.receive::<ProduceRequest>(9).expect("the second response");
+    let partition = &response.responses[0].partition_responses[0];
+    assert_eq!((partition.error_code, partition.base_offset), (0, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
+    let (mut cluster, leader) = patient_cluster().await;
     let follower = leader % 3 + 1;
     send(&Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects"), "t", 0, "copied").await;
     // A log's first sync opens this file, and waits there if it is a pipe.

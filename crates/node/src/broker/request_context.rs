@@ -2,7 +2,7 @@
 //! header.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -102,14 +102,6 @@ impl RequestContext {
     }
 }
 
-/// What a produce request waits for after it has appended all its records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ProduceWait {
-    Replicas = 1,
-    /// It may wait for the replicas too.
-    Sync = 2,
-}
-
 /// Facts about a connection that become known while it is open.
 #[derive(Debug, Default)]
 pub struct ConnectionFacts {
@@ -122,8 +114,9 @@ pub struct ConnectionFacts {
     /// The identifier under which the client sends its metrics.
     telemetry_instance: Mutex<Option<Uuid>>,
     pub(crate) rights: RememberedRights,
-    /// The [`ProduceWait`] of the newest request, or 0.
-    produce_wait: AtomicU8,
+    /// Whether the newest request is a produce request that has appended all its records, and waits
+    /// for a sync or the replicas.
+    produce_waits: AtomicBool,
     /// Whether the newest Fetch came from a follower.
     fetches_as_follower: AtomicBool,
 }
@@ -140,14 +133,12 @@ impl ConnectionFacts {
         *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
     }
 
-    pub(crate) fn set_produce_wait(&self, wait: Option<ProduceWait>) {
-        self.produce_wait.store(wait.map_or(0, |wait| wait as u8), Ordering::Relaxed);
+    pub(crate) fn set_produce_waits(&self, waits: bool) {
+        self.produce_waits.store(waits, Ordering::Relaxed);
     }
 
-    /// Returns what the newest request waits for, if it is a produce request that has appended.
-    pub(crate) fn produce_wait(&self) -> Option<ProduceWait> {
-        let code = self.produce_wait.load(Ordering::Relaxed);
-        [ProduceWait::Replicas, ProduceWait::Sync].into_iter().find(|&wait| wait as u8 == code)
+    pub(crate) fn produce_waits(&self) -> bool {
+        self.produce_waits.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_fetches_as_follower(&self, is_follower: bool) {

@@ -25,7 +25,7 @@ use crate::broker::context::Broker;
 use crate::broker::coordinators::transaction_verification::{self, TransactionSupport, Verified};
 use crate::broker::leader_endpoints;
 use crate::broker::reply::Answer;
-use crate::broker::request_context::{ProduceWait, RequestContext};
+use crate::broker::request_context::RequestContext;
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
@@ -109,8 +109,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if !pending.is_empty() {
         let started = Instant::now();
         let _waiting = broker.metrics.requests.waits(ctx.api_key);
-        let awaits_sync = pending.iter().any(|pending| pending.partition.awaits_sync());
-        ctx.connection.set_produce_wait(Some(if awaits_sync { ProduceWait::Sync } else { ProduceWait::Replicas }));
+        ctx.connection.set_produce_waits(true);
         wait_for_partitions(&mut responses, pending, acks, request.timeout_ms).await;
         ctx.waited.add(started.elapsed());
     }

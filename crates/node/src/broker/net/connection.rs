@@ -2,8 +2,8 @@
 //!
 //! Invariants: a connection has only one request in progress at a time, so that the responses have
 //! the order of the requests. Kafka does the same by muting the channel. The exception is a produce
-//! request that waits for a sync; see [`pipeline`]. An error here ends this connection and affects no
-//! other.
+//! request that waits for a sync or the replicas; see [`pipeline`]. An error here ends this
+//! connection and affects no other.
 
 mod pipeline;
 
@@ -22,7 +22,7 @@ use crate::broker::authentication::Gate;
 use crate::broker::context::{Node, Role};
 use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::reply::Reply;
-use crate::broker::request_context::{Peer, ProduceWait};
+use crate::broker::request_context::Peer;
 use crate::broker::tasks::is_stopping;
 use crate::protocol::api_key::ApiKey;
 use crate::security::transport::Transport;
@@ -115,7 +115,7 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
         // the time a connection only waits for a request.
         let answered = Box::pin(async move {
             let mut work = pin!(dispatch::handle(role, peer, frame));
-            let outcome = pipeline::run_until(work.as_mut(), peer, |wait| wait == ProduceWait::Sync).await;
+            let outcome = pipeline::run_until(work.as_mut(), peer).await;
             match outcome {
                 Some(outcome) => respond(node, socket, peer, api_key, arrived, outcome).await,
                 None => Box::pin(pipeline::serve(role, socket, peer, session, (Box::pin(work), arrived))).await,

@@ -1,5 +1,5 @@
-//! Appends the next produce requests of a connection while an earlier one waits for a sync, so that
-//! one producer's requests share their syncs.
+//! Appends the next produce requests of a connection while an earlier one waits, so that one
+//! producer's requests share their syncs and the fetches of the followers.
 //!
 //! Invariant: a request begins only when all earlier ones have appended their records, and the
 //! responses leave in the order of the requests. So neither the log nor the client sees another order
@@ -17,7 +17,7 @@ use crate::broker::context::Role;
 use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::net::login::Session;
 use crate::broker::net::socket::Socket;
-use crate::broker::request_context::{Peer, ProduceWait};
+use crate::broker::request_context::Peer;
 use crate::protocol::api_key::ApiKey;
 
 /// The most requests of a connection that wait at the same time. Kafka's producers send five.
@@ -28,22 +28,18 @@ type Outcome = Result<Handled, DispatchError>;
 pub(super) type Work<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
 
 /// Runs a request until it has its outcome. Returns `None` earlier if it is a produce request that
-/// has appended its records, and `stops` accepts what it waits for.
-pub(super) fn run_until<F: Future<Output = Outcome> + ?Sized>(
-    mut work: Pin<&mut F>,
-    peer: &Peer,
-    stops: impl Fn(ProduceWait) -> bool,
-) -> impl Future<Output = Option<Outcome>> {
-    peer.connection.set_produce_wait(None);
+/// has appended its records and waits.
+pub(super) fn run_until<F: Future<Output = Outcome> + ?Sized>(mut work: Pin<&mut F>, peer: &Peer) -> impl Future<Output = Option<Outcome>> {
+    peer.connection.set_produce_waits(false);
     poll_fn(move |context| match work.as_mut().poll(context) {
         Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
-        Poll::Pending if peer.connection.produce_wait().is_some_and(&stops) => Poll::Ready(None),
+        Poll::Pending if peer.connection.produce_waits() => Poll::Ready(None),
         Poll::Pending => Poll::Pending,
     })
 }
 
-/// Answers `first`, which waits for a sync, and the produce requests that arrive before all are
-/// answered. Returns the throttle time in milliseconds, or `None` if the connection must end.
+/// Answers `first`, which waits, and the produce requests that arrive before all are answered.
+/// Returns the throttle time in milliseconds, or `None` if the connection must end.
 pub(super) async fn serve<'a>(
     role: &'a Role,
     socket: &mut Socket,
@@ -83,7 +79,7 @@ pub(super) async fn serve<'a>(
         let mut work: Work<'a> = Box::pin(dispatch::handle(role, peer, frame));
         // No response is written meanwhile. A client that does not read could otherwise stall a
         // request that holds its turn in the append queue.
-        let outcome = run_until(work.as_mut(), peer, |_| true).await;
+        let outcome = run_until(work.as_mut(), peer).await;
         if let Some(outcome) = outcome {
             // The next requests must not be appended if this one ends the connection.
             reads_ahead = outcome.as_ref().is_ok_and(Handled::lets_next_begin);
