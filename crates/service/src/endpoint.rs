@@ -14,6 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base64::Engine;
@@ -31,13 +32,16 @@ use ottla_security::tls::ServerTls;
 use ottla_security::transport::TlsStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
 use crate::exposition::Format;
 
 const MAX_CONNECTIONS: usize = 16;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// When a new connection has waited this long for room, those that have sent no request are closed.
+/// A kubelet waits one second for a probe by default.
+const CROWDED_TIMEOUT: Duration = Duration::from_millis(100);
 /// Nobody waits for a scrape that takes longer: Prometheus waits 10 s by default.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -106,6 +110,8 @@ pub enum Failure {
     Connection(SocketAddr, hyper::Error),
     /// The connection was still open at its time limit, so the endpoint closed it.
     TooLong(SocketAddr),
+    /// The connection had sent no request when another needed its room, so the endpoint closed it.
+    Silent(SocketAddr),
 }
 
 /// Serves the endpoint until the future is dropped. The future is boxed so that the HTTP server is
@@ -116,36 +122,68 @@ pub fn serve(observed: Arc<dyn Observed>, guard: Guard, listener: TcpListener) -
 
 async fn accept(observed: Arc<dyn Observed>, guard: Guard, listener: TcpListener) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let crowded = Arc::new(Notify::new());
     loop {
-        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
-        match listener.accept().await {
-            Ok((stream, address)) => {
-                let (observed, guard) = (Arc::clone(&observed), guard.clone());
-                tokio::spawn(async move {
-                    let served = timeout(CONNECTION_TIMEOUT, serve_connection(Arc::clone(&observed), guard, stream, address)).await;
-                    if let Err(failure) = served.unwrap_or(Err(Failure::TooLong(address))) {
-                        observed.report(failure);
-                    }
-                    drop(permit);
-                });
-            }
+        let (stream, address) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(failure) => {
                 observed.report(Failure::Accept(failure));
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
+                continue;
             }
-        }
+        };
+        let permit = loop {
+            match timeout(CROWDED_TIMEOUT, Arc::clone(&permits).acquire_owned()).await {
+                Ok(Ok(permit)) => break permit,
+                Ok(Err(_)) => return,
+                Err(_) => crowded.notify_waiters(),
+            }
+        };
+        let (observed, guard, crowded) = (Arc::clone(&observed), guard.clone(), Arc::clone(&crowded));
+        tokio::spawn(async move {
+            let has_asked = Arc::new(AtomicBool::new(false));
+            let serving = serve_connection(Arc::clone(&observed), guard, stream, address, Arc::clone(&has_asked));
+            let served = tokio::select! {
+                biased;
+                served = timeout(CONNECTION_TIMEOUT, serving) => served.unwrap_or(Err(Failure::TooLong(address))),
+                () = must_give_way(&crowded, &has_asked) => Err(Failure::Silent(address)),
+            };
+            if let Err(failure) = served {
+                observed.report(failure);
+            }
+            drop(permit);
+        });
     }
 }
 
-async fn serve_connection(observed: Arc<dyn Observed>, guard: Guard, stream: TcpStream, address: SocketAddr) -> Result<(), Failure> {
+/// Returns when another connection waits for room, unless this one has sent its request.
+async fn must_give_way(crowded: &Notify, has_asked: &AtomicBool) {
+    crowded.notified().await;
+    if has_asked.load(Ordering::Relaxed) {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Answers one request. A connection that stayed open for another would take the room of a probe.
+async fn serve_connection(
+    observed: Arc<dyn Observed>,
+    guard: Guard,
+    stream: TcpStream,
+    address: SocketAddr,
+    has_asked: Arc<AtomicBool>,
+) -> Result<(), Failure> {
     let opened = timeout(HEADER_TIMEOUT, open(guard.tls.as_deref(), stream)).await.map_err(|_| Failure::TooLong(address))?;
     let (stream, is_encrypted) = opened.map_err(|error| Failure::Handshake(address, error))?;
     let service = service_fn(move |request: Request<Incoming>| {
+        has_asked.store(true, Ordering::Relaxed);
         let (observed, guard) = (Arc::clone(&observed), guard.clone());
         async move { Ok::<_, Infallible>(answer(&*observed, &guard, is_encrypted, &request).await) }
     });
-    let connection =
-        http1::Builder::new().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).serve_connection(TokioIo::new(stream), service);
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT)
+        .serve_connection(TokioIo::new(stream), service);
     connection.await.map_err(|error| Failure::Connection(address, error))
 }
 
@@ -292,6 +330,18 @@ mod tests {
         assert_eq!(ask(address, "not a request").await, "400 ");
         assert!(matches!(reported.recv().await, Some(Failure::Connection(..))));
         assert_eq!(ask(address, "POST /metrics").await, "405 only GET");
+    }
+
+    #[tokio::test]
+    async fn silent_connections_give_way_to_a_probe() {
+        let (address, mut reported) = start([None; 3]).await;
+        let mut silent = Vec::new();
+        for _ in 0..MAX_CONNECTIONS {
+            silent.push(TcpStream::connect(address).await.expect("connected"));
+        }
+        assert_eq!(ask(address, "GET /health").await, "200 ok");
+        assert!(matches!(reported.recv().await, Some(Failure::Silent(_))));
+        assert_eq!(silent[0].read(&mut [0; 1]).await.expect("closed"), 0);
     }
 
     #[test]

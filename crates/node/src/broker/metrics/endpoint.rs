@@ -117,6 +117,7 @@ impl endpoint::Observed for Observed {
             Failure::Connection(address, failure) => debug!(%address, "a metrics connection failed: {failure}"),
             Failure::Handshake(address, failure) => debug!(%address, "the TLS handshake of a metrics connection failed: {failure}"),
             Failure::TooLong(address) => debug!(%address, "a metrics connection took too long"),
+            Failure::Silent(address) => debug!(%address, "a metrics connection without a request gave way to another"),
         }
     }
 }
