@@ -9,7 +9,7 @@ use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::placement::{ask, create, eventually};
-use super::{Cluster, PATIENCE, send};
+use super::{Cluster, PATIENCE, send, tool};
 use crate::tools::call;
 
 /// Writes 3 MB to each partition. A throttle of 1 KiB a second lets about a third of it pass at
@@ -136,6 +136,26 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
     eventually(&cluster, "kafka-topics --list", |said| said == "kept\n");
     assert_eq!(done(&cluster, "kafka-cluster decommission --id 3 --throttle 10m --yes"), "Broker 3 is no longer registered.\n");
     eventually(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
+}
+
+#[test]
+fn the_active_controller_unregisters_the_broker_that_its_node_was() {
+    let mut cluster = Cluster::planned();
+    let file = cluster.nodes[0].properties.display().to_string();
+    let text = std::fs::read_to_string(&file).expect("text");
+    let voter = text.lines().find_map(|line| line.strip_prefix("controller.quorum.voters=1@")?.split(',').next()).expect("a voter");
+    let combined = format!("{text}controller.quorum.voters=1@{voter}\n");
+    std::fs::write(&file, &combined).expect("written");
+    cluster.format(1);
+    cluster.start_nodes(&[1]);
+    done(&cluster, "kafka-topics --create --topic t --replica-assignment 1");
+    assert_eq!(cluster.take(1).terminate(), Some(0));
+
+    let combined = combined.replace("inter.broker.listener.name=PLAINTEXT\n", "");
+    std::fs::write(&file, format!("{combined}process.roles=controller\nlisteners=CONTROLLER://{voter}\n")).expect("written");
+    cluster.start_nodes(&[1]);
+    let said = tool("kafka-cluster", &["unregister", "--id", "1", "--yes", "--bootstrap-controller", voter]);
+    assert_eq!(said, "Broker 1 is no longer registered.\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -260,7 +260,14 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
     }
     check_empty(admin, brokers).await?;
     for id in brokers {
-        match admin.unregister_broker(*id).await {
+        let end = Instant::now() + PATIENCE;
+        let mut outcome = admin.unregister_broker(*id).await;
+        // The stopping node may still be the active controller, and refuse to unregister itself.
+        while outcome.as_ref().is_err_and(|error| error.is(ErrorCode::InvalidRequest)) && Instant::now() < end {
+            sleep(PAUSE).await;
+            outcome = admin.unregister_broker(*id).await;
+        }
+        match outcome {
             Err(error) if error.is(ErrorCode::BrokerIdNotRegistered) => {}
             // With ZooKeeper, a broker's registration ends when it stops.
             Err(error) if error.is_unsupported_version() => {}
