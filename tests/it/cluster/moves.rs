@@ -153,6 +153,8 @@ fn the_active_controller_unregisters_the_broker_that_its_node_was() {
 
     let combined = combined.replace("inter.broker.listener.name=PLAINTEXT\n", "");
     std::fs::write(&file, format!("{combined}process.roles=controller\nlisteners=CONTROLLER://{voter}\n")).expect("written");
+    let checked = super::run("ottla", &["check", "--config", &file]);
+    assert!(String::from_utf8_lossy(&checked.stdout).contains("problem: settings: process.roles lacks broker"), "{checked:?}");
     cluster.start_nodes(&[1]);
     let said = tool("kafka-cluster", &["unregister", "--id", "1", "--yes", "--bootstrap-controller", voter]);
     assert_eq!(said, "Broker 1 is no longer registered.\n");

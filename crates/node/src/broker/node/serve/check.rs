@@ -105,6 +105,7 @@ impl Check {
         self.step(LISTENERS, || runtime.block_on(listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::explained));
         if let Some(stored) = &stored {
             self.step(DIRECTORIES, || no_directory_is_left_out(&config, &stored.image));
+            self.step(SETTINGS, || no_replica_is_abandoned(&config, &stored.image));
         }
     }
 
@@ -192,6 +193,16 @@ fn no_directory_is_left_out(config: &BrokerConfig, image: &MetadataImage) -> any
                  records; add it, and give each --override that the node has"
             );
         }
+    }
+    Ok(())
+}
+
+/// Fails if the node has replicas and would no longer be a broker. A start does not refuse this,
+/// because the quorum may need the controller.
+fn no_replica_is_abandoned(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    if !config.is_broker() && partitions.any(|partition| partition.replicas.contains(&config.node_id)) {
+        bail!("process.roles lacks broker, so the node's replicas would be offline; add the role, or run 'ottla cluster drain' first");
     }
     Ok(())
 }
