@@ -45,6 +45,8 @@ async fn only_a_transaction_without_a_coordinator_hangs() {
         &health(&format!("{to} --can-stop 1")).await,
         &["Do not stop node 1", "lose its majority", "would go offline", "exit code 1"],
     );
+    let said = health(&format!("{to} --can-stop 1 --wait 5s")).await;
+    assert!(said.contains("waiting does not help") && !said.contains("waiting: "), "{said}");
     assert_has(&health(&format!("{to} --can-stop 7")).await, &["the cluster has no node 7", "exit code 1"]);
 }
 

@@ -13,6 +13,7 @@ pub(super) fn judge(facts: &Facts, node: i32) -> Report {
         let mut check = Check::new("nodes");
         let advice = "'kafka-metadata-quorum describe --replication' lists the ids";
         check.fail("unknownNode", format!("the cluster has no node {node}"), advice);
+        check.mark_lasting();
         vec![check]
     } else {
         vec![quorum(facts, node), partitions(facts, node)]
@@ -33,12 +34,16 @@ fn quorum(facts: &Facts, node: i32) -> Check {
     if left >= majority {
         check.summary = outcome;
     } else {
-        let advice = if voters.len() < 3 {
-            "only a quorum of three or more voters can spare one"
+        let is_lasting = voters.iter().filter(|voter| voter.replica_id != node).count() < majority;
+        let advice = if is_lasting {
+            "waiting does not help; add controllers until there are three, or stop the node anyway if the cluster may pause"
         } else {
             "start the other voters, and wait until they have caught up"
         };
         check.fail("wouldLoseMajority", format!("it would lose its majority: {outcome}"), advice);
+        if is_lasting {
+            check.mark_lasting();
+        }
     }
     check
 }
@@ -50,36 +55,35 @@ fn partitions(facts: &Facts, node: i32) -> Check {
         return check;
     }
     check.skip(facts.unlisted_topics.as_ref());
-    let [mut offline, mut below] = ["partition"; 2].map(Items::of);
-    // Whether a partition of that list has too few replicas even when all are in sync.
-    let (mut offline_anyway, mut below_anyway) = (false, false);
+    let [mut offline, mut below, mut offline_anyway, mut below_anyway] = ["partition"; 4].map(Items::of);
     let mut total = 0;
     for (topic, partition) in facts.partitions().filter(|(_, partition)| partition.isr_nodes.contains(&node)) {
         total += 1;
         let left = facts.in_sync(partition).filter(|id| *id != node).count();
-        let replicas = partition.replica_nodes.len();
-        match topic.needed(partition) {
-            _ if left == 0 => {
-                offline.add(format_args!("{}-{}", topic.name, partition.partition_index));
-                offline_anyway |= replicas == 1;
+        // If all other replicas are in sync, there is none to wait for.
+        let is_whole = left + 1 == partition.replica_nodes.len();
+        let items = match topic.needed(partition) {
+            _ if left == 0 && is_whole => &mut offline_anyway,
+            _ if left == 0 => &mut offline,
+            Ok(needed) if left < needed && is_whole => &mut below_anyway,
+            Ok(needed) if left < needed => &mut below,
+            Ok(_) => continue,
+            Err(gap) => {
+                check.skip(Some(gap));
+                continue;
             }
-            Ok(needed) if left < needed => {
-                below.add(format_args!("{}-{}", topic.name, partition.partition_index));
-                below_anyway |= replicas == needed;
-            }
-            Ok(_) => {}
-            Err(gap) => check.skip(Some(gap)),
-        }
+        };
+        items.add(format_args!("{}-{}", topic.name, partition.partition_index));
     }
-    let advice = |anyway: bool| {
-        if anyway {
-            "some have no replica to spare, so waiting does not help; add replicas with kafka-reassign-partitions"
-        } else {
-            "start the other brokers, and wait until their replicas have caught up"
-        }
-    };
-    check.list(Status::Problem, "wouldGoOffline", offline, "would go offline", advice(offline_anyway));
-    check.list(Status::Problem, "wouldFallBelowMinIsr", below, "would fall below min.insync.replicas", advice(below_anyway));
+    let advice = "waiting does not help; add replicas with kafka-reassign-partitions, or stop the node anyway if they may pause and no \
+                  other line objects";
+    check.list(Status::Problem, "wouldGoOffline", offline_anyway, "with no replica to spare would go offline", advice);
+    let state = "with no replica to spare would fall below min.insync.replicas";
+    check.list(Status::Problem, "wouldFallBelowMinIsr", below_anyway, state, advice);
+    check.mark_lasting();
+    let advice = "start the other brokers, and wait until their replicas have caught up";
+    check.list(Status::Problem, "wouldGoOffline", offline, "would go offline", advice);
+    check.list(Status::Problem, "wouldFallBelowMinIsr", below, "would fall below min.insync.replicas", advice);
     check.summary = format!("{} would keep enough replicas in sync", counted(total, "partition"));
     check
 }

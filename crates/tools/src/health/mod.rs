@@ -151,7 +151,7 @@ async fn answer(session: &mut Session, config: &ClientConfig, question: &Questio
             return Ok(report);
         };
         let left = question.wait.saturating_sub(began.elapsed());
-        if left.is_zero() {
+        if left.is_zero() || report.is_final() {
             return Ok(report);
         }
         if kind != told && !session.quiet() {

@@ -60,6 +60,11 @@ impl Report {
         problem.map(|it| (it.kind, it.message.as_str())).or(gap.map(|it| ("notChecked", it.reason.as_str())))
     }
 
+    /// Returns whether there is a problem that no waiting removes.
+    pub(super) fn is_final(&self) -> bool {
+        self.checks.iter().flat_map(|check| &check.findings).any(|finding| finding.is_lasting)
+    }
+
     pub(super) fn to_json(&self) -> Value {
         let checks: Vec<Value> = self.checks.iter().map(Check::to_json).collect();
         let mut report = json!({"status": self.status().name(), "clusterId": self.cluster_id, "checks": checks});
@@ -90,6 +95,8 @@ pub(super) struct Finding {
     pub(super) message: String,
     pub(super) advice: String,
     pub(super) items: Items,
+    /// Whether it would hold even if all nodes ran and all replicas were in sync.
+    is_lasting: bool,
 }
 
 impl Check {
@@ -105,14 +112,28 @@ impl Check {
 
     /// Adds a problem that is not a list of items.
     pub(super) fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
-        self.findings.push(Finding { severity: Status::Problem, kind, message, advice: advice.to_owned(), items: Items::of("") });
+        self.findings.push(Finding {
+            severity: Status::Problem,
+            kind,
+            message,
+            advice: advice.to_owned(),
+            items: Items::of(""),
+            is_lasting: false,
+        });
     }
 
     /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.
     pub(super) fn list(&mut self, severity: Status, kind: &'static str, items: Items, state: &str, advice: &str) {
         if items.count > 0 {
             let message = format!("{} {state}: {items}", counted(items.count, items.noun));
-            self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items });
+            self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items, is_lasting: false });
+        }
+    }
+
+    /// Notes that no waiting removes the findings so far.
+    pub(super) fn mark_lasting(&mut self) {
+        for finding in &mut self.findings {
+            finding.is_lasting = true;
         }
     }
 
@@ -139,6 +160,7 @@ impl Finding {
             "severity": self.severity.name(),
             "message": self.message,
             "advice": self.advice,
+            "endsWait": self.is_lasting,
             "count": self.items.count,
             "items": self.items.first,
         })

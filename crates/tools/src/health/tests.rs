@@ -215,6 +215,23 @@ fn a_node_can_stop_unless_that_makes_something_worse() {
 }
 
 #[test]
+fn only_what_no_waiting_removes_is_final() {
+    let mut facts = healthy();
+    facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (&[1], &[1]), (&[1, 3], &[1, 3])])];
+    assert_eq!([1, 2, 3, 9].map(|node| can_stop::judge(&facts, node).is_final()), [true, false, true, true]);
+    assert_eq!(
+        messages(&can_stop::judge(&facts, 1)),
+        [
+            "1 partition with no replica to spare would go offline: t-1",
+            "1 partition with no replica to spare would fall below min.insync.replicas: t-2",
+            "1 partition would fall below min.insync.replicas: t-0",
+        ]
+    );
+    let two_voters = Facts { quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 0, 0)]), ..healthy() };
+    assert_eq!([2, 3].map(|node| can_stop::judge(&two_voters, node).is_final()), [true, false]);
+}
+
+#[test]
 fn a_node_that_has_just_died_is_not_counted_on() {
     let mut facts = healthy();
     facts.brokers.insert(3, refusing());
