@@ -60,6 +60,12 @@ fn partitions(facts: &Facts, node: i32) -> Check {
     for (topic, partition) in facts.partitions().filter(|(_, partition)| partition.isr_nodes.contains(&node)) {
         total += 1;
         let left = facts.in_sync(partition).filter(|id| *id != node).count();
+        for id in facts.in_sync(partition).filter(|id| *id != node) {
+            // A broker may accept a connection and then answer nothing, as when its disk hangs.
+            if let Some(Broker::Running { disks: Err(gap), .. }) = facts.brokers.get(&id) {
+                check.skip(gap.may_pass.then_some(gap));
+            }
+        }
         // If all other replicas are in sync, there is none to wait for.
         let is_whole = left + 1 == partition.replica_nodes.len();
         let items = match topic.needed(partition) {

@@ -240,6 +240,15 @@ fn a_node_that_has_just_died_is_not_counted_on() {
 }
 
 #[test]
+fn a_broker_that_does_not_describe_its_disks_in_time_is_not_counted_on() {
+    let mut facts = healthy();
+    facts.brokers.insert(3, with_disks(Err(Gap::passing("of a timeout"))));
+    assert_eq!([2, 3].map(|node| can_stop::judge(&facts, node).status()), [Status::Unknown, Status::Ok]);
+    facts.brokers.insert(3, with_disks(Err(Gap::lasting("of a right"))));
+    assert_eq!(can_stop::judge(&facts, 2).status(), Status::Ok);
+}
+
+#[test]
 fn a_controller_can_stop_if_a_majority_is_left_up_to_date() {
     for third in [voter(13, 100, 9_000, 9_000), voter(13, 5, 0, 9_000)] {
         let facts = Facts { quorum: quorum(vec![voter(11, 100, 0, 0), voter(12, 100, 0, 0), third]), ..healthy() };
