@@ -409,6 +409,9 @@ impl Accumulator {
             }
             if self.gathering.idempotent {
                 let Some(producer) = producer else { continue };
+                if let Some(topic) = metadata.topic(&topic_partition.topic) {
+                    queue.sequences.set_topic_id(topic.id);
+                }
                 if !queue.sequences.may_send(first.id, producer) {
                     continue;
                 }

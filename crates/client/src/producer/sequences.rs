@@ -9,6 +9,7 @@
 //!
 //! Source: `TransactionManager`, `TxnPartitionEntry`; KIP-98, KIP-360.
 
+use crate::common::uuid::Uuid;
 use crate::protocol::batch::{NO_SEQUENCE, decrement_sequence, increment_sequence};
 use crate::protocol::error_code::ErrorCode;
 
@@ -38,6 +39,8 @@ struct InFlight {
     reset: bool,
     /// Whether a request with this stamp got no response, so that it can still reach the leader.
     unanswered: bool,
+    /// The topic to which the batch was last sent.
+    topic_id: Uuid,
 }
 
 /// What to do with a batch that a broker refused.
@@ -65,6 +68,10 @@ pub(super) struct Sequences {
     unresolved: Option<i32>,
     /// Whether a late request can still store such a batch.
     gap_may_close: bool,
+    /// The topic that has the partition's name now, or zero if brokers do not tell.
+    topic_id: Uuid,
+    /// The topic that has acknowledged a batch last.
+    last_acked_topic_id: Uuid,
 }
 
 impl Default for Sequences {
@@ -77,6 +84,8 @@ impl Default for Sequences {
             in_flight: Vec::new(),
             unresolved: None,
             gap_may_close: false,
+            topic_id: Uuid::ZERO,
+            last_acked_topic_id: Uuid::ZERO,
         }
     }
 }
@@ -84,6 +93,11 @@ impl Default for Sequences {
 impl Sequences {
     fn position(&self, batch: u64) -> Option<usize> {
         self.in_flight.iter().position(|it| it.batch == batch)
+    }
+
+    /// Notes the topic to which the next batches go.
+    pub(super) fn set_topic_id(&mut self, topic_id: Uuid) {
+        self.topic_id = topic_id;
     }
 
     /// Returns the stamp of a batch, if it has one.
@@ -95,7 +109,7 @@ impl Sequences {
     /// stamp.
     pub(super) fn send_again(&mut self, batch: u64) -> Option<Stamp> {
         let it = self.in_flight.iter_mut().find(|it| it.batch == batch)?;
-        it.reset = false;
+        (it.reset, it.topic_id) = (false, self.topic_id);
         Some(it.stamp)
     }
 
@@ -104,13 +118,15 @@ impl Sequences {
     /// Differs: the first batch of an epoch is sent alone until it is acknowledged. A leader that
     /// does not know a producer accepts any sequence as its first. If it refused the first batch
     /// for a temporary reason (for example because it was not ready yet) and then accepted the
-    /// second, the first batch would stay out of order for ever.
+    /// second, the first batch would stay out of order for ever. The same holds for a topic that
+    /// was deleted and created again.
     pub(super) fn may_send(&self, batch: u64, current: ProducerIdAndEpoch) -> bool {
         match self.position(batch) {
             // A batch that is sent again goes alone, and the batches after it wait.
             Some(at) => at == 0,
             None => {
-                let begun = self.producer == Some(current) && self.last_acked_sequence != NO_SEQUENCE;
+                let begun =
+                    self.producer == Some(current) && self.last_acked_sequence != NO_SEQUENCE && self.last_acked_topic_id == self.topic_id;
                 (self.in_flight.is_empty() || begun) && self.unresolved.is_none()
             }
         }
@@ -124,7 +140,7 @@ impl Sequences {
         }
         let stamp = Stamp { producer: current, base_sequence: self.next };
         self.next = increment_sequence(self.next, count);
-        self.in_flight.push(InFlight { batch, stamp, count, reset: false, unanswered: false });
+        self.in_flight.push(InFlight { batch, stamp, count, reset: false, unanswered: false, topic_id: self.topic_id });
         stamp
     }
 
@@ -157,6 +173,7 @@ impl Sequences {
         let done = self.in_flight.remove(at);
         let last = increment_sequence(done.stamp.base_sequence, done.count - 1);
         self.last_acked_sequence = self.last_acked_sequence.max(last);
+        self.last_acked_topic_id = done.topic_id;
         if base_offset >= 0 {
             self.last_acked_offset = self.last_acked_offset.max(base_offset + i64::from(done.count) - 1);
         }
@@ -299,6 +316,24 @@ mod tests {
         sequences.start_at_zero(SECOND);
         assert_eq!(sequences.stamp(2), Some(Stamp { producer: SECOND, base_sequence: 3 }));
         assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), Verdict::Retry);
+    }
+
+    #[test]
+    fn no_batch_overtakes_older_ones_on_its_way_to_a_topic_that_was_created_again() {
+        let mut sequences = Sequences::default();
+        sequences.set_topic_id(Uuid::from_u128(100));
+        sequences.assign(1, 1, FIRST);
+        sequences.acknowledged(1, 0);
+        sequences.assign(2, 1, FIRST);
+        sequences.assign(3, 1, FIRST);
+        assert!(sequences.may_send(4, FIRST));
+        sequences.set_topic_id(Uuid::from_u128(200));
+        sequences.acknowledged(2, 1);
+        assert!(!sequences.may_send(4, FIRST), "only the old topic knows the producer");
+        sequences.send_again(3);
+        sequences.acknowledged(3, 0);
+        sequences.assign(4, 1, FIRST);
+        assert!(sequences.may_send(5, FIRST));
     }
 
     #[test]

@@ -271,7 +271,8 @@ impl Sender {
     }
 
     fn send(&mut self, broker: i32, connection: &Connection, batches: Vec<Batch>) {
-        let metadata = self.cluster.metadata();
+        // The sequences of the batches were chosen for the topics in this metadata.
+        let metadata = Arc::clone(&self.metadata);
         let id = |topic: &str| metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
         let mut names = HashMap::new();
         let mut topics: BTreeMap<&str, Vec<PartitionProduceData>> = BTreeMap::new();
