@@ -26,6 +26,7 @@ use ottla::protocol::messages::*;
 use ottla::security::acl::Resource;
 use tempfile::TempDir;
 
+use crate::broker::free_address;
 use crate::broker::{Broker, Connection, batch, command};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin\n";
@@ -140,10 +141,6 @@ impl Connection {
         self.call(request, version).each_error_code(&mut |code| errors.extend((code != 0).then(|| ErrorCode::from_code(code))));
         errors
     }
-}
-
-fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port")
 }
 
 fn log_in(address: SocketAddr, user: &str) -> Connection {

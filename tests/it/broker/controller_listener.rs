@@ -8,7 +8,7 @@ use super::*;
 /// A node with the listeners of Kafka's example `server.properties`, on free ports, and the address
 /// of its controller.
 pub(crate) fn node() -> (tempfile::TempDir, Broker, SocketAddr) {
-    let controller = std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+    let controller = free_address();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("server.properties");
     let text = format!(

@@ -41,7 +41,7 @@ fn told(connection: &mut Connection) -> Vec<i32> {
 #[test]
 fn a_new_listener_serves_clients_at_once_and_after_a_restart() {
     let (_keep, dir) = data_dir();
-    let external = std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+    let external = free_address();
     let listeners = format!("PLAINTEXT://127.0.0.1:0,EXT://{external}");
     let broker = Broker::start_in(&dir);
     let mut connection = broker.connect();

@@ -249,6 +249,20 @@ impl Connection {
     }
 }
 
+/// Returns an address on which a process can listen later. Its port lies below those that the system
+/// gives out by itself, so no other test gets it meanwhile.
+pub(crate) fn free_address() -> SocketAddr {
+    static TAKEN: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
+    loop {
+        // Test programs that run side by side begin far from each other.
+        let number = std::process::id() % 20 * 1000 + TAKEN.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        let port = 11_000 + u16::try_from(number % 20_000).expect("a port");
+        if let Ok(address) = std::net::TcpListener::bind(("127.0.0.1", port)).and_then(|listener| listener.local_addr()) {
+            return address;
+        }
+    }
+}
+
 pub(crate) fn only_partition(mut response: FetchResponse) -> PartitionData {
     response.responses.remove(0).partitions.remove(0)
 }

@@ -129,7 +129,7 @@ fn the_last_election_of_a_static_quorum_names_its_voters() {
 
 #[test]
 fn apaches_example_file_starts() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port();
+    let port = free_address().port();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("server.properties");
     let text = format!(

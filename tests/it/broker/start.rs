@@ -35,7 +35,7 @@ fn localhost_is_refused_when_another_broker_has_one_of_its_addresses() {
 
 #[test]
 fn two_listeners_of_one_node_cannot_share_a_port() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+    let free = free_address();
     let metrics = format!("metrics.listener={free}");
     let error = fails(&["--ephemeral", "--listen", &free.to_string(), "--override", &metrics]);
     assert!(error.contains("this node's listener PLAINTEXT has the port already"), "{error}");

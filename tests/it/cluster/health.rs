@@ -75,7 +75,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
 #[tokio::test]
 async fn what_only_one_broker_has_does_not_let_another_stop() {
     let mut cluster = Cluster::planned();
-    let outside = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound").to_string();
+    let outside = free_address().to_string();
     let text = std::fs::read_to_string(&cluster.nodes[0].properties).expect("text");
     let mut text = text.replace("\nlisteners=", &format!("\nlisteners=OUTSIDE://{outside},"));
     text.push_str("listener.security.protocol.map=OUTSIDE:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n");

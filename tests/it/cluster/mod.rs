@@ -15,7 +15,6 @@ mod tokens;
 mod voters;
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -25,6 +24,7 @@ use ottla::client::{Admin, Producer, ProducerRecord};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::broker::free_address;
 use crate::broker::{Broker, command};
 
 /// Long enough that only a hang reaches it.
@@ -62,9 +62,7 @@ impl Cluster {
     /// The directories and properties of three nodes, not formatted yet.
     fn planned() -> Cluster {
         let dir = tempfile::tempdir().expect("a directory");
-        // All are open at the same time, so they differ.
-        let listeners: Vec<TcpListener> = (0..6).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-        let ports: Vec<u16> = listeners.iter().map(|listener| listener.local_addr().expect("bound").port()).collect();
+        let ports = [(); 6].map(|()| free_address().port());
         let voters: Vec<String> = (1..=3).map(|id| format!("{id}@127.0.0.1:{}", ports[id + 2])).collect();
         let node = |id: u16| {
             let (port, controller_port) = (ports[usize::from(id) - 1], ports[usize::from(id) + 2]);

@@ -9,7 +9,7 @@ use crate::broker::metrics::get;
 
 /// Gives a node an endpoint for metrics, and returns its address.
 fn with_metrics(node: &Node) -> String {
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port").to_string();
+    let address = free_address().to_string();
     let text = std::fs::read_to_string(&node.properties).expect("read");
     std::fs::write(&node.properties, format!("{text}metrics.listener={address}\n")).expect("written");
     address

@@ -3,7 +3,6 @@
 mod clusters;
 mod secured;
 
-use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
@@ -23,8 +22,7 @@ struct Container {
 
 impl Container {
     fn new() -> Container {
-        let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-        let [clients, controller] = free.each_ref().map(|port| port.local_addr().expect("bound").to_string());
+        let [clients, controller] = [(); 2].map(|()| crate::broker::free_address().to_string());
         let container = Container { dir: tempfile::tempdir().expect("a directory"), variables: Vec::new(), clients, controller };
         container.with("KAFKA_LOG_DIRS={dir}/data KAFKA_MOUNTED_CONF_DIR={dir}/bitnami")
     }
