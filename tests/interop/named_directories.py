@@ -15,6 +15,11 @@ SCRIPTS = {
     ),
     "benches/controller-failover": ("--partitions 1000 --rounds 1", "medians of 1"),
     "benches/flush": ("--only ottla --seconds 0.5 --warm-up 0.5", "records/s|is in memory"),
+    "benches/idle-partitions": (
+        "--only ottla --partitions 10 --warm-seconds 1 --write-seconds 1 --idle-seconds 1",
+        "sums of three nodes",
+    ),
+    "benches/replication": ("--short --only ottla --rounds 1 --gigabytes 0.05", "a request"),
 }
 
 
@@ -26,7 +31,7 @@ def stays(suite, script):
     # The script must find these installed, or it would install them beside this run.
     suite.python()
     suite.need_java()
-    if script == "benches/flush":
+    if script in ("benches/flush", "benches/replication"):
         suite.example("load")
     named = Path(suite.folder(f"named-{Path(script).name}"))
     # The scripts use some of these names for directories of their own.
