@@ -369,6 +369,8 @@ impl Round {
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
         let is_possible = match fault {
             Fault::UnlistedDisk => place != 0 && machine.data_disks.len() > 1,
+            // The only controller cannot tell this from its first start, and founds another cluster.
+            Fault::MissingDisk => !has_votes || world.plan.controllers.len() > 1,
             Fault::EmptyDisk => !has_votes,
             Fault::OldDisk => !has_votes && disk < self.old_disks.len(),
             _ => true,
