@@ -4,6 +4,9 @@
 //! Invariant: neither side throttles a follower for which the high watermark waits. Differs:
 //! Kafka's leader throttles a follower that is about to join the ISR, and its follower throttles
 //! itself at each new leader epoch, even in the ISR. Both stall writes with `acks=all`.
+//!
+//! The exception is a follower outside the ISR that has just restarted. It has forgotten that it was
+//! caught up, and throttles itself while the leader still waits for it.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
