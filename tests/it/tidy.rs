@@ -16,11 +16,14 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("log", &["wire"]),
     ("client", &["wire", "security"]),
     ("service", &["wire", "security"]),
-    ("cli", &["wire", "security", "client"]),
+    ("schema", &["wire"]),
+    ("serdes", &["wire", "security", "service", "schema"]),
+    ("registry", &["wire", "security", "client", "service", "schema"]),
+    ("cli", &["wire", "security", "client", "serdes"]),
     ("coordinator", &["wire", "log"]),
     ("node", &["wire", "security", "log", "client", "service", "coordinator"]),
-    ("record-tools", &["wire", "security", "log", "client", "cli"]),
-    ("tools", &["wire", "security", "log", "client", "cli", "record-tools"]),
+    ("record-tools", &["wire", "security", "log", "client", "cli", "schema", "serdes"]),
+    ("tools", &["wire", "security", "log", "client", "cli", "record-tools", "schema", "serdes"]),
     ("simulator", &["wire", "security", "log", "client"]),
 ];
 

@@ -1,0 +1,27 @@
+//! What a schema or a record may cost. `docs/schema-registry.md` states these limits.
+
+use crate::model::{Dependency, SchemaError};
+
+/// The bytes of one schema's text. A broker takes records of 1 MiB by default.
+pub const TEXT_BYTES: usize = 8 << 20;
+/// The bytes of a schema together with all its dependencies.
+pub const TOTAL_BYTES: usize = 32 << 20;
+/// The schemas to which one schema refers, directly or not.
+pub const DEPENDENCIES: usize = 1_000;
+/// How deep the types of a schema, or the values of a record, nest. At this depth every recursion
+/// fits a stack of 2 MiB, also in a debug build.
+pub const DEPTH: usize = 100;
+
+pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), SchemaError> {
+    let total = text.len() + dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>();
+    let excess = if text.len() > TEXT_BYTES {
+        format!("the schema has {} bytes, and the limit is {TEXT_BYTES}", text.len())
+    } else if dependencies.len() > DEPENDENCIES {
+        format!("the schema refers to {} others, and the limit is {DEPENDENCIES}", dependencies.len())
+    } else if total > TOTAL_BYTES {
+        format!("the schema and its references have {total} bytes, and the limit is {TOTAL_BYTES}")
+    } else {
+        return Ok(());
+    };
+    Err(SchemaError::TooLarge(excess))
+}

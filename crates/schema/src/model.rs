@@ -1,0 +1,151 @@
+//! What the three formats have in common.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use crate::compatibility::Policy;
+
+/// The format of a schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum SchemaType {
+    #[default]
+    Avro,
+    Json,
+    Protobuf,
+}
+
+impl SchemaType {
+    pub const ALL: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf];
+
+    /// Returns the registry's name for the format.
+    pub fn name(self) -> &'static str {
+        match self {
+            SchemaType::Avro => "AVRO",
+            SchemaType::Json => "JSON",
+            SchemaType::Protobuf => "PROTOBUF",
+        }
+    }
+
+    /// Returns the format with exactly this [name](Self::name).
+    pub fn from_name(name: &str) -> Option<SchemaType> {
+        SchemaType::ALL.into_iter().find(|schema_type| schema_type.name() == name)
+    }
+}
+
+impl fmt::Display for SchemaType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// A schema that another one refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dependency {
+    /// The name of the reference: an Avro type, the path of an import, or the URL of a `$ref`.
+    pub name: String,
+    pub text: Arc<str>,
+}
+
+/// How much a parser checks. A registry must go on reading what it once accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    /// For a schema that a registry holds already.
+    Stored,
+    /// For a schema that is about to be registered.
+    New,
+}
+
+/// Why a text is not a valid schema. The message is one line and names the place.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SchemaError {
+    #[error("{0}")]
+    Invalid(String),
+    /// The schema exceeds one of the [limits](crate::limits).
+    #[error("{0}")]
+    TooLarge(String),
+}
+
+/// One reason why a reader cannot read all that a writer writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Incompatibility {
+    /// The registry's `errorType`, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
+    pub kind: &'static str,
+    /// The place as people name it, such as `Order.customer.email`.
+    pub field: String,
+    /// The reason in plain words, which call the two schemas "the reader" and "the writer".
+    pub reason: String,
+    /// The entry for `messages` in a verbose response. [`READER`](Self::READER) and
+    /// [`WRITER`](Self::WRITER) stand in it for the words "new" and "old".
+    pub message: String,
+}
+
+impl Incompatibility {
+    pub const READER: &'static str = "\u{fdd0}";
+    pub const WRITER: &'static str = "\u{fdd1}";
+}
+
+/// A parsed schema with its dependencies.
+pub trait Schema: Any + fmt::Debug + Send + Sync {
+    fn schema_type(&self) -> SchemaType;
+
+    /// Returns the text that a registry stores and hashes.
+    fn canonical(&self) -> &str;
+
+    /// Returns the text that a registry stores under `normalize=true`.
+    fn normalized(&self) -> Result<String, SchemaError>;
+
+    /// Returns the text for the query parameter `format`; the canonical one for an unknown format.
+    fn formatted(&self, format: &str) -> Result<String, SchemaError>;
+
+    /// Returns the canonical text on several lines, for people to read and compare.
+    fn pretty(&self) -> String;
+
+    /// Returns the full name of the record or the first message, or the title.
+    fn name(&self) -> Option<String>;
+
+    /// Returns whether the schema has a field of this name at its top level.
+    fn has_top_level_field(&self, name: &str) -> bool;
+
+    /// Returns why this schema cannot read all that `writer` writes. Both are of one format.
+    fn incompatibilities(&self, writer: &dyn Schema, policy: Policy) -> Result<Vec<Incompatibility>, SchemaError>;
+
+    /// Returns the converter for records of this schema. Making one can be slow, so keep it.
+    fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError>;
+}
+
+/// The settings of a [`Codec`]. Each format reads those that concern it.
+#[derive(Clone, Debug, Default)]
+pub struct CodecOptions {
+    /// Avro: unions are written without the name of their branch, and logical types as people read
+    /// them. Without it the text is that of Apache Avro's JSON encoding. `encode` then takes both.
+    pub plain_json: bool,
+    /// Protobuf: the full name of the message to encode, and to decode without a path. The default
+    /// is the first one.
+    pub message: Option<String>,
+    /// Protobuf: fields keep their names instead of getting them in camel case.
+    pub preserve_field_names: bool,
+    /// JSON Schema: records are held against the schema.
+    pub validate: bool,
+}
+
+/// Why a record does not fit its schema. The message is one line and names the place.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CodecError(pub String);
+
+/// Converts between the bytes of a record, without the schema's id, and one line of JSON. After an
+/// error, `out` may end in a part of the result.
+pub trait Codec: Send + Sync {
+    /// Appends the record to `out` as JSON. `message_path` holds the indexes of a Protobuf message,
+    /// and is empty if the record has none.
+    fn decode(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError>;
+
+    /// Appends the record that the JSON text describes to `out`.
+    fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError>;
+
+    /// Returns the indexes of the Protobuf message that `encode` writes.
+    fn message_path(&self) -> &[i32] {
+        &[]
+    }
+}

@@ -1,0 +1,1 @@
+//! A client of the Schema Registry, and serializers for Avro, Protobuf and JSON Schema.
