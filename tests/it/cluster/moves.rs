@@ -9,7 +9,7 @@ use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::placement::{ask, create, eventually};
-use super::{Cluster, PATIENCE, send, tool};
+use super::{Cluster, PATIENCE, free_address, send, tool};
 use crate::tools::call;
 
 /// Writes 3 MB to each partition. A throttle of 1 KiB a second lets about a third of it pass at
@@ -136,6 +136,40 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
     eventually(&cluster, "kafka-topics --list", |said| said == "kept\n");
     assert_eq!(done(&cluster, "kafka-cluster decommission --id 3 --throttle 10m --yes"), "Broker 3 is no longer registered.\n");
     eventually(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
+}
+
+/// Starts a cluster whose nodes with these ids have more properties.
+fn start_with(ids: &[u16], edit: &dyn Fn(String) -> String) -> Cluster {
+    let mut cluster = Cluster::planned();
+    for node in &cluster.nodes {
+        if ids.contains(&node.id) {
+            let text = std::fs::read_to_string(&node.properties).expect("text");
+            std::fs::write(&node.properties, edit(text)).expect("written");
+        }
+        let file = node.properties.display().to_string();
+        tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster
+}
+
+#[test]
+fn a_broker_without_the_listener_is_not_taken_for_gone() {
+    let outside = free_address().to_string();
+    let cluster = start_with(&[1], &|text: String| {
+        let text = text.replace("\nlisteners=", &format!("\nlisteners=OUTSIDE://{outside},"));
+        format!("{text}listener.security.protocol.map=OUTSIDE:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n")
+    });
+    create(&cluster, "t", "1:2");
+    let end = Instant::now() + PATIENCE;
+    while tool("kafka-topics", &["--list", "--bootstrap-server", &outside]) != "t\n" {
+        assert!(Instant::now() < end, "broker 1 does not learn of the topic");
+    }
+    for (command, id) in [("add-broker", "1"), ("decommission", "2")] {
+        let said = super::run("kafka-cluster", &[command, "--id", id, "--dry-run", "--bootstrap-server", &outside]);
+        let words = "broker 2 is in sync for t-0, but has no address on this listener";
+        assert!(!said.status.success() && String::from_utf8_lossy(&said.stderr).contains(words), "{command}: {said:?}");
+    }
 }
 
 #[test]

@@ -56,6 +56,7 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     let under_way = admin.list_partition_reassignments(None).await?;
     let placements = guard::placements(admin).await?;
     let topics: BTreeSet<&str> = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
+    guard::check_listed(&registered, &placements)?;
     check(request, &registered, &disks, &under_way, &placements, &topics)?;
     let cordons = cordons(session, admin, request, &mut disks).await?;
     let mut summary = moves(request, &disks, &under_way, &placements)?;
