@@ -178,6 +178,9 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
                 }
                 session.warn(failure);
             }
+            if guard::may_lack_topics(admin).await {
+                session.warn(format_args!("this user may not describe all topics, so broker {id} may hold a last replica of others"));
+            }
         }
         if dry_run {
             return preview(session, id, registered.is_some(), broker, &state);

@@ -173,6 +173,31 @@ fn a_broker_without_the_listener_is_not_taken_for_gone() {
 }
 
 #[test]
+fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n";
+    // Without a super user, several voters would refuse each other until the ACLs are loaded.
+    let mut cluster = start_with(&[1, 2, 3], &|text: String| {
+        let first = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.split(',').next()).expect("a value").to_owned();
+        let role =
+            if first("node.id=") == "1" { String::new() } else { format!("process.roles=broker\nlisteners={}\n", first("listeners=")) };
+        format!("{text}{authorizer}{role}controller.quorum.voters={}\n", first("controller.quorum.voters="))
+    });
+    create(&cluster, "hidden", "3");
+    done(&cluster, "kafka-acls --add --allow-principal User:other --operation Describe --topic *");
+    cluster.take(3).kill();
+    // A broker that knows of the fencing knows the ACL too.
+    for node in &cluster.nodes[..2] {
+        let (server, end) = (format!("127.0.0.1:{}", node.port), Instant::now() + PATIENCE);
+        while tool("kafka-cluster", &["list-endpoints", "--bootstrap-server", &server]).lines().count() != 3 {
+            assert!(Instant::now() < end, "broker 3 is not fenced");
+        }
+    }
+    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "broker 3 does not say what it holds");
+    let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
+    assert!(said.0 && said.2.contains("this user may not describe all topics"), "{said:?}");
+}
+
+#[test]
 fn the_active_controller_unregisters_the_broker_that_its_node_was() {
     let mut cluster = Cluster::planned();
     let file = cluster.nodes[0].properties.display().to_string();

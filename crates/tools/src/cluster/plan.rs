@@ -58,6 +58,11 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     let topics: BTreeSet<&str> = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
     guard::check_listed(&registered, &placements)?;
     check(request, &registered, &disks, &under_way, &placements, &topics)?;
+    // Only a broker that answers names the topics that the user may not describe.
+    let silent = request.ids.iter().copied().find(|id| request.goal != Goal::Add && !disks.held.contains_key(id));
+    if let Some(id) = silent {
+        check_login(admin, id).await?;
+    }
     let cordons = cordons(session, admin, request, &mut disks).await?;
     let mut summary = moves(request, &disks, &under_way, &placements)?;
     summary.moves.sort_by_key(|it| !under_way.contains_key(&it.partition));
@@ -95,6 +100,15 @@ fn check(
             .advise("kafka-reassign-partitions --list shows all; wait for them, or stop them with its --cancel")),
         None => Ok(()),
     }
+}
+
+/// Returns an error if the broker may hold replicas that the user cannot see.
+async fn check_login(admin: &Admin, id: i32) -> Result<(), Failure> {
+    if !guard::may_lack_topics(admin).await {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("broker {id} does not say what it holds, and this user may not describe all topics"));
+    Err(failure.advise("use a login that may, or start the broker; 'unregister' forgets one that you know to be empty"))
 }
 
 /// Returns the brokers whose `cordoned.log.dirs` must change, and opens the added ones in `disks`.

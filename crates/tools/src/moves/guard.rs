@@ -19,6 +19,7 @@ use crate::client::ClientError;
 use crate::client::admin::Admin;
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
+use crate::protocol::error_code::ErrorCode;
 
 /// Where a partition is.
 #[derive(Clone, Debug)]
@@ -51,6 +52,14 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
         }));
     }
     Ok(placements)
+}
+
+/// Returns whether [`placements`] may lack topics. The list of all topics silently omits what the
+/// user may not describe, while a request by name is refused, even if no topic has the name.
+pub(crate) async fn may_lack_topics(admin: &Admin) -> bool {
+    let names = ["ottla-cluster-unused-name".to_owned()];
+    let described = admin.describe_topics(&names).await;
+    described.values().any(|result| result.as_ref().is_err_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)))
 }
 
 /// Returns the error for a partition that only `usable` brokers can hold. `obstacle` says why
