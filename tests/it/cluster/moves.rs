@@ -79,6 +79,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     for broker in plan["brokers"].as_array().expect("brokers") {
         assert_eq!([&broker["after"]["replicas"], &broker["after"]["leaders"]], [2, 1], "{shown}");
     }
+    assert!(!ask(&cluster, "kafka-cluster add-broker --id 3 --dry-run").2.contains("acks=all"), "two replicas are enough");
     refused(&cluster, "kafka-cluster add-broker --id 3", "add --yes");
     refused(&cluster, "kafka-cluster add-broker --id 4 --yes", "the cluster has no broker 4");
     let home = cluster.dir.path().display().to_string();
@@ -226,6 +227,8 @@ async fn a_throttle_holds_up_no_member_of_the_isr() {
     create(&cluster, "large", "1");
     fill(&cluster, "large", 1).await;
     done(&cluster, "kafka-configs --alter --topic busy --add-config follower.replication.throttled.replicas=*");
+    let said = ask(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --dry-run");
+    assert!(said.0 && said.2.contains("large-0 will refuse acks=all"), "{said:?}");
     done(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
     // With its first fetch, broker 2 uses up its limit for longer than replica.lag.time.max.ms.
     let (admin, end) = (cluster.admin().await, Instant::now() + PATIENCE);

@@ -16,6 +16,7 @@ use crate::moves::Assignment;
 use crate::moves::disks::Disks;
 use crate::moves::guard::{self, Placement};
 use crate::moves::spread::{State, Wish, spread};
+use crate::moves::stalls;
 use crate::moves::summary::Summary;
 use crate::session::Session;
 
@@ -67,6 +68,7 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     let mut summary = moves(request, &disks, &under_way, &placements)?;
     summary.moves.sort_by_key(|it| !under_way.contains_key(&it.partition));
     summary.warn(session, &disks);
+    stalls::warn(session, admin, &summary.moves).await;
     let throttles = Throttles::read(session, admin, topics, &summary.moves, request.throttle).await?;
     Ok(Plan { summary, cordons, throttles })
 }

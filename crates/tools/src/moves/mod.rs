@@ -2,11 +2,13 @@
 //! `kafka-cluster` that add and remove brokers.
 //!
 //! [`disks`] asks the brokers for sizes and free space, [`spread`] makes a plan from them,
-//! [`summary`] says what the plan costs, and [`guard`] refuses what would lose replicas.
+//! [`summary`] says what the plan costs, [`stalls`] warns if it holds up producers, and [`guard`]
+//! refuses what would lose replicas.
 
 pub(crate) mod disks;
 pub(crate) mod guard;
 pub(crate) mod spread;
+pub(crate) mod stalls;
 pub(crate) mod summary;
 
 use std::collections::BTreeMap;

@@ -20,7 +20,7 @@ use crate::exit::{Exit, Failure};
 use crate::java_exception;
 use crate::moves::disks::Disks;
 use crate::moves::summary::Summary;
-use crate::moves::{Assignment, guard, ids};
+use crate::moves::{Assignment, guard, ids, stalls};
 use crate::output::{Cut, Format, Table, TableCell, number, print_json, text};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
@@ -142,6 +142,7 @@ pub(super) async fn run(
             }
             summary.announce(session)?;
             summary.warn(session, &disks);
+            stalls::warn(session, admin, &summary.moves).await;
         }
         if execution.is_dry_run {
             return Ok((Exit::SUCCESS, false));
