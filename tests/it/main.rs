@@ -10,6 +10,7 @@ mod exactly_once;
 mod fuzz;
 mod groups;
 mod protocol;
+mod registry;
 mod released;
 mod security;
 mod share_groups;
