@@ -17,12 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -36,6 +34,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
 use crate::exposition::Format;
+use crate::logins::basic_credentials;
 
 const MAX_CONNECTIONS: usize = 16;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -86,9 +85,7 @@ impl Guard {
             return Some(line(StatusCode::FORBIDDEN, "/metrics needs TLS: use https"));
         }
         let login = self.login.as_ref()?;
-        let header = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
-        let basic = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
-        if basic.and_then(|(_, encoded)| STANDARD.decode(encoded.trim()).ok()).is_some_and(|guess| login.matches(&guess)) {
+        if basic_credentials(request.headers()).is_some_and(|guess| login.matches(&guess)) {
             return None;
         }
         let mut response = line(StatusCode::UNAUTHORIZED, "/metrics needs the right user name and password");
@@ -98,7 +95,7 @@ impl Guard {
 }
 
 /// A connection with or without TLS. The HTTP server is compiled once for both.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
@@ -188,7 +185,7 @@ async fn serve_connection(
 }
 
 /// Does the TLS handshake if the client begins one. Returns the connection, and whether it has TLS.
-async fn open(tls: Option<&ServerTls>, stream: TcpStream) -> io::Result<(Box<dyn Stream>, bool)> {
+pub(crate) async fn open(tls: Option<&ServerTls>, stream: TcpStream) -> io::Result<(Box<dyn Stream>, bool)> {
     let mut first = [0];
     if let Some(tls) = tls
         && stream.peek(&mut first).await? == 1
@@ -201,7 +198,12 @@ async fn open(tls: Option<&ServerTls>, stream: TcpStream) -> io::Result<(Box<dyn
     Ok((plain, false))
 }
 
-async fn answer(observed: &dyn Observed, guard: &Guard, is_encrypted: bool, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+pub(crate) async fn answer(
+    observed: &dyn Observed,
+    guard: &Guard,
+    is_encrypted: bool,
+    request: &Request<Incoming>,
+) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return line(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }

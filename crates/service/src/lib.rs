@@ -2,16 +2,19 @@
 //!
 //! It holds what a process needs that runs until it is stopped. [`endpoint`] serves `/metrics` and
 //! the probes over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the
-//! log, and [`signals`] waits for the request to stop.
+//! log, and [`signals`] waits for the request to stop. [`http_server`] serves a REST API to the users
+//! in [`logins`], and a [`companion`] is a service that runs beside a broker.
 //!
 //! Invariant: it knows nothing of brokers or their data, so it never uses `ottla-log` or
 //! `ottla-node`.
 //! Invariant: it writes no line to the log. It reports to its caller, so that each line has the
 //! name of the caller's logger and follows the level that a user has set for it.
 
+pub mod companion;
 pub mod endpoint;
 pub mod exposition;
 pub mod loggers;
+pub mod logins;
 pub mod signals;
 
 use ottla_wire::common;

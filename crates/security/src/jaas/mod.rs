@@ -18,6 +18,31 @@ pub(crate) const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.Pl
 pub(crate) const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 pub(crate) const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
 
+/// Returns the path and the text of the JAAS file, if the options name one.
+fn read_file(java_options: &JavaOptions) -> Result<Option<(std::path::PathBuf, String)>, SettingError> {
+    let Some(option) = java_options.get(java_properties::JAAS_FILE) else { return Ok(None) };
+    // A second `=` tells Java to read no other file.
+    let path = option.value.trim_start_matches('=');
+    let path = text_file::path_of_url(path).unwrap_or_else(|| path.into());
+    let text = text_file::read(&path).map_err(|problem| SettingError(format!("the JAAS file of {option}: {problem}")))?;
+    Ok(Some((path, text)))
+}
+
+fn expanded(mut modules: Vec<LoginModule>, java_options: &JavaOptions) -> Result<Vec<LoginModule>, String> {
+    for (key, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
+        *value = expand(value.expose(), java_options).ok_or(format!("{key} has a ${{NAME}}, but KAFKA_OPTS has no -DNAME=VALUE"))?;
+    }
+    Ok(modules)
+}
+
+/// Returns the modules of one section of the JAAS file, whatever their classes are.
+pub(crate) fn section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
+    let java_options = java_properties::all()?;
+    let Some((path, text)) = read_file(java_options)? else { return Ok(Vec::new()) };
+    let modules = parse_file(&text).and_then(|mut file| expanded(file.remove(name).unwrap_or_default(), java_options));
+    modules.map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
+}
+
 /// The login modules of a client, or of one mechanism of a listener.
 #[derive(Debug, Default)]
 pub(crate) struct JaasContext {
@@ -43,20 +68,12 @@ impl JaasContext {
 
     /// Reads the first of `sections` that the file has.
     fn of_file(java_options: &JavaOptions, sections: &[&str]) -> Result<JaasContext, SettingError> {
-        let Some(option) = java_options.get(java_properties::JAAS_FILE) else { return Ok(JaasContext::default()) };
-        // A second `=` tells Java to read no other file.
-        let path = option.value.trim_start_matches('=');
-        let path = text_file::path_of_url(path).unwrap_or_else(|| path.into());
-        let text = text_file::read(&path).map_err(|problem| SettingError(format!("the JAAS file of {option}: {problem}")))?;
+        let Some((path, text)) = read_file(java_options)? else { return Ok(JaasContext::default()) };
         let context = parse_file(&text).and_then(|mut file| {
             let mut modules = sections.iter().find_map(|section| file.remove(*section)).unwrap_or_default();
             // A section serves all mechanisms, and the others work without GSSAPI.
             modules.retain(|module| !module.class.ends_with(".Krb5LoginModule"));
-            for (key, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
-                *value =
-                    expand(value.expose(), java_options).ok_or(format!("{key} has a ${{NAME}}, but KAFKA_OPTS has no -DNAME=VALUE"))?;
-            }
-            JaasContext::new(modules)
+            JaasContext::new(expanded(modules, java_options)?)
         });
         context.map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
     }
