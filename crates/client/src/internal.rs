@@ -1,6 +1,7 @@
 //! What ottla's other crates need from the client. It is not part of the API, and may change in any
 //! release.
 
+pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
 use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 

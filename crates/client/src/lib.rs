@@ -43,6 +43,7 @@ pub mod admin;
 mod boxed;
 pub mod cluster;
 mod committed;
+mod compacted;
 pub mod config;
 pub mod conn;
 pub mod consumer;

@@ -1,0 +1,240 @@
+//! A compacted topic of one partition in which a service keeps its state: its creation, and a
+//! reader that follows it from its first record.
+//!
+//! Invariant: the reader never skips and never starts again. If the topic no longer continues what
+//! it has read, it says so.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::admin::{Admin, ConfigResource, IsolationLevel, NewTopic, OffsetSpec};
+use crate::cluster::{AutoCreate, Cluster};
+use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::error::{ApiError, ClientError};
+use crate::group::classic::BoxFuture;
+use crate::pool::Use;
+use crate::protocol::batch::{BatchError, BatchHeader, Batches, Record};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::protocol::messages::fetch_response::PartitionData;
+use crate::protocol::records::Records;
+
+const FETCH_BYTES: i32 = 1 << 20;
+/// The last version of Fetch that has a topic's name instead of its id.
+const LAST_BY_NAME: i16 = 12;
+/// How long a broker may take beyond the wait that a fetch asks for.
+const FETCH_GRACE: Duration = Duration::from_secs(10);
+
+/// A topic as [`CompactedTopic::open`] has found or created it.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct CompactedTopic {
+    cluster: Cluster,
+    pub partition: TopicPartition,
+    /// Zero if the brokers are older than topic ids.
+    pub id: Uuid,
+    pub partitions: usize,
+    pub replication_factor: usize,
+    pub is_new: bool,
+}
+
+/// Why a reader did not advance.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReadError {
+    /// Another attempt may succeed.
+    #[error(transparent)]
+    Unavailable(#[from] ClientError),
+    /// The reader cannot continue. The text is a predicate for the topic.
+    #[error("{0}")]
+    Broken(String),
+}
+
+/// How far a reader has come.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadPosition {
+    /// `None` until the broker has told where the topic begins.
+    next: Option<i64>,
+    /// The leader epoch of the last batch, by which a broker recognizes a log that has diverged.
+    epoch: Option<i32>,
+    start: i64,
+    end: i64,
+}
+
+impl ReadPosition {
+    /// Returns the offset of the next record.
+    pub fn offset(&self) -> i64 {
+        self.next.unwrap_or(0)
+    }
+
+    /// Returns the topic's first offset at the last read.
+    pub fn start(&self) -> i64 {
+        self.start
+    }
+
+    /// Returns whether the reader has all records that the topic had at the last read.
+    pub fn is_at_end(&self) -> bool {
+        self.next.is_some_and(|next| next >= self.end)
+    }
+}
+
+impl CompactedTopic {
+    /// Finds the topic, or creates it with one partition. If the cluster has fewer brokers than the
+    /// replication factor, the topic gets a replica on each.
+    pub fn open(cluster: &Cluster, mut topic: NewTopic) -> BoxFuture<'_, Result<CompactedTopic, ClientError>> {
+        Box::pin(async move {
+            let name = topic.name.clone();
+            let is_missing = |error: &ClientError| error.is(ErrorCode::UnknownTopicOrPartition);
+            let mut found = cluster.topic(&name, AutoCreate::Never).await;
+            let mut is_new = false;
+            if found.as_ref().is_err_and(is_missing) {
+                let brokers = i16::try_from(cluster.metadata().brokers.len().max(1)).unwrap_or(i16::MAX);
+                topic.replication_factor = topic.replication_factor.map(|wanted| wanted.min(brokers));
+                topic.num_partitions = Some(1);
+                topic.configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
+                match Admin::new(cluster.clone()).create_topics(&[topic], false).await.remove(&name) {
+                    Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => return Err(error),
+                    created => is_new = matches!(created, Some(Ok(_))),
+                }
+                // Brokers learn of a new topic a moment after the controller.
+                let mut attempts = cluster.attempts("finding the new topic");
+                loop {
+                    found = cluster.topic(&name, AutoCreate::Never).await;
+                    match &found {
+                        Err(error) if is_missing(error) => attempts.pause(error.clone()).await?,
+                        _ => break,
+                    }
+                }
+            }
+            let found = found?;
+            let (partitions, replication_factor) = (found.partitions.len(), found.partition(0).map_or(0, |it| it.replicas.len()));
+            let partition = TopicPartition::new(name, 0);
+            Ok(CompactedTopic { cluster: cluster.clone(), partition, id: found.id, partitions, replication_factor, is_new })
+        })
+    }
+
+    /// Returns the topic's `cleanup.policy`.
+    pub fn cleanup_policy(&self) -> BoxFuture<'_, Result<String, ClientError>> {
+        Box::pin(async move {
+            let (admin, resources) = (Admin::new(self.cluster.clone()), [ConfigResource::topic(self.partition.topic.as_str())]);
+            let mut attempts = self.cluster.attempts("describing the topic");
+            loop {
+                match admin.describe_configs(&resources, None, false, false).await.remove(&resources[0]).unwrap_or(Ok(Vec::new())) {
+                    Ok(entries) => {
+                        return Ok(entries.into_iter().find(|it| it.name == "cleanup.policy").and_then(|it| it.value).unwrap_or_default());
+                    }
+                    Err(error) => attempts.pause(error).await?,
+                }
+            }
+        })
+    }
+
+    /// Asks the leader once for the offset after the last committed record. `offset` must be one
+    /// that a reader has reached.
+    pub fn end(&self, offset: i64) -> BoxFuture<'_, Result<i64, ReadError>> {
+        Box::pin(async move {
+            let wanted = FetchPartition { fetch_offset: offset, partition_max_bytes: 1, ..Default::default() };
+            let data = self.fetch(Use::General, wanted, Duration::ZERO).await?;
+            ApiError::check(data.error_code, None)?;
+            Ok(data.high_watermark)
+        })
+    }
+
+    /// Fetches once, and hands each new batch to `apply`. Waits up to `wait` for one. The records of
+    /// transactions count whether or not they were committed.
+    pub fn read<'a>(
+        &'a self,
+        position: &'a mut ReadPosition,
+        wait: Duration,
+        apply: &'a mut (dyn FnMut(&BatchHeader, &[Record]) + Send),
+    ) -> BoxFuture<'a, Result<(), ReadError>> {
+        Box::pin(async move {
+            let wanted = FetchPartition {
+                fetch_offset: position.offset(),
+                last_fetched_epoch: position.epoch.unwrap_or(-1),
+                partition_max_bytes: FETCH_BYTES,
+                ..Default::default()
+            };
+            let data = self.fetch(Use::Fetch, wanted, wait).await?;
+            if data.error_code != 0 && position.next.is_none() {
+                // The end stays unknown until the next read.
+                let first = self.first_offset().await?;
+                (position.next, position.start, position.end) = (Some(first), first, i64::MAX);
+                return Ok(());
+            }
+            if data.error_code != 0 || data.diverging_epoch.end_offset >= 0 {
+                return Err(ReadError::Broken(format!("has lost records: it no longer continues at offset {}", position.offset())));
+            }
+            (position.next, position.start, position.end) = (Some(position.offset()), data.log_start_offset, data.high_watermark);
+            apply_batches(&data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default(), position, apply)
+                .map_err(|error| ReadError::Broken(format!("cannot be read at offset {}: {error}", position.offset())))
+        })
+    }
+
+    async fn first_offset(&self) -> Result<i64, ClientError> {
+        let wanted = [(self.partition.clone(), OffsetSpec::Earliest)].into();
+        let mut listed = Admin::new(self.cluster.clone()).list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;
+        Ok(listed.remove(&self.partition).ok_or(ErrorCode::UnknownTopicOrPartition)??.offset)
+    }
+
+    /// Returns the partition's data, whose error code is none or OFFSET_OUT_OF_RANGE.
+    async fn fetch(&self, use_: Use, wanted: FetchPartition, wait: Duration) -> Result<PartitionData, ReadError> {
+        let fetched = self.try_fetch(use_, wanted, wait).await;
+        if fetched.is_err() {
+            self.cluster.expire_topic(&self.partition.topic);
+        }
+        fetched
+    }
+
+    async fn try_fetch(&self, use_: Use, wanted: FetchPartition, wait: Duration) -> Result<PartitionData, ReadError> {
+        let name = &self.partition.topic;
+        let (leader, current_leader_epoch) = self.cluster.leader(&self.partition).await?;
+        if !self.id.is_zero() && self.cluster.metadata().topic(name).is_some_and(|topic| !topic.id.is_zero() && topic.id != self.id) {
+            return Err(ReadError::Broken("was deleted and created again".to_owned()));
+        }
+        let connection = self.cluster.connection(leader, use_).await?;
+        let newest = if self.id.is_zero() { LAST_BY_NAME } else { i16::MAX };
+        let version = connection.version_up_to::<FetchRequest>(newest).map_err(ClientError::from)?;
+        let last_fetched_epoch = if version >= LAST_BY_NAME { wanted.last_fetched_epoch } else { -1 };
+        let partitions = vec![FetchPartition { current_leader_epoch, last_fetched_epoch, ..wanted }];
+        let topic = match version > LAST_BY_NAME {
+            true => FetchTopic { topic_id: self.id, partitions, ..Default::default() },
+            false => FetchTopic { topic: name.clone(), partitions, ..Default::default() },
+        };
+        let max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+        let request = FetchRequest { max_wait_ms, min_bytes: 1, topics: vec![topic], ..Default::default() };
+        let pending = connection.start_at(&request, version, wait + FETCH_GRACE, true).map_err(ClientError::from)?;
+        let response = pending.answer().await.map_err(ClientError::from)?;
+        ApiError::check(response.error_code, None)?;
+        // A broker that throttles a client leaves the partition out.
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let data = data.ok_or(ClientError::from(ErrorCode::ThrottlingQuotaExceeded))?;
+        match ErrorCode::from_code(data.error_code) {
+            ErrorCode::None | ErrorCode::OffsetOutOfRange => Ok(data),
+            code => Err(ClientError::from(code).into()),
+        }
+    }
+}
+
+fn apply_batches(bytes: &Bytes, position: &mut ReadPosition, apply: &mut dyn FnMut(&BatchHeader, &[Record])) -> Result<(), BatchError> {
+    for batch in Batches::new(bytes) {
+        let batch = match batch {
+            Err(BatchError::Truncated { position: 1.., .. }) => break,
+            batch => batch?,
+        };
+        let header = batch.header();
+        if header.next_offset() <= position.offset() {
+            continue;
+        }
+        batch.verify_crc()?;
+        let mut records = if header.is_control() { Vec::new() } else { batch.records_shared(bytes).collect::<Result<Vec<_>, _>>()? };
+        records.retain(|record| record.offset >= position.offset());
+        apply(header, &records);
+        position.next = Some(header.next_offset());
+        position.epoch = Some(header.partition_leader_epoch);
+    }
+    Ok(())
+}
