@@ -6,3 +6,15 @@
 //! Invariant: no id is given twice.
 
 mod backend;
+mod command;
+mod config;
+mod election;
+mod instance;
+mod rest;
+mod rules;
+mod server;
+mod store;
+mod topic;
+mod writer;
+
+pub use command::{COMPANION, command, main};

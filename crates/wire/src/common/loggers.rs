@@ -24,6 +24,7 @@ const CRATES: &[(&str, &str)] = &[
     ("ottla_log", "ottla"),
     ("ottla_node", "ottla"),
     ("ottla_record_tools", "ottla::tools"),
+    ("ottla_registry", "ottla::registry"),
     ("ottla_security", "ottla::security"),
     ("ottla_service", "ottla::service"),
     ("ottla_tools", "ottla::tools"),

@@ -1,0 +1,174 @@
+//! The two ways to run the registry: `ottla schema-registry`, and beside a broker.
+//!
+//! Standard output gets one line, when the instance answers look-ups. If it cannot start, standard
+//! error gets the reason in one line, and the exit code is 1.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{self, ExitCode};
+
+use anyhow::{Context, anyhow};
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use ottla_service::companion::{Companion, Running, Surroundings};
+use ottla_service::loggers::{self, LogFormat};
+use ottla_service::logins::Users;
+use ottla_service::signals::StopSignals;
+use ottla_wire::common::errors::one_line;
+use ottla_wire::common::properties;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tracing::info;
+
+use crate::config::{self, BOOTSTRAP_SERVERS, Config, DEFAULT_PORT};
+use crate::server::{self, PortInUse};
+
+const NAME: &str = "schema-registry";
+/// The variable in which Confluent's scripts take the options for Java.
+const JAVA_OPTIONS: &str = "SCHEMA_REGISTRY_OPTS";
+
+/// The registry for `ottla serve --with`.
+pub const COMPANION: Companion = Companion {
+    name: NAME,
+    default_port: DEFAULT_PORT,
+    start: |surroundings| Box::pin(async { start_beside(surroundings).await.map_err(|error| advised(&error, "--with schema-registry=PORT")) }),
+};
+
+/// Returns the command line of `ottla schema-registry`.
+pub fn command() -> Command {
+    let option = |name: &'static str, value: &'static str, help: &'static str| Arg::new(name).long(name).value_name(value).help(help);
+    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help).action(ArgAction::SetTrue);
+    let file = Arg::new("file").value_name("FILE").help("Confluent's schema-registry.properties; the options take precedence");
+    Command::new(NAME)
+        .about("Run a Schema Registry for a Kafka cluster")
+        .long_about(
+            "Run a Schema Registry with Confluent's REST API, until SIGTERM or Ctrl-C.\n\n\
+             Without any option it listens on localhost:8081 and keeps the schemas in the topic _schemas of the broker on \
+             localhost:9092. When it is ready for clients, it prints one line with its URL.\n\n\
+             Log messages go to standard error; the environment variable KAFKA_LOG says which (default: info).",
+        )
+        .args([
+            file.value_parser(value_parser!(PathBuf)).value_hint(ValueHint::FilePath),
+            option("bootstrap-server", "HOST:PORT", "The brokers that keep the schemas (default: localhost:9092)")
+                .value_hint(ValueHint::Hostname),
+            option("listeners", "URLS", "Listen here, such as http://0.0.0.0:8081 (default: http://localhost:8081)"),
+            option("port", "PORT", "Listen on this port of localhost; 0 takes a free one and prints it")
+                .value_parser(value_parser!(u16))
+                .conflicts_with("listeners"),
+            option("override", "KEY=VALUE", "Set one property, over the file and the other options; may be repeated")
+                .action(ArgAction::Append),
+            option("log-format", "FORMAT", "Write log messages as lines of text (the default) or as one JSON object a line")
+                .value_parser(["text", "json"]),
+            flag("from-environment", "Read the SCHEMA_REGISTRY_* variables of Confluent's image, over the file"),
+            flag("until-stdin-ends", "Stop when standard input ends: then the registry does not outlive the program that started it"),
+        ])
+        .after_help(
+            "Examples:\n  \
+             ottla schema-registry --bootstrap-server kafka:9092\n  \
+             ottla schema-registry schema-registry.properties\n  \
+             ottla serve --with schema-registry",
+        )
+}
+
+/// Runs the registry with the arguments after `ottla schema-registry`, until it ends.
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    let program = OsString::from("ottla schema-registry");
+    let matches = command().bin_name("ottla schema-registry").get_matches_from(std::iter::once(&program).chain(&words));
+    match adopt_java_options(&words).and_then(|()| run(&matches)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "ottla schema-registry: {}", advised(&error, "--port PORT or listeners"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn advised(error: &anyhow::Error, port_option: &str) -> String {
+    if error.is::<PortInUse>() { format!("{error}; stop it, or choose another port with {port_option}") } else { one_line(error) }
+}
+
+/// Runs this program again with the options for Java in `KAFKA_OPTS`, where the code for TLS and
+/// logins obeys or refuses each of them.
+fn adopt_java_options(words: &[OsString]) -> anyhow::Result<()> {
+    let Some(own) = std::env::var_os(JAVA_OPTIONS).filter(|options| !options.is_empty()) else { return Ok(()) };
+    let all = [std::env::var_os("KAFKA_OPTS").unwrap_or_default(), own].join(" ".as_ref());
+    let mut again = process::Command::new(std::env::current_exe().context("cannot find this program")?);
+    Err(again.arg0("ottla").arg(NAME).args(words).env_remove(JAVA_OPTIONS).env("KAFKA_OPTS", all).exec()).context("cannot run this program")
+}
+
+fn run(matches: &ArgMatches) -> anyhow::Result<()> {
+    let is_json = matches.get_one::<String>("log-format").is_some_and(|format| format == "json");
+    loggers::start(if is_json { LogFormat::Json } else { LogFormat::Text }, std::io::stderr).map_err(anyhow::Error::msg)?;
+    let config = Config::new(properties(matches)?, matches.contains_id("file") || matches.get_flag("from-environment"), None)?;
+    let most_files = getrlimit(Resource::Nofile).maximum;
+    // If this fails, fewer clients can connect at once.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: most_files, maximum: most_files });
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(config, matches.get_flag("until-stdin-ends")));
+    runtime.shutdown_background();
+    result
+}
+
+async fn serve(config: Config, until_stdin_ends: bool) -> anyhow::Result<()> {
+    let mut stop = StopSignals::new(until_stdin_ends)?;
+    let running = tokio::select! {
+        running = server::start(config) => running?,
+        () = stop.received() => return Ok(()),
+    };
+    let _ = writeln!(std::io::stdout(), "{}", running.ready);
+    // Programs that start Confluent's registry in a container wait for this line.
+    info!("Server started, listening for requests...");
+    stop.received().await;
+    info!("shutting down");
+    tokio::select! {
+        () = running.stop => Ok(()),
+        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+    }
+}
+
+fn of_environment() -> BTreeMap<String, String> {
+    config::of_variables(std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))))
+}
+
+fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut all = BTreeMap::new();
+    if let Some(path) = matches.get_one::<PathBuf>("file") {
+        let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let file = properties::read(&bytes).with_context(|| format!("{} is malformed", path.display()))?;
+        file.warnings.iter().for_each(|warning| tracing::warn!("{}: {warning}", path.display()));
+        all = file.properties;
+    }
+    if matches.get_flag("from-environment") {
+        all.extend(of_environment());
+    }
+    // A port for a test must not turn off the TLS of the file.
+    let scheme = if all.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https://")) { "https" } else { "http" };
+    let on_port = matches.get_one::<u16>("port").map(|port| format!("{scheme}://localhost:{port}"));
+    all.extend(matches.get_one("listeners").cloned().or(on_port).map(|urls| ("listeners".to_owned(), urls)));
+    all.extend(matches.get_one("bootstrap-server").cloned().map(|servers| (BOOTSTRAP_SERVERS.to_owned(), servers)));
+    for text in matches.get_many::<String>("override").into_iter().flatten() {
+        let (key, value) = text.split_once('=').filter(|(key, _)| !key.trim().is_empty()).context("--override takes KEY=VALUE")?;
+        all.insert(key.trim().to_owned(), value.to_owned());
+    }
+    Ok(all)
+}
+
+async fn start_beside(surroundings: Surroundings) -> anyhow::Result<Running> {
+    let Surroundings { bootstrap_servers, listen, security, properties, in_container } = surroundings;
+    let scheme = if security.is_some() { "https" } else { "http" };
+    let mut all = BTreeMap::from([(BOOTSTRAP_SERVERS.to_owned(), bootstrap_servers), ("listeners".to_owned(), format!("{scheme}://{listen}"))]);
+    let mut users = None;
+    if let Some(security) = security {
+        all.extend(security.client.into_iter().map(|(key, value)| (format!("kafkastore.{key}"), value)));
+        all.extend(security.tls);
+        users.insert(Users::default()).add(&security.user, security.password);
+    }
+    if in_container {
+        // Nobody outside a container reaches its loopback address.
+        all.insert("listeners".to_owned(), format!("{scheme}://{}", listen.strip_prefix("localhost").unwrap_or(&listen)));
+        all.extend(of_environment());
+    }
+    all.extend(properties);
+    server::start(Config::new(all, false, users)?).await
+}

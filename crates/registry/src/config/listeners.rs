@@ -1,0 +1,118 @@
+//! The ports of an instance, and their TLS.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::Settings;
+use ottla_security::tls::{ClientTls, ServerTls};
+use ottla_wire::internal::address::{Brackets, split_host_port};
+
+use super::keys::Keys;
+
+/// What follows `ssl.` in the keys that the TLS of a listener reads.
+const TLS_KEYS: [&str; 19] = [
+    "cipher.suites",
+    "client.auth",
+    "client.authentication",
+    "crl.location",
+    "enabled.protocols",
+    "endpoint.identification.algorithm",
+    "key.password",
+    "keymanager.algorithm",
+    "keystore.certificate.chain",
+    "keystore.key",
+    "keystore.location",
+    "keystore.password",
+    "keystore.type",
+    "protocol",
+    "trustmanager.algorithm",
+    "truststore.certificates",
+    "truststore.location",
+    "truststore.password",
+    "truststore.type",
+];
+
+pub(crate) struct Endpoint {
+    /// In lower case. It is the scheme unless `listener.protocol.map` names it.
+    pub(super) name: String,
+    /// Without brackets. It is empty for all addresses.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) tls: Option<Arc<ServerTls>>,
+    settings: Settings,
+}
+
+impl Endpoint {
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
+    pub(crate) fn url(&self) -> String {
+        match self.host.as_str() {
+            "" => format!("{}://0.0.0.0:{}", self.scheme(), self.port),
+            host if host.contains(':') => format!("{}://[{host}]:{}", self.scheme(), self.port),
+            host => format!("{}://{host}:{}", self.scheme(), self.port),
+        }
+    }
+
+    pub(super) fn is_on_all_addresses(&self) -> bool {
+        matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
+    }
+
+    /// Returns the TLS with which this instance calls the same listener of another.
+    pub(super) fn client_tls(&self) -> anyhow::Result<Option<Arc<ClientTls>>> {
+        Ok(self.tls.as_ref().map(|_| ClientTls::new(&self.settings)).transpose()?.map(Arc::new))
+    }
+}
+
+fn tls_key(key: &str) -> Option<&str> {
+    key.strip_prefix("ssl.").is_some_and(|rest| TLS_KEYS.contains(&rest)).then_some(key)
+}
+
+/// Reads `listeners`, of which there is at least one. `default_host` is for a missing key.
+pub(super) fn read(keys: &mut Keys, default_host: &str, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
+    let port = keys.text("port").unwrap_or_else(|| super::DEFAULT_PORT.to_string());
+    let urls = keys.list("listeners").filter(|urls| !urls.is_empty()).unwrap_or_else(|| vec![format!("http://{default_host}:{port}")]);
+    let protocols = keys.list("listener.protocol.map").unwrap_or_default().join(",").to_ascii_lowercase();
+    let shared = keys.take(&tls_key);
+    let mut endpoints = Vec::new();
+    for url in urls {
+        let parts = url.split_once("://").and_then(|(name, address)| {
+            let (host, port) = split_host_port(address.trim_end_matches('/'), Brackets::Any)?;
+            Some((name.to_ascii_lowercase(), host.to_owned(), port.parse().ok()?))
+        });
+        let (name, host, port) = parts.with_context(|| format!("listeners has {url:?}; expected a URL such as http://localhost:8081"))?;
+        let mapped = protocols.split(',').filter_map(|entry| entry.split_once(':')).find(|(listener, _)| listener.trim() == name);
+        let prefix = format!("listener.name.{name}.");
+        let mut properties = shared.clone();
+        properties.extend(keys.take(&|key| tls_key(key.strip_prefix(&prefix)?)));
+        let settings = tls_settings(properties)?;
+        let tls = match mapped.map_or(name.as_str(), |(_, scheme)| scheme.trim()) {
+            "http" => None,
+            "https" => Some(Arc::new(ServerTls::new(&settings, SecurityProtocol::Ssl).with_context(|| format!("the listener {url}"))?)),
+            _ => bail!("listeners has {url:?}; use http or https, or name one of them for it in listener.protocol.map"),
+        };
+        warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
+        endpoints.push(Endpoint { name, host, port, tls, settings });
+    }
+    if shared.values().any(|value| !value.trim().is_empty()) && endpoints.iter().all(|endpoint| endpoint.tls.is_none()) {
+        warnings.push("the ssl.* properties have no effect, because no listener begins with https://".to_owned());
+    }
+    Ok(endpoints)
+}
+
+/// Translates Confluent's two keys for client certificates to Kafka's.
+fn tls_settings(mut properties: BTreeMap<String, String>) -> anyhow::Result<Settings> {
+    let mut take = |key| properties.remove(key).map(|value| value.trim().to_ascii_lowercase()).filter(|value| !value.is_empty());
+    let (new, old) = (take("ssl.client.authentication"), take("ssl.client.auth"));
+    let client_auth = match new.or(old).as_deref() {
+        None | Some("none" | "false") => "none",
+        Some("requested") => "requested",
+        Some("required" | "true") => "required",
+        Some(other) => bail!("ssl.client.authentication is {other:?}; it takes NONE, REQUESTED or REQUIRED"),
+    };
+    properties.insert("ssl.client.auth".to_owned(), client_auth.to_owned());
+    Ok(properties.into_iter().collect())
+}

@@ -1,0 +1,257 @@
+//! The configuration of an instance, under the keys of Confluent's registry.
+
+mod access;
+mod keys;
+pub(crate) mod listeners;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use ottla_client::admin::NewTopic;
+use ottla_client::internal::GroupSettings;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_schema::compatibility::Level;
+use ottla_security::tls::ClientTls;
+use ottla_service::logins::Users;
+use ottla_service::{http_client, http_server};
+use ottla_wire::common::config_providers;
+
+use self::keys::Keys;
+use self::listeners::Endpoint;
+use crate::store::{SearchLimits, Settings};
+
+pub(crate) const DEFAULT_PORT: u16 = 8081;
+pub(crate) const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";
+
+pub(crate) struct Config {
+    pub(crate) listeners: Vec<Endpoint>,
+    /// The index of the listener on which the other instances call this one.
+    pub(crate) inter_instance: usize,
+    pub(crate) host_name: String,
+    pub(crate) host_port: Option<u16>,
+    pub(crate) http: http_server::Options,
+    pub(crate) forwarding: http_client::Limits,
+    pub(crate) forwarding_tls: Option<Arc<ClientTls>>,
+    pub(crate) client: ClientConfig,
+    pub(crate) topic: NewTopic,
+    pub(crate) validates_topic: bool,
+    pub(crate) write_timeout: Duration,
+    pub(crate) group: GroupSettings,
+    pub(crate) is_eligible: bool,
+    pub(crate) is_sticky: bool,
+    pub(crate) settings: Settings,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Config {
+    /// `is_deployed` means that the properties come from a file or a container, where Confluent's
+    /// defaults hold: the instance listens on all addresses, and waits for its brokers. `users` may
+    /// log in if the properties name no others.
+    pub(crate) fn new(mut properties: BTreeMap<String, String>, is_deployed: bool, users: Option<Users>) -> anyhow::Result<Config> {
+        let mut warnings = config_providers::resolve_strictly(&mut properties, |_| true)?;
+        properties.retain(|key, _| !key.starts_with("config.providers"));
+        let mut keys = Keys(properties);
+        let listeners = listeners::read(&mut keys, if is_deployed { "0.0.0.0" } else { "localhost" }, &mut warnings)?;
+        let inter_instance = inter_instance(&mut keys, &listeners)?;
+        let own = &listeners[inter_instance];
+        let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let settings = settings(&mut keys)?;
+        let group = GroupSettings::new(
+            settings.group_id.clone(),
+            keys.millis("kafkagroup.heartbeat.interval.ms", 1000)?,
+            keys.millis("kafkagroup.session.timeout.ms", 10_000)?,
+            keys.millis("kafkagroup.rebalance.timeout.ms", 300_000)?,
+        );
+        if group.heartbeat_interval >= group.session_timeout {
+            bail!("kafkagroup.heartbeat.interval.ms must be less than kafkagroup.session.timeout.ms");
+        }
+        let was_eligible = keys.boolean("master.eligibility")?;
+        let mut config = Config {
+            host_name: keys.text("host.name").unwrap_or_else(|| if own.is_on_all_addresses() { machine() } else { own.host.clone() }),
+            host_port: keys.number("host.port")?,
+            http: http(&mut keys, users)?,
+            forwarding: http_client::Limits {
+                connect_timeout: keys.millis("leader.connect.timeout.ms", 3000)?,
+                response_timeout: keys.millis("leader.read.timeout.ms", 60_000)?,
+                ..Default::default()
+            },
+            forwarding_tls: own.client_tls()?,
+            topic: NewTopic {
+                name: keys.text("kafkastore.topic").unwrap_or_else(|| "_schemas".to_owned()),
+                replication_factor: Some(keys.number("kafkastore.topic.replication.factor")?.unwrap_or(3)),
+                configs: keys.take(&|key| key.strip_prefix("kafkastore.topic.config.")),
+                ..Default::default()
+            },
+            validates_topic: !keys.boolean("kafkastore.topic.skip.validation")?.unwrap_or(false),
+            write_timeout: keys.millis("kafkastore.timeout.ms", 10_000)?,
+            is_eligible: keys.boolean("leader.eligibility")?.or(was_eligible).unwrap_or(true),
+            is_sticky: keys.boolean("leader.election.sticky")?.unwrap_or(false),
+            client: client(&mut keys, is_deployed)?,
+            listeners,
+            inter_instance,
+            group,
+            settings,
+            warnings,
+        };
+        config.warnings.extend(config.client.warnings().iter().map(|warning| format!("kafkastore: {warning}")));
+        config.warnings.extend(keys.finish()?);
+        Ok(config)
+    }
+}
+
+/// Returns the index of the listener for the other instances. Confluent's default is the last one
+/// without TLS.
+fn inter_instance(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usize> {
+    let scheme = keys.renamed("inter.instance.protocol", "schema.registry.inter.instance.protocol");
+    if let Some(name) = keys.text("inter.instance.listener.name") {
+        let found = listeners.iter().position(|listener| listener.name.eq_ignore_ascii_case(&name));
+        return found.with_context(|| format!("inter.instance.listener.name is {name:?}, but listeners has none of that name"));
+    }
+    let with = |scheme: &str| listeners.iter().rposition(|listener| listener.scheme().eq_ignore_ascii_case(scheme));
+    match scheme {
+        Some(scheme) => with(&scheme).with_context(|| format!("inter.instance.protocol is {scheme:?}, but listeners has none with it")),
+        None => Ok(with("http").unwrap_or(listeners.len() - 1)),
+    }
+}
+
+fn http(keys: &mut Keys, users: Option<Users>) -> anyhow::Result<http_server::Options> {
+    let mut limits = http_server::Limits::default();
+    limits.read_timeout = keys.number("idle.timeout.ms")?.map_or(limits.read_timeout, Duration::from_millis);
+    if keys.boolean("size.limit.filter.enabled")? == Some(true) {
+        limits.body_bytes = keys.number("size.limit.filter.max.request.body.size")?.unwrap_or(1 << 20);
+        limits.all_bodies_bytes = limits.all_bodies_bytes.max(limits.body_bytes);
+    }
+    Ok(http_server::Options { logins: access::logins(keys, users)?, cors: access::cors(keys)?, limits })
+}
+
+/// Takes all remaining `kafkastore.*` as the properties of the client.
+fn client(keys: &mut Keys, is_deployed: bool) -> anyhow::Result<ClientConfig> {
+    let patience = keys.number("kafkastore.init.timeout.ms")?.or(is_deployed.then_some(60_000)).map(Duration::from_millis);
+    let protocol = keys.0.get("kafkastore.security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim()).to_owned();
+    let servers = match keys.list(BOOTSTRAP_SERVERS) {
+        Some(servers) => servers,
+        None if keys.0.contains_key("kafkastore.connection.url") => bail!("ZooKeeper is not supported; set {BOOTSTRAP_SERVERS}"),
+        None => vec!["localhost:9092".to_owned()],
+    };
+    let addresses = servers.iter().filter_map(|server| match server.split_once("://") {
+        Some((scheme, address)) => scheme.eq_ignore_ascii_case(&protocol).then_some(address),
+        None => Some(server.as_str()),
+    });
+    let addresses = addresses.collect::<Vec<_>>().join(",");
+    if addresses.is_empty() {
+        bail!("{BOOTSTRAP_SERVERS} has no address for {protocol}; set kafkastore.security.protocol to the protocol of its addresses");
+    }
+    let of_registry = ["checkpoint.", "connection.url", "group.id", "init.", "update.handlers", "write.max.retries", "zk."];
+    let properties = keys.take(&|key| key.strip_prefix("kafkastore.").filter(|key| !of_registry.iter().any(|own| key.starts_with(own))));
+    let builder = ClientConfig::builder(ClientKind::Admin).file(properties).flag("bootstrap.servers", addresses);
+    let client = builder.build().context("in the kafkastore.* properties")?;
+    Ok(match patience {
+        Some(patience) => client.with_wait_limit(patience).with_call_timeout(patience),
+        None => client,
+    })
+}
+
+fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
+    let mut settings = Settings::default();
+    if let Some(name) = keys.renamed("schema.compatibility.level", "avro.compatibility.level") {
+        settings.default_level = Level::from_name(&name.to_ascii_uppercase()).with_context(|| {
+            format!("schema.compatibility.level is {name:?}; it takes NONE, or BACKWARD, FORWARD or FULL with or without _TRANSITIVE")
+        })?;
+    }
+    for (key, setting) in [
+        ("mode.mutability", &mut settings.mode_mutability),
+        ("schema.validate.fields", &mut settings.validate_fields),
+        ("schema.validate.new.schemas", &mut settings.validate_new_schemas),
+        ("schema.reject.empty.subject", &mut settings.reject_empty_subject),
+        ("schema.providers.reference.versions.strict", &mut settings.reference_versions_strict),
+    ] {
+        *setting = keys.boolean(key)?.unwrap_or(*setting);
+    }
+    for (name, SearchLimits { default, max }) in [
+        ("schema", &mut settings.schema_search),
+        ("subject", &mut settings.subject_search),
+        ("subject.version", &mut settings.subject_version_search),
+        ("context", &mut settings.context_search),
+    ] {
+        *default = keys.number(&format!("{name}.search.default.limit"))?.unwrap_or(*default);
+        *max = keys.number(&format!("{name}.search.max.limit"))?.unwrap_or(*max);
+    }
+    settings.cache_size = keys.number("schema.cache.size")?.unwrap_or(settings.cache_size);
+    settings.group_id = keys.text("schema.registry.group.id").unwrap_or(settings.group_id);
+    Ok(settings)
+}
+
+/// Returns the properties that the variables of the image `confluentinc/cp-schema-registry` set.
+pub(crate) fn of_variables(variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
+    // The first are for Java. Kubernetes sets the others if a service is called schema-registry.
+    let is_foreign = |name: &str, value: &str| {
+        name.ends_with("OPTS") || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it)) || value.starts_with("tcp://")
+    };
+    let property = |(name, value): (String, String)| {
+        let name = name.strip_prefix("SCHEMA_REGISTRY_").filter(|name| !is_foreign(name, &value))?.to_ascii_lowercase();
+        let parts: Vec<String> = name.replace("___", "-").split("__").map(|part| part.replace('_', ".")).collect();
+        Some((parts.join("_"), value))
+    };
+    variables.filter_map(property).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_wire::common::errors::one_line;
+    use ottla_wire::common::properties;
+
+    use super::*;
+
+    fn config(text: &str, is_deployed: bool) -> Result<Config, String> {
+        Config::new(properties::parse(text).expect("properties"), is_deployed, None).map_err(|error| one_line(&error))
+    }
+
+    #[test]
+    fn only_a_deployed_instance_listens_on_all_addresses() {
+        assert_eq!(config("", false).expect("valid").listeners[0].url(), "http://localhost:8081");
+        assert_eq!(config("port=9", true).expect("valid").listeners[0].url(), "http://0.0.0.0:9");
+    }
+
+    #[test]
+    fn keys_without_effect_share_one_warning() {
+        let text = "debug=true\nkafkastore.bootstrap.servers=PLAINTEXT://a:1,SSL://a:2\nkafkastore.group.id=g\nenable.fips=false\n\
+                    resource.extension.class=io.confluent.dekregistry.DekRegistryResourceExtension";
+        let config = config(text, true).expect("valid");
+        assert_eq!(config.warnings, ["these properties have no effect: debug, enable.fips, kafkastore.group.id, resource.extension.class"]);
+        assert_eq!(config.client.bootstrap_servers().len(), 1);
+    }
+
+    #[test]
+    fn what_would_secure_something_is_obeyed_or_refused() {
+        for (text, named) in [
+            ("resource.extension.class=com.example.Security", "resource.extension.class"),
+            ("metadata.encoder.secret=hunter2", "metadata.encoder.secret"),
+            ("authentication.method=BEARER", "authentication.method"),
+            ("authentication.method=BASIC", "authentication.password.file"),
+            ("authentication.roles=admin", "authentication.method=BASIC"),
+            ("ssl.client.authentification=REQUIRED", "ssl.client.authentification"),
+            ("listener.name.other.ssl.client.auth=true", "listener.name.other"),
+            ("kafkastore.bootstrap.servers=SSL://a:1", "kafkastore.security.protocol"),
+            ("inter.instance.protocol=https", "inter.instance.protocol"),
+            ("listeners=https://localhost:1", "ssl.keystore"),
+        ] {
+            let error = config(text, true).err().expect(text);
+            assert!(error.contains(named) && !error.contains("hunter2"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn variables_become_properties() {
+        let variables = [
+            ("SCHEMA_REGISTRY_SCHEMA_REGISTRY_GROUP_ID", "g"),
+            ("SCHEMA_REGISTRY_A__B___C", "x"),
+            ("SCHEMA_REGISTRY_PORT", "tcp://10.0.0.1:8081"),
+            ("SCHEMA_REGISTRY_HEAP_OPTS", "-Xmx1g"),
+            ("PATH", "/bin"),
+        ];
+        let properties = of_variables(variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(properties.keys().collect::<Vec<_>>(), ["a_b-c", "schema.registry.group.id"]);
+    }
+}

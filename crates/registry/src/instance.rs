@@ -1,0 +1,139 @@
+//! One instance of the registry, as the REST API sees it: it writes if it leads, and otherwise
+//! passes the request on to the leader.
+
+use std::sync::RwLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::{Request, Response};
+use ottla_service::endpoint::Pending;
+use ottla_service::http_client::{HttpClient, HttpErrorKind};
+use tokio::sync::{Mutex, MutexGuard, watch};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::backend::{Backend, Record, Turn, WriteError};
+use crate::election::Leader;
+use crate::store::Store;
+use crate::topic::{Stamp, Topic};
+use crate::writer::{RENEWAL, Writer};
+
+/// How long a change waits for an election and for the changes before it.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The pause before a request is sent again to a leader that could not be reached.
+const FORWARD_PAUSE: Duration = Duration::from_millis(250);
+/// Counts how often a request was passed on. During an election, two instances may each take the
+/// other for the leader.
+const HOPS: HeaderName = HeaderName::from_static("x-ottla-hops");
+const MAX_HOPS: u8 = 3;
+/// The headers that concern only one connection.
+const OF_CONNECTION: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
+
+pub(crate) struct Instance {
+    pub(crate) topic: Topic,
+    pub(crate) leader: watch::Receiver<Leader>,
+    pub(crate) writer: Mutex<Writer>,
+    pub(crate) client: HttpClient,
+    /// The URL at which the other instances reach this one.
+    pub(crate) url: String,
+    pub(crate) cluster_id: String,
+}
+
+struct OwnTurn<'a> {
+    topic: &'a Topic,
+    writer: MutexGuard<'a, Writer>,
+    stamp: Stamp,
+}
+
+impl Turn for OwnTurn<'_> {
+    fn write(&mut self, records: Vec<Record>) -> Pending<'_, Result<(), WriteError>> {
+        Box::pin(async move { if records.is_empty() { Ok(()) } else { self.writer.write(self.topic, &mut self.stamp, &records).await } })
+    }
+}
+
+impl Instance {
+    /// Keeps the broker from forgetting the writers' sequence number while nobody changes anything.
+    pub(crate) async fn renew(&self) {
+        loop {
+            sleep(RENEWAL).await;
+            let _ = self.take_turn().await;
+        }
+    }
+
+    async fn take_turn(&self) -> Result<OwnTurn<'_>, WriteError> {
+        if let Some(broken) = self.topic.broken() {
+            return Err(WriteError::Failed(broken));
+        }
+        let deadline = Instant::now() + PATIENCE;
+        let mut leader = self.leader.clone();
+        let elected = timeout_at(deadline, leader.wait_for(|leader| *leader != Leader::Pending)).await;
+        let term = match elected.ok().and_then(Result::ok).map(|leader| leader.clone()) {
+            Some(Leader::This { term }) => term,
+            Some(Leader::Other { url }) => return Err(WriteError::NotLeader(url)),
+            _ => return Err(WriteError::UnknownLeader),
+        };
+        let mut writer = timeout_at(deadline, self.writer.lock()).await.map_err(|_| WriteError::Timeout)?;
+        let stamp = writer.settle(&self.topic, term).await?;
+        Ok(OwnTurn { topic: &self.topic, writer, stamp })
+    }
+
+    /// Sends a request to the leader. If nothing could be sent, it goes to the next leader, which
+    /// may be this instance.
+    async fn pass_on(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+        let hops = request.headers().get(HOPS).and_then(|hops| hops.to_str().ok()?.parse::<u8>().ok()).unwrap_or(0);
+        if hops >= MAX_HOPS {
+            return Err("the instances do not agree on a leader yet".to_owned());
+        }
+        request.headers_mut().insert(HOPS, HeaderValue::from(u16::from(hops) + 1));
+        OF_CONNECTION.iter().for_each(|name| _ = request.headers_mut().remove(name));
+        let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
+        let (mut url, mut leader, deadline) = (url.to_owned(), self.leader.clone(), Instant::now() + PATIENCE);
+        loop {
+            *request.uri_mut() = format!("{url}{path}").parse().map_err(|_| format!("the leader's URL {url:?} is not valid"))?;
+            match self.client.send(request.clone()).await {
+                Ok(mut response) => {
+                    OF_CONNECTION.iter().for_each(|name| _ = response.headers_mut().remove(name));
+                    // The client may look up here what it has just changed.
+                    self.topic.catch_up().await;
+                    return Ok(response);
+                }
+                Err(error) if error.kind == HttpErrorKind::Unreachable && Instant::now() < deadline => {}
+                Err(error) => {
+                    tracing::warn!("cannot pass a request on to the leader at {url}: {error}");
+                    return Err(format!("{url}: {error}"));
+                }
+            }
+            if let Ok(Err(_)) = timeout(FORWARD_PAUSE, leader.changed()).await {
+                return Err("this instance has left the group".to_owned());
+            }
+            match &*leader.borrow_and_update() {
+                Leader::This { .. } => url.clone_from(&self.url),
+                Leader::Other { url: other } => url.clone_from(other),
+                Leader::Nobody(reason) => return Err(reason.clone()),
+                Leader::Pending => {}
+            }
+        }
+    }
+}
+
+impl Backend<Store> for Instance {
+    fn store(&self) -> &RwLock<Store> {
+        &self.topic.store
+    }
+
+    fn turn(&self) -> Pending<'_, Result<Box<dyn Turn + '_>, WriteError>> {
+        Box::pin(async move { Ok(Box::new(self.take_turn().await?) as Box<dyn Turn + '_>) })
+    }
+
+    fn catch_up(&self) -> Pending<'_, ()> {
+        Box::pin(self.topic.catch_up())
+    }
+
+    fn forward<'a>(&'a self, url: &'a str, request: Request<Bytes>) -> Pending<'a, Result<Response<Bytes>, String>> {
+        Box::pin(self.pass_on(url, request))
+    }
+
+    fn kafka_cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+}

@@ -1,0 +1,192 @@
+//! Starts an instance from its configuration, serves it over HTTP, and stops it.
+
+use std::io::ErrorKind;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError};
+
+use anyhow::{Context, anyhow};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Request, Response, StatusCode};
+use ottla_client::Cluster;
+use ottla_service::companion::Running;
+use ottla_service::endpoint::{Failure, Observed, Pending};
+use ottla_service::exposition::{Exposition, Format, Labels};
+use ottla_service::http_client::HttpClient;
+use ottla_service::http_server::{self, Api, Listener};
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio::sync::{Mutex, oneshot, watch};
+use tower_service::Service;
+use tracing::{debug, warn};
+
+use crate::config::Config;
+use crate::config::listeners::Endpoint;
+use crate::election::{Candidate, Identity, Leader};
+use crate::instance::Instance;
+use crate::rest;
+use crate::topic::Topic;
+use crate::writer::Writer;
+
+/// Returns when the instance has read the topic and answers look-ups. The election may take longer.
+pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
+    config.warnings.iter().for_each(|warning| warn!("{warning}"));
+    // The ports come first, so that a start that cannot succeed creates no topic.
+    let mut listeners = Vec::new();
+    for endpoint in &mut config.listeners {
+        let socket = bind(endpoint).await?;
+        endpoint.port = socket.local_addr()?.port();
+        listeners.push(Listener { socket, tls: endpoint.tls.clone() });
+    }
+    let cluster = Cluster::connect(&config.client, "schema-registry").await?;
+    let (topic, position) = Topic::load(cluster.clone(), &config).await?;
+    let own = &config.listeners[config.inter_instance];
+    let identity = Identity {
+        scheme: own.scheme().to_owned(),
+        host: config.host_name.clone(),
+        port: config.host_port.unwrap_or(own.port),
+        is_eligible: config.is_eligible,
+        is_leader: false,
+    };
+    let urls: Vec<String> = config.listeners.iter().map(Endpoint::url).collect();
+    let schemas = topic.store.read().unwrap_or_else(PoisonError::into_inner).counts().schemas;
+    let plural = if schemas == 1 { "" } else { "s" };
+    let ready = format!("schema-registry ready on {} ({schemas} schema{plural} in the topic {})", urls.join(","), topic.name());
+
+    let (elected, leader) = watch::channel(Leader::Pending);
+    let instance = Arc::new(Instance {
+        topic,
+        leader,
+        writer: Mutex::new(Writer::new(config.write_timeout)),
+        client: HttpClient::new(config.forwarding_tls, config.forwarding),
+        url: identity.url(),
+        cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),
+    });
+    let candidate = Candidate::new(identity, config.group, config.is_sticky, elected);
+    let api = Arc::new(Registry { router: rest::router(instance.clone()), instance: Arc::clone(&instance), responses: Default::default() });
+    let (stop_serving, stopped_serving) = oneshot::channel::<()>();
+    let serving = tokio::spawn(http_server::serve(api, config.http, listeners, Box::pin(async { _ = stopped_serving.await })));
+    let (leave, left) = oneshot::channel::<()>();
+    let electing = tokio::spawn(candidate.run(cluster.clone(), Box::pin(async { _ = left.await })));
+    // The instance leaves the group when this task ends, so another can lead if its topic is broken.
+    let following = tokio::spawn(async move {
+        let _leave = leave;
+        tokio::select! {
+            () = instance.topic.follow(position) => {}
+            () = instance.renew() => {}
+        }
+    });
+    let stop = Box::pin(async move {
+        drop(stop_serving);
+        let _ = serving.await;
+        following.abort();
+        let _ = electing.await;
+        cluster.close();
+    });
+    Ok(Running { ready, stop })
+}
+
+async fn bind(endpoint: &Endpoint) -> anyhow::Result<TcpListener> {
+    let host = match endpoint.host.as_str() {
+        "" => "0.0.0.0",
+        // Clients try both addresses of this name, but not every machine has IPv6.
+        "localhost" => "127.0.0.1",
+        host => host,
+    };
+    match TcpListener::bind((host, endpoint.port)).await {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => Err(anyhow!(PortInUse(endpoint.port))),
+        bound => bound.with_context(|| format!("cannot listen on {}", endpoint.url())),
+    }
+}
+
+/// The caller knows the option that chooses another port.
+#[derive(Debug, thiserror::Error)]
+#[error("another program listens on port {0}")]
+pub(crate) struct PortInUse(u16);
+
+struct Registry {
+    instance: Arc<Instance>,
+    router: axum::Router,
+    /// The number of the API's responses with a status of 2xx, 3xx, 4xx and 5xx.
+    responses: [AtomicU64; 4],
+}
+
+impl Registry {
+    fn count(&self, status: StatusCode) {
+        self.responses[usize::from(status.as_u16() / 100).clamp(2, 5) - 2].fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Api for Registry {
+    fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
+        Box::pin(async move {
+            // A router is always ready for a call.
+            let Ok(response) = self.router.clone().call(request.map(axum::body::Body::from)).await;
+            let (head, body) = response.into_parts();
+            let Ok(body) = body.collect().await else { return self.refusal(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error") };
+            self.count(head.status);
+            Response::from_parts(head, body.to_bytes())
+        })
+    }
+
+    fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
+        self.count(status);
+        let mut response = Response::new(json!({"error_code": status.as_u16(), "message": message}).to_string().into());
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/vnd.schemaregistry.v1+json"));
+        response
+    }
+}
+
+impl Observed for Registry {
+    fn metrics(&self, format: Format) -> Pending<'_, String> {
+        let topic = &self.instance.topic;
+        let counts = topic.store.read().unwrap_or_else(PoisonError::into_inner).counts();
+        let is_leader = matches!(*self.instance.leader.borrow(), Leader::This { .. });
+        let (offset, is_readable) = {
+            let progress = topic.progress.borrow();
+            (progress.offset, progress.trouble.is_none())
+        };
+        let mut out = Exposition::new(format);
+        out.value("schema_registry_leader", "1 if this instance is the one that writes.", f64::from(is_leader));
+        out.value("schema_registry_schemas", "The schema ids in all contexts.", counts.schemas as f64);
+        out.value("schema_registry_subjects", "The subjects, with soft-deleted ones.", counts.subjects as f64);
+        out.value("schema_registry_versions", "The versions of all subjects, with soft-deleted ones.", counts.versions as f64);
+        out.value("schema_registry_topic_readable", "1 if the last fetch from the topic has succeeded.", f64::from(is_readable));
+        out.value("schema_registry_topic_offset", "The offset up to which this instance has read the topic.", offset as f64);
+        let skipped = topic.skipped.load(Ordering::Relaxed) as f64;
+        out.count("schema_registry_skipped_records", "The records of the topic that could not be applied.", skipped);
+        let responses = ["2xx", "3xx", "4xx", "5xx"].into_iter().zip(&self.responses);
+        let responses = responses.map(|(status, count)| (Labels::one("status", status), count.load(Ordering::Relaxed) as f64));
+        out.counter("schema_registry_responses", "The responses of the REST API.", responses);
+        Box::pin(std::future::ready(out.into_text()))
+    }
+
+    // A restart cures nothing, and the memory of this process may be the last copy of the schemas.
+    fn unhealthy(&self) -> Option<&'static str> {
+        None
+    }
+
+    fn not_serving(&self) -> Option<&'static str> {
+        None
+    }
+
+    fn unready(&self) -> Option<String> {
+        let trouble = self.instance.topic.progress.borrow().trouble.clone();
+        trouble.or_else(|| match &*self.instance.leader.borrow() {
+            Leader::Pending => Some("the instances are electing their leader".to_owned()),
+            Leader::Nobody(reason) => Some(reason.clone()),
+            Leader::This { .. } | Leader::Other { .. } => None,
+        })
+    }
+
+    fn report(&self, failure: Failure) {
+        match failure {
+            Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
+            Failure::Handshake(address, error) => tracing::info!("the TLS handshake with {address} has failed: {error}"),
+            Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
+            Failure::TooLong(address) | Failure::Silent(address) => debug!("closed the stalled connection from {address}"),
+        }
+    }
+}

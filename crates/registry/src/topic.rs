@@ -1,0 +1,247 @@
+//! The topic `_schemas`: what it must be like, and the task that applies its records to the store.
+//!
+//! Invariant: the store has a record before [`Progress`] counts it.
+
+use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use ottla_client::admin::NewTopic;
+use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
+use ottla_client::{Cluster, ErrorCode};
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::protocol::batch::{BatchHeader, Record, increment_sequence};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
+
+use crate::config::Config;
+use crate::store::Store;
+
+/// The producer id of all writers. It spells "ottla", and lies far above those that brokers give.
+pub(crate) const PRODUCER_ID: i64 = 0x6f74_746c_6100_0000;
+/// How long a fetch waits for new records.
+const POLL: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// After an attempt to catch up has failed, look-ups do not wait for another for this long.
+const CATCH_UP_PAUSE: Duration = Duration::from_secs(5);
+/// How many batches a writer can look back for its own.
+const REMEMBERED_BATCHES: usize = 16;
+/// Further skipped records are only counted, so that a topic full of them does not flood the log.
+const LOGGED_SKIPS: u64 = 100;
+
+/// The producer epoch and the first sequence number of a batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    pub(crate) epoch: i16,
+    pub(crate) sequence: i32,
+}
+
+/// What the reader has seen.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The offset of the next record.
+    pub(crate) offset: i64,
+    /// The stamp that follows the last batch of [`PRODUCER_ID`].
+    pub(crate) next_stamp: Stamp,
+    /// The first offset and the [`digest`] of the last batches of [`PRODUCER_ID`].
+    pub(crate) batches: VecDeque<(i64, u64)>,
+    /// Why the last fetch has failed.
+    pub(crate) trouble: Option<String>,
+    /// Whether the reader has stopped for good, because of `trouble`.
+    pub(crate) is_broken: bool,
+}
+
+/// Returns a number by which a writer recognizes its records.
+pub(crate) fn digest<'a>(records: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    records.for_each(|record| record.hash(&mut hasher));
+    hasher.finish()
+}
+
+pub(crate) struct Topic {
+    pub(crate) cluster: Cluster,
+    pub(crate) log: CompactedTopic,
+    pub(crate) store: RwLock<Store>,
+    pub(crate) progress: watch::Sender<Progress>,
+    pub(crate) skipped: AtomicU64,
+    /// Callers that came before this time need no attempt of their own to catch up.
+    caught_up: Mutex<Instant>,
+}
+
+impl Topic {
+    /// Creates or checks the topic, and reads it to its end.
+    pub(crate) async fn load(cluster: Cluster, config: &Config) -> anyhow::Result<(Topic, ReadPosition)> {
+        let name = &config.topic.name;
+        let log = CompactedTopic::open(&cluster, NewTopic::clone(&config.topic)).await.map_err(|error| {
+            let is_denied = error.is(ErrorCode::TopicAuthorizationFailed);
+            let advice = if is_denied { "; allow this user Read, Write and DescribeConfigs on it, and Create if it is new" } else { "" };
+            anyhow!("cannot open the topic {name}: {}{advice}", error.to_string().trim_end_matches('.'))
+        })?;
+        if log.is_new {
+            info!("created the topic {name} with the replication factor {}; ids begin at 1", log.replication_factor);
+        } else if config.validates_topic {
+            check(&log).await?;
+        }
+        if let Some(wanted) = config.topic.replication_factor.filter(|wanted| usize::from(wanted.unsigned_abs()) > log.replication_factor) {
+            let replicas = log.replication_factor;
+            let text = format!("the topic {name} has the replication factor {replicas}, not {wanted}");
+            match cluster.metadata().brokers.len() {
+                1 => info!("{text}, because the cluster has one broker"),
+                _ => warn!("{text}; kafka-reassign-partitions adds replicas"),
+            }
+        }
+        let store = RwLock::new(Store::new(config.settings.clone()));
+        let caught_up = Mutex::new(Instant::now());
+        let topic = Topic { cluster, log, store, progress: watch::Sender::default(), skipped: AtomicU64::new(0), caught_up };
+        let mut position = ReadPosition::default();
+        let mut attempts = topic.cluster.attempts("reading");
+        while !position.is_at_end() {
+            match topic.read(&mut position, Duration::ZERO).await {
+                Ok(()) => attempts = topic.cluster.attempts("reading"),
+                Err(ReadError::Unavailable(error)) => attempts.pause(error).await.with_context(|| format!("cannot read the topic {name}"))?,
+                Err(broken) => bail!("the topic {name} {broken}"),
+            }
+        }
+        if position.start() > 0 {
+            topic.warn_of_deletion(position.start());
+        }
+        Ok((topic, position))
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.log.partition.topic
+    }
+
+    fn warn_of_deletion(&self, start: i64) {
+        warn!(
+            "the topic {} begins at offset {start}; if retention or kafka-delete-records has removed schemas, import them again from \
+             a backup or from a running instance, or their ids may be given again",
+            self.name()
+        );
+    }
+
+    /// Applies new records as they come. Returns only if the topic has lost what was read from it.
+    pub(crate) async fn follow(&self, mut position: ReadPosition) {
+        let (name, mut failures) = (self.name(), 0_u32);
+        loop {
+            let start = position.start();
+            match self.read(&mut position, if failures == 0 { POLL } else { Duration::ZERO }).await {
+                Ok(()) => {
+                    if position.start() > start {
+                        self.warn_of_deletion(position.start());
+                    }
+                    if std::mem::take(&mut failures) > 0 {
+                        info!("reading the topic {name} again");
+                        self.progress.send_modify(|progress| progress.trouble = None);
+                    }
+                }
+                Err(ReadError::Unavailable(error)) => {
+                    let trouble = match error.is(ErrorCode::UnknownTopicOrPartition) {
+                        true => format!("the topic {name} does not exist any more"),
+                        false => format!("cannot read the topic {name}: {error}"),
+                    };
+                    // The first failure is often only a change of the partition's leader.
+                    if failures == 2 {
+                        warn!("{trouble}; look-ups continue from memory");
+                    }
+                    self.progress.send_modify(|progress| progress.trouble = Some(trouble));
+                    sleep(self.cluster.backoff().pause(failures)).await;
+                    failures = failures.saturating_add(1);
+                }
+                Err(broken) => {
+                    let trouble = format!(
+                        "the topic {name} {broken}. This instance still answers look-ups from memory, but refuses changes, because \
+                         ids could be given twice. Save its schemas before you restart it, and then import them"
+                    );
+                    error!("{trouble}");
+                    return self.progress.send_modify(|progress| (progress.trouble, progress.is_broken) = (Some(trouble), true));
+                }
+            }
+        }
+    }
+
+    async fn read(&self, position: &mut ReadPosition, wait: Duration) -> Result<(), ReadError> {
+        self.log.read(position, wait, &mut |header, records| self.apply(header, records)).await
+    }
+
+    fn apply(&self, header: &BatchHeader, records: &[Record]) {
+        let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+        for record in records {
+            let applied = store.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref(), record.offset, record.timestamp);
+            if let Err(skip) = applied
+                && self.skipped.fetch_add(1, Ordering::Relaxed) < LOGGED_SKIPS
+            {
+                warn!("{}: {skip}", self.name());
+            }
+        }
+        drop(store);
+        self.progress.send_modify(|progress| {
+            progress.offset = header.next_offset();
+            if header.producer_id == PRODUCER_ID {
+                progress.next_stamp = Stamp { epoch: header.producer_epoch, sequence: increment_sequence(header.last_sequence(), 1) };
+                let contents = records.iter().map(|record| (record.key.as_deref().unwrap_or_default(), record.value.as_deref()));
+                if progress.batches.len() == REMEMBERED_BATCHES {
+                    progress.batches.pop_front();
+                }
+                progress.batches.push_back((header.base_offset, digest(contents)));
+            }
+        });
+    }
+
+    /// Returns why the reader has stopped, if it has.
+    pub(crate) fn broken(&self) -> Option<String> {
+        let progress = self.progress.borrow();
+        progress.trouble.clone().filter(|_| progress.is_broken)
+    }
+
+    /// Waits until the store has all records before `offset`, or the reader has stopped.
+    pub(crate) async fn reach(&self, offset: i64) {
+        let _ = self.progress.subscribe().wait_for(|progress| progress.offset >= offset || progress.is_broken).await;
+    }
+
+    /// Waits until the store has all records that are committed now.
+    pub(crate) async fn reach_end(&self) -> Result<(), ReadError> {
+        let offset = self.progress.borrow().offset;
+        self.reach(self.log.end(offset).await?).await;
+        Ok(())
+    }
+
+    /// As [`Topic::reach_end`], but it soon gives up, and callers share one request.
+    pub(crate) async fn catch_up(&self) {
+        let called = Instant::now();
+        if self.progress.borrow().trouble.is_some() {
+            return;
+        }
+        let mut caught_up = self.caught_up.lock().await;
+        if *caught_up <= called {
+            let began = Instant::now();
+            let is_done = matches!(timeout(CATCH_UP_TIMEOUT, self.reach_end()).await, Ok(Ok(())));
+            *caught_up = if is_done { began } else { Instant::now() + CATCH_UP_PAUSE };
+        }
+    }
+}
+
+/// Refuses a topic that would lose schemas.
+async fn check(log: &CompactedTopic) -> anyhow::Result<()> {
+    let name = &log.partition.topic;
+    if log.partitions != 1 {
+        bail!(
+            "the topic {name} has {} partitions, but schemas need the order of a single one; delete the topic if it is empty, or \
+             name another with kafkastore.topic",
+            log.partitions
+        );
+    }
+    let policy = log.cleanup_policy().await.with_context(|| format!("cannot read the config of the topic {name} (it needs DescribeConfigs)"))?;
+    if policy.split(',').any(|policy| policy.trim() != "compact") {
+        bail!(
+            "the topic {name} has cleanup.policy={policy}, so the brokers would delete old schemas; change it with: ottla configs \
+             --alter --topic {} --add-config cleanup.policy=compact",
+            shell_word(name)
+        );
+    }
+    Ok(())
+}

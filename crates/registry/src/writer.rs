@@ -1,0 +1,176 @@
+//! Writes to the topic so that a change lands only on the state for which it was decided.
+//!
+//! An election cannot ensure that: a leader's write may be on its way, or its process frozen, while
+//! the group elects another. So the broker is the judge. All instances write as one idempotent
+//! producer, and a batch has the sequence number that follows the last batch that its writer had
+//! read *before it looked at the store*. The broker appends only the next sequence number, so a
+//! write is a compare-and-swap. If another batch came first, the broker refuses this one, or takes
+//! it for a repetition and returns the other's offset. A writer therefore reads what stands at the
+//! offset before it reports success. This needs no ACL beyond Write on the topic.
+//!
+//! A new leader, and one whose last write has no known outcome, first writes a NOOP. That uses up
+//! the sequence number of any write that is still on its way. If two instances both think that they
+//! lead, each write still sees all earlier ones, and the loser of a race gets an error.
+//!
+//! Compaction keeps the last batch header of each producer that the broker remembers. A broker
+//! forgets a producer after `producer.id.expiration.ms` (a day) and then takes any number, so an
+//! idle leader writes a NOOP every [`RENEWAL`]. If a broker refuses the number that its own log
+//! calls for, a NOOP with the next epoch begins the count again. Nothing else raises the epoch, so
+//! its 16 bits last.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::pool::Use;
+use ottla_client::{ApiError, ClientError, ErrorCode};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, increment_sequence};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::ProduceRequest;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::backend::{Record, WriteError};
+use crate::store::records::Key;
+use crate::topic::{PRODUCER_ID, Stamp, Topic, digest};
+
+pub(crate) const RENEWAL: Duration = Duration::from_secs(600);
+/// The last version of Produce that has a topic's name instead of its id.
+const LAST_BY_NAME: i16 = 12;
+
+/// What an instance knows of its own writes.
+pub(crate) struct Writer {
+    timeout: Duration,
+    /// The term and the time of the last write, unless the outcome of a later one is unknown.
+    settled: Option<(u64, Instant)>,
+}
+
+enum Outcome {
+    Written,
+    /// Another batch has taken the stamp.
+    Overtaken,
+    /// The broker expects another stamp.
+    Refused,
+}
+
+impl Writer {
+    pub(crate) fn new(timeout: Duration) -> Writer {
+        Writer { timeout, settled: None }
+    }
+
+    /// Makes sure that the store has all that was written before, and that no earlier write can
+    /// still land. Returns the stamp for the next write.
+    pub(crate) async fn settle(&mut self, topic: &Topic, term: u64) -> Result<Stamp, WriteError> {
+        if self.settled.is_none_or(|(settled, at)| settled != term || at.elapsed() >= RENEWAL) {
+            self.settled = None;
+            timeout(self.timeout, fence(topic, self.timeout)).await.map_err(|_| late(topic))??;
+            self.settled = Some((term, Instant::now()));
+        }
+        Ok(topic.progress.borrow().next_stamp)
+    }
+
+    /// Writes the records as one batch, and moves `stamp` behind it.
+    pub(crate) async fn write(&mut self, topic: &Topic, stamp: &mut Stamp, records: &[Record]) -> Result<(), WriteError> {
+        let settled = self.settled.take();
+        match timeout(self.timeout, append(topic, *stamp, records, self.timeout)).await.map_err(|_| late(topic))?? {
+            Outcome::Written => {
+                stamp.sequence = increment_sequence(stamp.sequence, i32::try_from(records.len()).unwrap_or(i32::MAX));
+                self.settled = settled.map(|(term, _)| (term, Instant::now()));
+                Ok(())
+            }
+            _ => Err(WriteError::Failed("another instance has written at the same time; try again".to_owned())),
+        }
+    }
+}
+
+fn late(topic: &Topic) -> WriteError {
+    let trouble = topic.progress.borrow().trouble.clone();
+    tracing::warn!("a write has timed out{}", trouble.map(|trouble| format!(": {trouble}")).unwrap_or_default());
+    WriteError::Timeout
+}
+
+/// Writes a NOOP and reads it back. Another instance's NOOP with the same stamp does as well.
+async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
+    let noop = [Record { key: Key::Noop.to_bytes(), value: None }];
+    let mut stamp = topic.progress.borrow().next_stamp;
+    loop {
+        let known = topic.progress.borrow().next_stamp;
+        match append(topic, stamp, &noop, limit).await? {
+            Outcome::Written => return Ok(()),
+            Outcome::Overtaken => {}
+            Outcome::Refused => {
+                // The pause lets a batch that the broker has appended be committed.
+                sleep(topic.cluster.backoff().pause(0)).await;
+                if topic.reach_end().await.is_err() {
+                    continue;
+                }
+            }
+        }
+        let next = topic.progress.borrow().next_stamp;
+        let exhausted = || WriteError::Failed("the producer epochs of the topic are used up".to_owned());
+        stamp = if next == known { Stamp { epoch: stamp.epoch.checked_add(1).ok_or_else(exhausted)?, sequence: 0 } } else { next };
+    }
+}
+
+/// Sends a batch until the broker answers, and reads the topic up to the offset in the answer.
+async fn append(topic: &Topic, stamp: Stamp, records: &[Record], limit: Duration) -> Result<Outcome, WriteError> {
+    let batch = batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
+    let mut failures = 0;
+    let offset = loop {
+        if let Some(broken) = topic.broken() {
+            return Err(WriteError::Failed(broken));
+        }
+        let error = match produce(topic, batch.clone(), limit).await {
+            Ok(offset) => break offset,
+            Err(error) => error,
+        };
+        match error.code() {
+            Some(
+                ErrorCode::OutOfOrderSequenceNumber
+                | ErrorCode::DuplicateSequenceNumber
+                | ErrorCode::InvalidProducerEpoch
+                | ErrorCode::UnknownProducerId,
+            ) => return Ok(Outcome::Refused),
+            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
+                return Err(WriteError::TooLarge(format!("{} bytes exceed max.message.bytes of the topic {}", batch.len(), topic.name())));
+            }
+            _ if error.recovery().is_retriable() => topic.cluster.expire_topic(topic.name()),
+            _ => return Err(WriteError::Failed(format!("cannot write to the topic {}: {error}", topic.name()))),
+        }
+        sleep(topic.cluster.backoff().pause(failures)).await;
+        failures += 1;
+    };
+    topic.reach(offset + 1).await;
+    if let Some(broken) = topic.broken() {
+        return Err(WriteError::Failed(broken));
+    }
+    let own = (offset, digest(records.iter().map(|record| (record.key.as_slice(), record.value.as_deref()))));
+    Ok(if topic.progress.borrow().batches.contains(&own) { Outcome::Written } else { Outcome::Overtaken })
+}
+
+fn batch(stamp: Stamp, records: &[Record]) -> Result<Bytes, BatchError> {
+    let mut builder = BatchBuilder::new(Compression::None).producer(PRODUCER_ID, stamp.epoch, stamp.sequence);
+    let now = SystemClock::new().now_ms();
+    for record in records {
+        builder.append(now, Some(&record.key), record.value.as_deref(), &[])?;
+    }
+    builder.finish()
+}
+
+/// Sends a batch once, and returns its offset.
+async fn produce(topic: &Topic, batch: Bytes, limit: Duration) -> Result<i64, ClientError> {
+    let (leader, _) = topic.cluster.leader(&topic.log.partition).await?;
+    let connection = topic.cluster.connection(leader, Use::General).await?;
+    let version = connection.version_up_to::<ProduceRequest>(if topic.log.id.is_zero() { LAST_BY_NAME } else { i16::MAX })?;
+    let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.into()), ..Default::default() }];
+    let data = match version > LAST_BY_NAME {
+        true => TopicProduceData { topic_id: topic.log.id, partition_data, ..Default::default() },
+        false => TopicProduceData { name: topic.name().to_owned(), partition_data, ..Default::default() },
+    };
+    let timeout_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX);
+    let response = connection.send_at(&ProduceRequest { acks: -1, timeout_ms, topic_data: vec![data], ..Default::default() }, version).await?;
+    let partition = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+    let partition = partition.ok_or(ErrorCode::UnknownServerError)?;
+    ApiError::check(partition.error_code, partition.error_message)?;
+    Ok(partition.base_offset)
+}
