@@ -1,11 +1,17 @@
-//! All programs in one: `ottla serve` is the broker, and the other commands are tools.
+//! All programs in one: `ottla serve` is the broker, `ottla schema-registry` is a service for it, and
+//! the other commands are tools.
 
-use ottla::broker::{container, serve};
+use ottla::broker::container;
 use ottla::tools::{self, OwnCommand};
+use ottla_node::internal::{Companion, check_start, serve_command, serve_main};
 
-const OF_NODE: [OwnCommand; 2] = [
-    OwnCommand { command: serve::command, run: |words| serve::main(words) },
+/// The services of `ottla serve --with`, in the order in which they start.
+const COMPANIONS: &[Companion] = &[ottla_registry::COMPANION];
+
+const SERVERS: [OwnCommand; 3] = [
+    OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
+    OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
 ];
 
-ottla::executable!(tools::internal::ottla_with_node(std::env::args_os().collect(), &OF_NODE, ottla_node::internal::check_start));
+ottla::executable!(tools::internal::ottla_with_node(std::env::args_os().collect(), &SERVERS, check_start));

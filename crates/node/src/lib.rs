@@ -13,7 +13,23 @@ pub use ottla_coordinator as coordinator;
 /// What the executable needs of this crate beyond its API. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    use std::ffi::OsString;
+    use std::process::ExitCode;
+
+    pub use ottla_service::companion::Companion;
+
+    use crate::broker::serve;
     pub use crate::broker::serve::check::check_start;
+
+    /// As [`serve::command`], with `--with` for these services.
+    pub fn serve_command(companions: &[Companion]) -> clap::Command {
+        serve::command_with(companions)
+    }
+
+    /// As [`serve::main`], with `--with` for these services.
+    pub fn serve_main(args: Vec<OsString>, companions: &[Companion]) -> ExitCode {
+        serve::main_with(args, companions)
+    }
 }
 
 use ottla_client as client;

@@ -123,6 +123,8 @@ pub(crate) const TOOLS: &[Tool] = &[
     reassign_partitions::TOOL,
     replica_verification::TOOL,
     run_class::TOOL,
+    server::REGISTRY_START,
+    server::REGISTRY_STOP,
     server::START,
     server::STOP,
     share_consumer_perf_test::TOOL,

@@ -48,6 +48,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Topics and brokers", &["configs", "log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
     ("Groups and transactions", &["groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
+    ("The Schema Registry", &["schema-registry", "schema-registry-start", "schema-registry-stop"]),
     ("Security", &["certificates", "acls", "delegation-tokens"]),
     ("Nodes and their files", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
     (

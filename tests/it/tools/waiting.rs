@@ -50,12 +50,12 @@ const CALLS: [&str; 32] = [
     "verifiable-share-consumer --topic t --group-id s",
 ];
 
-/// Returns the names of all tools, without `kafka-`.
+/// Returns the names of all tools that begin with `kafka-`, without that.
 pub(super) async fn tools() -> Vec<String> {
     let dir = tempfile::tempdir().expect("a directory");
     let links = call("ottla links .").within(dir.path()).output().await.stdout;
     let links = String::from_utf8(links).expect("text");
-    links.lines().filter(|link| !link.ends_with(".sh")).map(|link| link.trim_start_matches("./kafka-").to_owned()).collect()
+    links.lines().filter(|link| !link.ends_with(".sh")).filter_map(|link| link.strip_prefix("./kafka-")).map(str::to_owned).collect()
 }
 
 /// Starts a call, and returns when it has said that it waits.

@@ -47,7 +47,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         (None, Some(role)) => mark.roles.iter().any(|it| it == role),
         (None, None) => true,
     };
-    let mut running = running()?;
+    let mut running = running("serve")?;
     running.retain(|(_, mark)| is_meant(mark));
     if session.format() == Format::Json {
         let node = |(process, mark): &(Pid, Mark)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
@@ -84,7 +84,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Returns an error if one of these nodes still runs after the time limit.
 fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result<()> {
     let began = Instant::now();
-    while let Some((process, mark)) = running()?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
+    while let Some((process, mark)) = running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
         if began.elapsed() >= limit {
             let failure = Failure::new(format!("node {} (process {}) has not ended yet", mark.node_id, process.as_raw_nonzero()));
             return Err(failure.advise("its log says what it waits for").into());
@@ -94,8 +94,8 @@ fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result
     Ok(())
 }
 
-/// Returns the marked brokers that this user may see.
-fn running() -> anyhow::Result<Vec<(Pid, Mark)>> {
+/// Returns the marked processes of a command of `ottla` that this user may see.
+pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
     let processes = fs::read_dir("/proc").map_err(|_| {
         Failure::new("this system does not tell which processes run")
             .advise("stop the broker by its process id, which it had when it was started")
@@ -104,7 +104,7 @@ fn running() -> anyhow::Result<Vec<(Pid, Mark)>> {
         let process = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
         // Programs that the broker starts inherit the mark, but they are not brokers.
         let words = fs::read(entry.path().join("cmdline")).ok()?;
-        let is_broker = words.split(|byte| *byte == 0).nth(1) == Some(&b"serve"[..]);
+        let is_broker = words.split(|byte| *byte == 0).nth(1) == Some(command.as_bytes());
         let environment = fs::read(entry.path().join("environ")).ok()?;
         let value = environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(MARK.as_bytes())?.strip_prefix(b"="))?;
         is_broker.then(|| (process, Mark::parse(&String::from_utf8_lossy(value))))

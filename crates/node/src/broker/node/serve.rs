@@ -1,12 +1,14 @@
 //! `ottla serve` runs one node from the command line, from its first start to its clean end.
 //!
 //! Standard output gets one line, when the node is ready for its first produce, and with `--secure`
-//! a second one that says how to connect. Everything else goes to standard error. If the node cannot
-//! start, it prints the reason there in one line and exits with code 1.
+//! a second one that says how to connect. Each service of `--with` adds its own. Everything else goes
+//! to standard error. If the node cannot start, it prints the reason there in one line and exits
+//! with code 1.
 
 pub(super) mod advice;
 pub(crate) mod check;
 mod command_line;
+mod companions;
 mod environment;
 mod nodes;
 mod secure;
@@ -19,12 +21,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
+use ottla_service::companion::Companion;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::signals::StopSignals;
 use tracing::{info, warn};
 
 pub use self::command_line::command;
 use self::command_line::{Options, Stop};
+use self::companions::Companions;
 use self::secure::Secured;
 use super::load_bar::{LoadBar, LogLines};
 use super::server::Server;
@@ -37,7 +41,15 @@ use crate::storage::load_progress::LoadProgress;
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let options = match Options::parse(args) {
+    main_with(args.into_iter().collect(), &[])
+}
+
+pub(crate) fn command_with(companions: &[Companion]) -> clap::Command {
+    companions::add_option(command(), companions)
+}
+
+pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion]) -> ExitCode {
+    let options = match Options::parse_with(args, companions) {
         Ok(options) => options,
         Err(Stop::Help(help)) => {
             let _ = help.print();
@@ -120,6 +132,18 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         return Ok(());
     };
     drop(bar);
+    // The services start first, because scripts take the node's line as the sign that all is ready.
+    let mut companions = Companions::default();
+    let failure = tokio::select! {
+        biased;
+        started = companions.start(&options.companions, server.address(), secured.map(|secured| &secured.directory)) => started.err(),
+        () = stop.received() => Some(anyhow!("stopped before the services were ready")),
+    };
+    if let Some(failure) = failure {
+        companions.stop().await;
+        server.shutdown().await;
+        return Err(failure);
+    }
     {
         let mut out = std::io::stdout().lock();
         // If nobody reads standard output, the node continues anyway.
@@ -135,6 +159,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
     if let Some(secured) = secured {
         secured.print_how_to_connect(server.address());
     }
+    companions.print_ready();
     // Programs that start Kafka in a container wait for one of these lines from Apache Kafka's
     // releases.
     let id = server.node_id();
@@ -146,8 +171,12 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         () = stop.received() => None,
     };
     info!("shutting down");
+    let shutdown = async {
+        companions.stop().await;
+        server.shutdown().await;
+    };
     tokio::select! {
-        () = server.shutdown() => info!("shut down"),
+        () = shutdown => info!("shut down"),
         () = stop.interrupted() => bail!("interrupted again: stopped without a clean shutdown"),
     }
     match failure {

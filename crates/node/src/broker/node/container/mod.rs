@@ -76,6 +76,9 @@ fn launch(file: &Path) -> anyhow::Result<()> {
     }
     let mut node = process::Command::new(program);
     node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER, "1").env("KAFKA_LOG", filter);
+    if let Some(services) = environment.get("OTTLA_WITH").filter(|services| !services.is_empty()) {
+        node.arg("--with").arg(services);
+    }
     if config.is_broker() {
         for (name, value) in small_cluster(&config, variables, others.is_none()).map_err(anyhow::Error::msg)? {
             if !config.originals().contains_key(name) {

@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use ottla_service::companion::Companion;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 
+use super::companions::{self, Chosen};
 use crate::broker::config::is_secret;
 use crate::broker::net::ports::is_wildcard;
 use crate::common::properties::{self, PropertiesFile};
@@ -35,6 +37,8 @@ pub(super) struct Options {
     pub(super) until_stdin_ends: bool,
     /// The size of a cluster to run on this machine; `None` for one node.
     pub(super) nodes: Option<u16>,
+    /// The services of `--with`.
+    pub(super) companions: Vec<Chosen>,
 }
 
 /// Returns the command line of `ottla serve`, which completions and the manual use too.
@@ -152,9 +156,20 @@ pub(super) enum Stop {
 impl Options {
     /// Parses the arguments after `ottla serve`.
     pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Options, Stop> {
+        Options::parse_with(args.into_iter().collect(), &[])
+    }
+
+    /// As [`Options::parse`], in an executable that has these services.
+    pub(super) fn parse_with(args: Vec<OsString>, known: &[Companion]) -> Result<Options, Stop> {
         let words = std::iter::once(OsString::from("ottla serve")).chain(args);
-        match command().bin_name("ottla serve").try_get_matches_from(words) {
-            Ok(matches) => Ok(Options::from_matches(&matches)),
+        match companions::add_option(command(), known).bin_name("ottla serve").try_get_matches_from(words) {
+            Ok(matches) => {
+                let mut options = Options::from_matches(&matches);
+                let with: Vec<String> = matches.try_get_many::<String>("with").ok().flatten().into_iter().flatten().cloned().collect();
+                let listen = options.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
+                options.companions = companions::choose(known, &with, listen, &mut options.overrides).map_err(Stop::Mistake)?;
+                Ok(options)
+            }
             Err(error) if error.use_stderr() => Err(Stop::Mistake(mistake(&error))),
             Err(error) => Err(Stop::Help(error)),
         }
@@ -173,6 +188,7 @@ impl Options {
             certificates: path("secure"),
             until_stdin_ends: matches.get_flag("until-stdin-ends"),
             nodes: matches.get_one("nodes").copied(),
+            companions: Vec::new(),
             json_log: matches.get_one::<String>("log-format").is_some_and(|format| format == "json"),
         }
     }

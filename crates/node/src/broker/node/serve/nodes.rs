@@ -20,6 +20,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::Options;
+use super::companions::Companions;
 use super::secure::{Secured, node_security};
 use super::stays_secure;
 use crate::common::inert::shell_word;
@@ -112,17 +113,25 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
         running.insert(node.id, start(options, node, &events)?);
     }
     let mut addresses = BTreeMap::new();
-    loop {
+    let mut companions = Companions::default();
+    let result = loop {
         tokio::select! {
             event = happened.recv() => match event {
                 Some(Event::Ready { id, line }) => {
                     addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
                     if addresses.len() == nodes.len() {
                         let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
+                        let starting = companions.start(&options.companions, &all, secured.map(|secured| &secured.directory));
+                        tokio::select! {
+                            biased;
+                            started = starting => if started.is_err() { break started },
+                            () = stop.received() => break Ok(()),
+                        }
                         let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
                         if let Some(secured) = secured {
                             secured.print_how_to_connect(&all);
                         }
+                        companions.print_ready();
                     }
                 }
                 Some(Event::Ended { id, status }) => {
@@ -137,11 +146,12 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                 }
                 None => bail!("all nodes have ended"),
             },
-            () = stop.received() => break,
+            () = stop.received() => break Ok(()),
         }
-    }
+    };
+    companions.stop().await;
     stop_in_turn(running, &mut happened).await;
-    Ok(())
+    result
 }
 
 /// Stops one node after the other, so that each can hand its partitions on.

@@ -1,0 +1,150 @@
+//! `ottla serve --with NAME`: the services that run in the same process as the node. They start
+//! when it is ready, and stop before it does.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use anyhow::{Context, anyhow, bail};
+use clap::{Arg, ArgAction, Command};
+use ottla_security::certificates::{ADMIN, Directory};
+use ottla_security::jaas;
+use ottla_security::secret::Secret;
+use ottla_service::companion::{Companion, Running, Security, Surroundings};
+
+use crate::common::properties;
+use crate::metadata::config::container::IN_CONTAINER;
+
+/// Returns `serve` with the option `--with`, if there is a service to choose.
+pub(super) fn add_option(serve: Command, known: &[Companion]) -> Command {
+    if known.is_empty() {
+        return serve;
+    }
+    let help = format!(
+        "Also run these services: {}, or all. NAME=PORT or NAME=HOST:PORT says where one listens, and --override NAME.KEY=VALUE sets \
+         its properties",
+        names(known)
+    );
+    serve.arg(Arg::new("with").long("with").value_name("SERVICES").help(help).action(ArgAction::Append).value_delimiter(','))
+}
+
+fn names(known: &[Companion]) -> String {
+    known.iter().map(|companion| companion.name).collect::<Vec<_>>().join(", ")
+}
+
+/// A service that the command line asks for.
+#[derive(Debug)]
+pub(super) struct Chosen {
+    companion: Companion,
+    /// `HOST:PORT`.
+    listen: String,
+    properties: BTreeMap<String, String>,
+}
+
+/// Returns the services that `words` name, and takes their properties out of `overrides`. A service
+/// listens on the host of `listen`, and on a free port if the node does.
+pub(super) fn choose(
+    known: &[Companion],
+    words: &[String],
+    listen: &str,
+    overrides: &mut Vec<(String, String)>,
+) -> Result<Vec<Chosen>, String> {
+    let (host, node_port) = listen.rsplit_once(':').unwrap_or(("localhost", ""));
+    let host = if host == "*" { "" } else { host };
+    let mut places: BTreeMap<&str, &str> = BTreeMap::new();
+    for word in words {
+        match word.split_once('=').unwrap_or((word.as_str(), "")) {
+            ("all", "") => known.iter().for_each(|companion| _ = places.entry(companion.name).or_default()),
+            (name, place) if known.iter().any(|companion| companion.name == name) => _ = places.insert(name, place),
+            _ => return Err(format!("--with takes {} or all, not '{word}'", names(known))),
+        }
+    }
+    let mut chosen = Vec::new();
+    for companion in known {
+        let Some(&place) = places.get(companion.name) else { continue };
+        let listen = match place {
+            "" => format!("{host}:{}", if node_port == "0" { 0 } else { companion.default_port }),
+            port if !port.contains(':') => format!("{host}:{port}"),
+            address => address.to_owned(),
+        };
+        if listen.contains("://") || listen.rsplit(':').next().is_none_or(|port| port.parse::<u16>().is_err()) {
+            return Err(format!("--with {}={place}: expected PORT or HOST:PORT", companion.name));
+        }
+        let prefix = format!("{}.", companion.name);
+        let own = overrides.extract_if(.., |(key, _)| key.starts_with(&prefix));
+        let properties = own.map(|(key, value)| (key[prefix.len()..].to_owned(), value)).collect();
+        chosen.push(Chosen { companion: *companion, listen, properties });
+    }
+    Ok(chosen)
+}
+
+/// The services that run.
+#[derive(Default)]
+pub(super) struct Companions(Vec<Running>);
+
+impl Companions {
+    /// Starts the services in their order. `certificates` are those of `--secure`.
+    pub(super) async fn start(
+        &mut self,
+        chosen: &[Chosen],
+        bootstrap_servers: &str,
+        certificates: Option<&Directory>,
+    ) -> anyhow::Result<()> {
+        for Chosen { companion, listen, properties } in chosen {
+            let surroundings = Surroundings {
+                bootstrap_servers: bootstrap_servers.to_owned(),
+                listen: listen.clone(),
+                security: certificates.map(security).transpose()?,
+                properties: properties.clone(),
+                in_container: std::env::var_os(IN_CONTAINER).is_some(),
+            };
+            self.0.push((companion.start)(surroundings).await.map_err(|problem| anyhow!("{}: {problem}", companion.name))?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn print_ready(&self) {
+        for running in &self.0 {
+            let _ = writeln!(std::io::stdout(), "{}", running.ready);
+        }
+    }
+
+    pub(super) async fn stop(self) {
+        for running in self.0.into_iter().rev() {
+            running.stop.await;
+        }
+    }
+}
+
+/// A service has the node's certificate. It acts as the administrator, so it admits only that user.
+fn security(directory: &Directory) -> anyhow::Result<Security> {
+    let file = directory.user_folder(ADMIN).join("client.properties");
+    let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let client = properties::read(&bytes)?.properties;
+    let login = client.get("sasl.jaas.config").and_then(|text| jaas::parse_property(text).ok());
+    let Some(password) = login.as_ref().and_then(|login| login.text("password")) else { bail!("{} has no password", file.display()) };
+    let mut tls = properties::parse(&directory.node_security())?;
+    tls.retain(|key, _| key.starts_with("ssl.keystore.") || key.starts_with("ssl.truststore."));
+    Ok(Security { client, tls, user: ADMIN.to_owned(), password: Secret::new(password) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KNOWN: [Companion; 1] = [Companion { name: "one", default_port: 81, start: |_| Box::pin(async { Err(String::new()) }) }];
+
+    fn listens(words: &[&str], listen: &str) -> Result<Vec<String>, String> {
+        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
+        Ok(choose(&KNOWN, &words, listen, &mut Vec::new())?.into_iter().map(|chosen| chosen.listen).collect())
+    }
+
+    #[test]
+    fn a_service_listens_beside_the_node_unless_it_is_told_where() {
+        assert_eq!(listens(&["all"], "localhost:9092"), Ok(vec!["localhost:81".to_owned()]));
+        assert_eq!(listens(&["one"], "[::1]:0"), Ok(vec!["[::1]:0".to_owned()]));
+        assert_eq!(listens(&["one=7", "all"], ":9092"), Ok(vec![":7".to_owned()]));
+        assert_eq!(listens(&["one=a:7"], ":0"), Ok(vec!["a:7".to_owned()]));
+        assert_eq!(listens(&["two"], ":0"), Err("--with takes one or all, not 'two'".to_owned()));
+        assert!(listens(&["one=x"], ":0").is_err());
+    }
+}

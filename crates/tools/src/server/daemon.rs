@@ -1,0 +1,106 @@
+//! `-daemon`: leaves a server running apart from the terminal, and waits until it is ready.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{Read, Seek, SeekFrom};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{self, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+
+use super::{MARK, Mark};
+use crate::exit::Failure;
+use crate::session::Session;
+
+/// The longest wait for the server. If it needs more time to load, it continues in the background.
+const PATIENCE: Duration = Duration::from_secs(60);
+const LOOK: Duration = Duration::from_millis(50);
+
+/// A kind of server.
+pub(super) struct Daemon {
+    /// What messages call it.
+    pub(super) noun: &'static str,
+    /// The command of `ottla` that runs it.
+    pub(super) command: &'static str,
+    /// The beginning of the line that it prints when it is ready for clients.
+    pub(super) ready: &'static str,
+    /// The name of the file for its output.
+    pub(super) output: &'static str,
+}
+
+/// A server that was left running.
+pub(super) struct Left {
+    pub(super) process: u32,
+    pub(super) log: PathBuf,
+    pub(super) is_ready: bool,
+}
+
+impl Daemon {
+    /// Returns the file for the output of a server that has no terminal.
+    fn output_file(&self, session: &Session) -> anyhow::Result<PathBuf> {
+        let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let dir = variable("LOG_DIR")
+            .or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla")))
+            .or_else(|| Some(variable("HOME")?.join(".local/state/ottla")));
+        let dir = dir.ok_or_else(|| Failure::new(format!("there is no folder for the {}'s output", self.noun)).advise("set LOG_DIR"))?;
+        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        Ok(dir.join(self.output))
+    }
+
+    /// Starts the server, and waits until it is ready. Returns `None` if it must not wait.
+    pub(super) fn leave_running(&self, session: &mut Session, program: &Path, words: &[&str], mark: &Mark) -> anyhow::Result<Option<Left>> {
+        let (noun, path) = (self.noun, self.output_file(session)?);
+        let cannot_write = || format!("cannot write {}", path.display());
+        let mut output = OpenOptions::new().create(true).append(true).read(true).open(&path).with_context(cannot_write)?;
+        let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
+        let copy = || output.try_clone().with_context(cannot_write);
+        // nohup makes the server ignore the end of the terminal, and a separate process group protects
+        // it from Ctrl-C.
+        let mut child = process::Command::new("nohup")
+            .arg(program)
+            .args(words)
+            .env(MARK, mark.text())
+            .stdin(Stdio::null())
+            .stdout(copy()?)
+            .stderr(copy()?)
+            .process_group(0)
+            .spawn()
+            .with_context(|| format!("cannot run nohup, which keeps the {noun} running"))?;
+        if session.compat() {
+            return Ok(None);
+        }
+        let began = Instant::now();
+        loop {
+            let printed = printed_since(&mut output, start).with_context(|| format!("cannot read {}", path.display()))?;
+            if let Some(ready) = printed.lines().find(|line| line.starts_with(self.ready)) {
+                if !session.quiet() {
+                    session.warn(format_args!(
+                        "{}; process {}, its log is {}",
+                        ready.trim_start_matches("ottla "),
+                        child.id(),
+                        path.display()
+                    ));
+                }
+                return Ok(Some(Left { process: child.id(), log: path, is_ready: true }));
+            }
+            if child.try_wait().with_context(|| format!("cannot wait for the {noun}"))?.is_some() {
+                let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it printed nothing");
+                let reason = last.strip_prefix(&format!("ottla {}: ", self.command)).unwrap_or(last);
+                return Err(Failure::new(format!("the {noun} has ended: {reason}")).advise(format!("see {}", path.display())).into());
+            }
+            if began.elapsed() >= session.wait_limit().unwrap_or(PATIENCE) {
+                session.warn(format_args!("the {noun}, process {}, is still starting; its log is {}", child.id(), path.display()));
+                return Ok(Some(Left { process: child.id(), log: path, is_ready: false }));
+            }
+            std::thread::sleep(LOOK);
+        }
+    }
+}
+
+fn printed_since(output: &mut File, start: u64) -> std::io::Result<String> {
+    let mut printed = Vec::new();
+    output.seek(SeekFrom::Start(start))?;
+    output.read_to_end(&mut printed)?;
+    Ok(String::from_utf8_lossy(&printed).into_owned())
+}
