@@ -11,6 +11,8 @@
 
 pub mod avro;
 pub mod compatibility;
+pub mod fields;
+pub mod identity;
 pub mod json;
 pub mod limits;
 mod model;

@@ -1,0 +1,310 @@
+//! What makes two schemas the same for a registry: the text, the references, the metadata and the
+//! rules. The MD5 of the four is the schema's GUID.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use md5::{Digest, Md5};
+use serde_json::{Value, json};
+
+use crate::fields::{Fields, object};
+
+/// The id that a schema has in every registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Guid(pub [u8; 16]);
+
+impl Guid {
+    pub fn of(text: &str, references: &[Reference], metadata: Option<&Metadata>, rule_set: Option<&RuleSet>) -> Guid {
+        let mut md5 = Md5::new();
+        md5.update(text);
+        for reference in references {
+            md5.update(&reference.name);
+            md5.update(&reference.subject);
+            md5.update(reference.version.to_be_bytes());
+        }
+        if let Some(metadata) = metadata {
+            md5.update([1]);
+            for path in in_java_order(metadata.tags.keys()) {
+                md5.update(path);
+                hash_set(&mut md5, &metadata.tags[path]);
+            }
+            hash_map(&mut md5, &metadata.properties);
+            hash_set(&mut md5, &metadata.sensitive);
+        }
+        if let Some(rule_set) = rule_set {
+            md5.update([1]);
+            for rule in rule_set.rules() {
+                [&rule.name, &rule.doc, rule.kind, rule.mode, &rule.rule_type].into_iter().for_each(|part: &str| md5.update(part));
+                hash_set(&mut md5, &rule.tags);
+                hash_map(&mut md5, &rule.params);
+                [&rule.expr, &rule.on_success, &rule.on_failure].into_iter().for_each(|part| md5.update(part));
+                if rule.disabled {
+                    md5.update([1]);
+                }
+            }
+            md5.update(rule_set.enable_at.unwrap_or_default());
+        }
+        Guid(md5.finalize().into())
+    }
+
+    /// Reads 32 hexadecimal digits, with or without dashes.
+    pub fn parse(text: &str) -> Option<Guid> {
+        let digits = text.replace('-', "");
+        let is_valid = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+        u128::from_str_radix(&digits, 16).ok().filter(|_| is_valid).map(|number| Guid(number.to_be_bytes()))
+    }
+}
+
+impl fmt::Display for Guid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hex = format!("{:032x}", u128::from_be_bytes(self.0));
+        write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+    }
+}
+
+/// Java sorts by UTF-16 units, which puts an emoji before U+E000.
+fn in_java_order<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
+    let mut texts: Vec<_> = texts.collect();
+    texts.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
+    texts
+}
+
+fn hash_set(md5: &mut Md5, set: &BTreeSet<String>) {
+    in_java_order(set.iter()).into_iter().for_each(|text| md5.update(text));
+}
+
+fn hash_map(md5: &mut Md5, map: &BTreeMap<String, String>) {
+    for key in in_java_order(map.keys()) {
+        md5.update(key);
+        md5.update(&map[key]);
+    }
+}
+
+/// A schema's pointer to a version of a subject.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Reference {
+    /// An Avro type, the path of an import, or the URL of a `$ref`.
+    pub name: String,
+    pub subject: String,
+    /// -1 for the latest.
+    pub version: i32,
+}
+
+impl Reference {
+    /// A missing field becomes empty or 0, which names no version.
+    pub fn from_json(value: &Value) -> Result<Reference, String> {
+        let fields = Fields::of(value, "a reference")?;
+        Ok(Reference {
+            name: fields.text("name")?.unwrap_or_default(),
+            subject: fields.text("subject")?.unwrap_or_default(),
+            version: fields.int("version")?.unwrap_or_default(),
+        })
+    }
+
+    pub fn to_json(&self) -> Value {
+        object(vec![("name", json!(self.name)), ("subject", json!(self.subject)), ("version", json!(self.version))])
+    }
+}
+
+/// What users say about a schema.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Metadata {
+    /// The tags of each path of fields.
+    pub tags: BTreeMap<String, BTreeSet<String>>,
+    pub properties: BTreeMap<String, String>,
+    /// The names of the properties that are secret.
+    pub sensitive: BTreeSet<String>,
+}
+
+impl Metadata {
+    pub fn from_json(value: &Value) -> Result<Metadata, String> {
+        let fields = Fields::of(value, "metadata")?;
+        Ok(Metadata {
+            tags: fields.text_set_map("tags")?,
+            properties: fields.text_map("properties")?,
+            sensitive: fields.text_set("sensitive")?,
+        })
+    }
+
+    pub fn to_json(&self) -> Value {
+        let (tags, properties) = (unless_empty(json!(self.tags)), unless_empty(json!(self.properties)));
+        object(vec![("tags", tags), ("properties", properties), ("sensitive", json!(self.sensitive))])
+    }
+
+    /// Returns the entries of both, and those of `newer` where both have one.
+    pub fn merge(mut self, newer: Metadata) -> Metadata {
+        self.tags.extend(newer.tags);
+        self.properties.extend(newer.properties);
+        self.sensitive.extend(newer.sensitive);
+        self
+    }
+}
+
+fn unless_empty(map: Value) -> Value {
+    if map.as_object().is_some_and(|map| map.is_empty()) { Value::Null } else { map }
+}
+
+/// The rules that clients apply to the records of a schema.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RuleSet {
+    /// The rules of each of the [`PHASES`].
+    phases: [Vec<Rule>; 3],
+    enable_at: Option<&'static str>,
+}
+
+/// The field of each list of rules, its name in errors, and the modes that its rules may have.
+const PHASES: [(&str, &str, [&str; 3]); 3] = [
+    ("migrationRules", "Migration", ["UPGRADE", "DOWNGRADE", "UPDOWN"]),
+    ("domainRules", "Domain", ["WRITE", "READ", "WRITEREAD"]),
+    ("encodingRules", "Encoding", ["WRITE", "READ", "WRITEREAD"]),
+];
+
+impl RuleSet {
+    pub fn from_json(value: &Value) -> Result<RuleSet, String> {
+        let fields = Fields::of(value, "a rule set")?;
+        let enable_at = fields.choice("enableAt", &["ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"])?;
+        let mut rule_set = RuleSet { enable_at, ..RuleSet::default() };
+        for (rules, (field, ..)) in rule_set.phases.iter_mut().zip(PHASES) {
+            *rules = fields.list(field)?.iter().map(Rule::from_json).collect::<Result<_, _>>()?;
+        }
+        Ok(rule_set)
+    }
+
+    pub fn to_json(&self) -> Value {
+        let lists = self.phases.iter().zip(PHASES).map(|(rules, (field, ..))| (field, rules.iter().map(Rule::to_json).collect()));
+        object(lists.chain([("enableAt", json!(self.enable_at))]).collect())
+    }
+
+    /// Returns the rules of both. A rule of `newer` replaces the one of its name, and comes last.
+    pub fn merge(mut self, newer: RuleSet) -> RuleSet {
+        for (rules, added) in self.phases.iter_mut().zip(newer.phases) {
+            let replaced: BTreeSet<&str> = added.iter().map(|rule| rule.name.as_str()).collect();
+            rules.retain(|rule| !replaced.contains(rule.name.as_str()));
+            rules.extend(added);
+        }
+        self.enable_at = newer.enable_at.or(self.enable_at);
+        self
+    }
+
+    pub fn has_rule_of_type(&self, rule_type: &str) -> bool {
+        self.rules().any(|rule| rule.rule_type == rule_type)
+    }
+
+    /// Returns why a registry refuses these rules, in Confluent's words.
+    pub fn validate(&self) -> Result<(), String> {
+        let mut names = BTreeSet::new();
+        for (rules, (_, phase, modes)) in self.phases.iter().zip(PHASES) {
+            for rule in rules {
+                if !names.insert(&rule.name) {
+                    return Err(format!("Found rule with duplicate name '{}'", rule.name));
+                }
+                rule.validate()?;
+                if !modes.contains(&rule.mode) {
+                    return Err(format!("{phase} rules can only be {}", modes.join(", ")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn rules(&self) -> impl Iterator<Item = &Rule> {
+        self.phases.iter().flatten()
+    }
+}
+
+/// A text that is absent is empty here, because a registry stores neither.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Rule {
+    name: String,
+    doc: String,
+    kind: &'static str,
+    mode: &'static str,
+    rule_type: String,
+    tags: BTreeSet<String>,
+    params: BTreeMap<String, String>,
+    expr: String,
+    on_success: String,
+    on_failure: String,
+    disabled: bool,
+}
+
+impl Rule {
+    fn from_json(value: &Value) -> Result<Rule, String> {
+        let fields = Fields::of(value, "a rule")?;
+        let text = |name| fields.text(name).map(Option::unwrap_or_default);
+        Ok(Rule {
+            name: text("name")?,
+            doc: text("doc")?,
+            kind: fields.choice("kind", &["TRANSFORM", "CONDITION"])?.unwrap_or("TRANSFORM"),
+            mode: fields.choice("mode", &["UPGRADE", "DOWNGRADE", "UPDOWN", "WRITE", "READ", "WRITEREAD"])?.unwrap_or("WRITEREAD"),
+            rule_type: text("type")?,
+            tags: fields.text_set("tags")?,
+            params: fields.text_map("params")?,
+            expr: text("expr")?,
+            on_success: text("onSuccess")?,
+            on_failure: text("onFailure")?,
+            disabled: fields.flag("disabled")?.unwrap_or_default(),
+        })
+    }
+
+    fn to_json(&self) -> Value {
+        object(vec![
+            ("name", json!(self.name)),
+            ("doc", json!(self.doc)),
+            ("kind", json!(self.kind)),
+            ("mode", json!(self.mode)),
+            ("type", json!(self.rule_type)),
+            ("tags", json!(self.tags)),
+            ("params", unless_empty(json!(self.params))),
+            ("expr", json!(self.expr)),
+            ("onSuccess", json!(self.on_success)),
+            ("onFailure", json!(self.on_failure)),
+            ("disabled", json!(self.disabled)),
+        ])
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let name = &self.name;
+        let has_two_actions = self.on_success.contains(',') || self.on_failure.contains(',');
+        Err(if name.is_empty() {
+            "Missing rule name".to_owned()
+        } else if name.chars().count() > 256 {
+            "Rule name too long".to_owned()
+        } else if !name.starts_with(|first: char| first.is_alphabetic() || first == '_') {
+            format!("Illegal initial character in rule name: {name}")
+        } else if !name.chars().all(|letter| letter.is_alphanumeric() || letter == '_' || letter == '-') {
+            format!("Illegal character in rule name: {name}")
+        } else if self.rule_type.is_empty() {
+            "Missing rule type".to_owned()
+        } else if has_two_actions && !["WRITEREAD", "UPDOWN"].contains(&self.mode) {
+            "Multiple actions only valid with WRITEREAD and UPDOWN".to_owned()
+        } else {
+            return Ok(());
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guid_covers_references_and_metadata() {
+        assert_eq!(Guid::of("\"int\"", &[], None, None).to_string(), "ef524ea1-b91e-7317-3d93-8ade36c1db32");
+        let reference = Reference { name: "n".into(), subject: "a".into(), version: 1 };
+        let metadata = Metadata::from_json(&json!({"properties": {"a": 1}, "sensitive": ["b"], "tags": {"x": ["y"]}})).unwrap();
+        let guid = Guid::of("\"long\"", &[reference], Some(&metadata), None);
+        assert_eq!(guid.to_string(), "91c53cc1-478b-f2b7-275a-0ae83f99b222");
+        assert_eq!(Guid::parse("91c53cc1478bf2b7275a0ae83f99b222"), Some(guid));
+        assert_eq!(Guid::parse("+1c53cc1478bf2b7275a0ae83f99b222"), None);
+    }
+
+    #[test]
+    fn the_guid_covers_every_part_of_a_rule() {
+        let rule = json!({"name": "n", "doc": "d", "type": "CEL", "tags": ["t"], "params": {"k": "v"}, "expr": "e", "onSuccess": "s",
+            "onFailure": "f", "disabled": true});
+        let rule_set = RuleSet::from_json(&json!({"domainRules": [rule], "enableAt": "ALL"})).unwrap();
+        assert_eq!(Guid::of("x", &[], None, Some(&rule_set)), Guid::of("x\u{1}ndTRANSFORMWRITEREADCELtkvesf\u{1}ALL", &[], None, None));
+        assert_eq!(RuleSet::from_json(&rule_set.to_json()), Ok(rule_set));
+    }
+}
