@@ -6,3 +6,6 @@
 //! Invariant: no id is given twice.
 
 mod backend;
+mod rest;
+mod rules;
+mod store;

@@ -1,0 +1,63 @@
+//! Versions as responses show them. Each kind of response has its own order of fields.
+
+use ottla_schema::fields::object;
+use serde_json::{Value, json};
+
+use super::call::Call;
+use crate::rules::error::{ApiError, Result};
+use crate::rules::parser::{self, Schemas};
+use crate::store::names;
+use crate::store::version::{Content, Version};
+
+/// Returns the content as `format` and `referenceFormat` ask for it. Only a `format` parses.
+pub(super) fn shown(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<Content> {
+    let mut content = Content::clone(&version.content);
+    if call.text("findTags").is_some() && may_have_tags(&content) {
+        return Err(ApiError::unsupported("findTags; read the tags from the schema's text"));
+    }
+    if let Some(format) = call.format() {
+        let formatted = schemas.parse_stored(version)?.formatted(format);
+        content.text = formatted.map_err(|error| parser::invalid(&content, &error.to_string()))?.into();
+    }
+    if call.text("referenceFormat") == Some("qualified") {
+        for reference in &mut content.references {
+            reference.subject = names::beside(&version.subject, &reference.subject);
+        }
+    }
+    Ok(content)
+}
+
+/// Returns false if the schema's text certainly has no tags.
+pub(super) fn may_have_tags(content: &Content) -> bool {
+    content.text.contains("confluent:tags") || content.text.contains("_meta") && content.text.contains("tags")
+}
+
+fn state(version: &Version) -> [(&'static str, Value); 2] {
+    [("ts", json!(version.timestamp)), ("deleted", json!(version.timestamp.map(|_| version.deleted)))]
+}
+
+/// The answer to a request for a version, and an entry of `/schemas`.
+pub(super) fn version(version: &Version, content: &Content, aliases: &[String]) -> Value {
+    let mut fields = vec![("subject", json!(*version.subject)), ("version", json!(version.number)), ("id", json!(version.id))];
+    fields.push(("guid", version.guid.to_string().into()));
+    fields.extend(content.to_fields());
+    fields.extend(state(version));
+    fields.push(("aliases", json!(aliases)));
+    object(fields)
+}
+
+pub(super) fn registered(version: &Version, content: &Content) -> Value {
+    let mut fields = vec![("id", json!(version.id)), ("version", json!(version.number)), ("guid", version.guid.to_string().into())];
+    fields.extend(content.to_fields());
+    fields.extend(state(version));
+    object(fields)
+}
+
+/// The answer to a request for an id, or without `with_place` for a GUID.
+pub(super) fn schema(version: &Version, content: &Content, with_place: bool, max_id: Option<i32>) -> Value {
+    let mut fields = if with_place { vec![("subject", json!(*version.subject)), ("version", json!(version.number))] } else { Vec::new() };
+    let [schema_type, references, metadata, rule_set, text] = content.to_fields();
+    fields.extend([("guid", version.guid.to_string().into()), schema_type, text, references, metadata, rule_set, ("maxId", json!(max_id))]);
+    fields.extend(state(version));
+    object(fields)
+}

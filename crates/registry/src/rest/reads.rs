@@ -1,0 +1,257 @@
+//! The handlers of the requests that change nothing. Each returns the body of its response.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_schema::fields::{Fields, object};
+use ottla_schema::identity::Guid;
+use serde_json::{Value, json};
+
+use super::bodies;
+use super::call::Call;
+use crate::rules::error::{ApiError, INVALID_SCHEMA, Result};
+use crate::rules::parser::{Purpose, Schemas};
+use crate::rules::{compatibility, lookup};
+use crate::store::config::STORED_LEVEL;
+use crate::store::version::{Content, Version};
+use crate::store::{Store, names};
+
+fn list<T: Into<Value>>(entries: impl Iterator<Item = T>) -> Result<String> {
+    Ok(entries.collect::<Value>().to_string())
+}
+
+/// Returns whether a list has an entry that is deleted or not, by `deleted` and `deletedOnly`.
+fn listed(call: &Call) -> impl Fn(bool) -> bool {
+    let (with_deleted, only_deleted) = (call.flag("deleted"), call.flag("deletedOnly"));
+    move |deleted| if only_deleted { deleted } else { with_deleted || !deleted }
+}
+
+fn show(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<String> {
+    Ok(bodies::version(version, &bodies::shown(schemas, call, version)?, &[]).to_string())
+}
+
+pub(super) fn subjects(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let prefix = call.qualify(call.text("subjectPrefix").unwrap_or(if call.has_context() { "" } else { ":*:" }));
+    let is_listed = listed(call);
+    let store = schemas.read();
+    let subjects = store.subjects(&prefix).filter(|(_, versions)| is_listed(versions.values().rev().all(|version| version.deleted)));
+    let mut subjects: Vec<&str> = subjects.map(|(subject, _)| &**subject).collect();
+    subjects.sort();
+    list(call.page(subjects, store.settings().subject_search)?)
+}
+
+pub(super) fn versions(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let store = schemas.read();
+    let subject = call.subject(&store);
+    let with_deleted = call.flag("deleted") || call.flag("deletedOnly");
+    if !store.versions(&subject).any(|version| with_deleted || !version.deleted) {
+        return Err(ApiError::subject_not_found(&subject));
+    }
+    let (is_listed, as_negative) = (listed(call), call.flag("deletedAsNegative"));
+    let versions = store.versions(&subject).filter(|version| as_negative || is_listed(version.deleted));
+    let numbers = versions.map(|version| if as_negative && version.deleted { version.number.wrapping_neg() } else { version.number });
+    list(call.page(numbers, store.settings().subject_version_search)?)
+}
+
+fn requested_version(store: &Store, call: &Call, with_deleted: bool) -> Result<Arc<Version>> {
+    lookup::by_number(store, &call.subject(store), call.version()?, with_deleted)
+}
+
+pub(super) fn version(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let version = requested_version(&schemas.read(), call, call.flag("deleted"))?;
+    show(schemas, call, &version)
+}
+
+pub(super) fn version_text(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let version = requested_version(&schemas.read(), call, call.flag("deleted"))?;
+    Ok(bodies::shown(schemas, call, &version)?.text.to_string())
+}
+
+pub(super) fn referenced_by(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let store = schemas.read();
+    let (version, with_deleted) = (requested_version(&store, call, true)?, call.flag("deleted"));
+    let referrers = store.referrers(&version).filter(|referrer| with_deleted || !referrer.deleted);
+    let ids: BTreeSet<_> = referrers.map(|referrer| (names::context_of(&referrer.subject), referrer.id)).collect();
+    list(call.page(ids, store.settings().schema_search)?.map(|(_, id)| id))
+}
+
+pub(super) fn latest_with_metadata(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let store = schemas.read();
+    let (subject, with_deleted) = (call.subject(&store), call.flag("deleted"));
+    let wanted: BTreeMap<_, _> = call.texts("key").zip(call.texts("value")).collect();
+    let fits = |content: &Content| content.metadata.is_some() && wanted.iter().all(|(key, value)| content.property(key) == Some(value));
+    let version = store.versions(&subject).rfind(|version| (with_deleted || !version.deleted) && fits(&version.content)).cloned();
+    let version = version.ok_or_else(|| lookup::missing(&store, &subject, with_deleted, ApiError::schema_not_found()))?;
+    drop(store);
+    show(schemas, call, &version)
+}
+
+fn requested_content(call: &Call) -> Result<Content> {
+    Fields::of(&call.json()?, "the body").and_then(Content::from_json).map_err(ApiError::bad_request)
+}
+
+/// Returns the version whose stored text the request repeats, which needs no parser.
+pub(super) fn repeated(store: &Store, call: &Call, subject: &str, content: &Content) -> Option<Version> {
+    let normalizes = call.flag("normalize") || store.config(subject).normalize == Some(true);
+    if normalizes || call.format().is_some() { None } else { lookup::identical(store, subject, content, false) }
+}
+
+/// Answers a look-up if that needs no parser.
+pub(super) fn look_up_quickly(store: &Store, call: &Call) -> Option<String> {
+    let version = repeated(store, call, &call.subject(store), &requested_content(call).ok()?)?;
+    Some(bodies::version(&version, &version.content, &[]).to_string())
+}
+
+pub(super) fn look_up(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let subject = call.subject(&schemas.read());
+    show(schemas, call, &lookup::by_schema(schemas, &subject, &requested_content(call)?, call.flag("normalize"), call.flag("deleted"))?)
+}
+
+pub(super) fn compatibility(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let content = requested_content(call)?;
+    let store = schemas.read();
+    let subject = call.subject(&store);
+    let earlier: Vec<_> = match (!call.segment(4).is_empty()).then(|| call.version()).transpose()? {
+        None => store.versions(&subject).filter(|version| !version.deleted).cloned().collect(),
+        Some(-1) => store.version(&subject, -1, false).cloned().into_iter().collect(),
+        Some(number) => vec![store.version(&subject, number, false).ok_or_else(|| ApiError::version_not_found(number))?.clone()],
+    };
+    drop(store);
+    let parsed = schemas.canonicalize(&subject, &content, Purpose::Register, call.flag("normalize"));
+    let reasons = match parsed.and_then(|parsed| compatibility::reasons(schemas, &subject, &parsed, &earlier)) {
+        Err(error) if error.code == INVALID_SCHEMA && call.flag("verbose") => vec![error.message],
+        reasons => reasons?,
+    };
+    let mut body = json!({"is_compatible": reasons.is_empty()});
+    if call.flag("verbose") {
+        body["messages"] = reasons.into();
+    }
+    Ok(body.to_string())
+}
+
+/// Returns whether the store has the id or the GUID where the request looks first. No record that
+/// it has yet to read could then give the request another schema.
+pub(super) fn is_known(store: &Store, call: &Call) -> bool {
+    if call.segment(1) == "guids" {
+        return holders_of_guid(store, call).next().is_some();
+    }
+    !call.flag("fetchMaxId") && call.id(store).is_ok_and(|(id, scope)| lookup::by_id_in(store, id, &scope).is_some())
+}
+
+fn requested_id(store: &Store, call: &Call) -> Result<Arc<Version>> {
+    let (id, scope) = call.id(store)?;
+    lookup::by_id(store, id, &scope).cloned().ok_or_else(|| ApiError::new(40403, format!("Schema {id} not found")))
+}
+
+pub(super) fn schema(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let store = schemas.read();
+    let version = requested_id(&store, call)?;
+    let max_id = store.context_of(&version.subject).filter(|_| call.flag("fetchMaxId")).map(|context| context.highest_id);
+    drop(store);
+    Ok(bodies::schema(&version, &bodies::shown(schemas, call, &version)?, true, max_id).to_string())
+}
+
+pub(super) fn schema_text(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let version = requested_id(&schemas.read(), call)?;
+    Ok(bodies::shown(schemas, call, &version)?.text.to_string())
+}
+
+/// Returns one version of each subject that has the requested id.
+fn holders_of_id<'a>(store: &'a Store, call: &Call) -> Result<Vec<&'a Arc<Version>>> {
+    let (id, scope) = call.id(store)?;
+    let context = lookup::by_id(store, id, &scope).and_then(|version| store.context_of(&version.subject));
+    let context = context.ok_or_else(ApiError::schema_not_found)?;
+    let mut subjects: Vec<_> = context.holders(id).map(|version| &version.subject).collect();
+    subjects.dedup();
+    let (holders, with_deleted) = (subjects.into_iter().filter_map(|subject| context.holder_in(id, subject)), call.flag("deleted"));
+    Ok(holders.filter(|version| with_deleted || !version.deleted).collect())
+}
+
+pub(super) fn subjects_of_id(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let store = schemas.read();
+    list(call.page(holders_of_id(&store, call)?, store.settings().subject_search)?.map(|version| &*version.subject))
+}
+
+pub(super) fn versions_of_id(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let store = schemas.read();
+    let versions = call.page(holders_of_id(&store, call)?, store.settings().subject_version_search)?;
+    list(versions.map(|version| json!({"subject": *version.subject, "version": version.number})))
+}
+
+/// Returns one version of each context that has the requested GUID.
+fn holders_of_guid<'a>(store: &'a Store, call: &Call) -> impl Iterator<Item = &'a Arc<Version>> + use<'a> {
+    let guid = Guid::parse(call.segment(2));
+    store
+        .contexts()
+        .filter_map(move |(_, context)| context.holders(context.ids_of(guid?).next()?.0).find(|version| Some(version.guid) == guid))
+}
+
+pub(super) fn schema_by_guid(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let version = holders_of_guid(&schemas.read(), call).next().cloned();
+    let version = version.ok_or_else(|| ApiError::new(40403, format!("Schema {} not found", call.segment(2))))?;
+    Ok(bodies::schema(&version, &bodies::shown(schemas, call, &version)?, false, None).to_string())
+}
+
+pub(super) fn ids_of_guid(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    list(holders_of_guid(&schemas.read(), call).map(|version| json!({"context": names::context_of(&version.subject), "id": version.id})))
+}
+
+pub(super) fn all_schemas(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    if ["resourceType", "associationType", "lifecycle"].into_iter().any(|name| call.text(name).is_some()) {
+        return Err(ApiError::unsupported("associations"));
+    }
+    let prefix = call.qualify(call.text("subjectPrefix").unwrap_or_default());
+    let store = schemas.read();
+    // An alias with the prefix brings in its subject, which need not have it.
+    let mut subjects: BTreeMap<String, Vec<String>> =
+        store.subjects(&prefix).map(|(subject, _)| (subject.to_string(), Vec::new())).collect();
+    for (alias, subject) in call.flag("aliases").then(|| store.aliases()).into_iter().flatten() {
+        let (context, name) = names::split(alias);
+        if names::prefix_in(&prefix, context).is_some_and(|start| name.starts_with(start)) {
+            subjects.entry(subject).or_default().push(alias.to_owned());
+        }
+    }
+    let (with_deleted, latest_only) = (call.flag("deleted"), call.flag("latestOnly"));
+    let rule_type = call.text("ruleType").filter(|rule_type| !rule_type.is_empty());
+    let versions = subjects.keys().flat_map(|subject| {
+        let mut versions = store.versions(subject).filter(move |version| with_deleted || !version.deleted);
+        let latest = versions.next_back();
+        versions.take(if latest_only { 0 } else { usize::MAX }).chain(latest)
+    });
+    let has_rule = |version: &&Arc<Version>| {
+        rule_type.is_none_or(|rule_type| version.content.rule_set.as_ref().is_some_and(|rules| rules.has_rule_of_type(rule_type)))
+    };
+    let page: Vec<_> = call.page(versions.filter(has_rule), store.settings().schema_search)?.cloned().collect();
+    drop(store);
+    let entries = page.iter().map(|version| bodies::version(version, &version.content, &subjects[&*version.subject]).to_string());
+    Ok(format!("[{}]", entries.collect::<Vec<_>>().join(",")))
+}
+
+pub(super) fn config(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let (store, scope) = (schemas.read(), call.scope());
+    let config = if call.flag("defaultToGlobal") { Some(store.config(&scope)) } else { store.own_config(&scope) };
+    let config =
+        config.ok_or_else(|| ApiError::new(40408, format!("Subject '{scope}' does not have subject-level compatibility configured")))?;
+    Ok(object(config.to_fields(STORED_LEVEL)).to_string())
+}
+
+pub(super) fn mode(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let (store, scope) = (schemas.read(), call.scope());
+    let mode = if call.flag("defaultToGlobal") { Some(store.mode(&scope)) } else { store.own_mode(&scope) };
+    let mode = mode.ok_or_else(|| ApiError::new(40409, format!("Subject '{scope}' does not have subject-level mode configured")))?;
+    Ok(json!({"mode": mode.name()}).to_string())
+}
+
+pub(super) fn contexts(schemas: Schemas<'_>, call: &Call) -> Result<String> {
+    let (store, prefix) = (schemas.read(), call.text("contextPrefix").unwrap_or_default());
+    list(call.page(store.contexts().map(|(name, _)| name).filter(|name| name.starts_with(prefix)), store.settings().context_search)?)
+}
+
+/// Current serializers ask for a topic's associations before they choose its subject. If the topic
+/// `_schemas` has some, "none" would make them use the wrong one.
+pub(super) fn associations(schemas: Schemas<'_>, _: &Call) -> Result<String> {
+    if schemas.read().has_associations() {
+        return Err(ApiError::unsupported("associations, and its topic has some; set the client's subject name strategy"));
+    }
+    Ok("[]".to_owned())
+}

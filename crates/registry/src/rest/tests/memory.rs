@@ -1,0 +1,173 @@
+//! A registry whose topic is a list in memory, with the real router in front.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, RwLock};
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::{Router, ServiceExt};
+use bytes::Bytes;
+use ottla_service::endpoint::Pending;
+use serde_json::Value;
+
+use crate::backend::{Backend, Record, Turn, WriteError};
+use crate::rest::router;
+use crate::store::{Settings, Store};
+
+#[derive(Default)]
+pub(super) struct Topic {
+    pub(super) records: Mutex<Vec<Record>>,
+    /// The next write fails after this many records.
+    pub(super) cut_after: Mutex<Option<usize>>,
+    writer: tokio::sync::Mutex<()>,
+}
+
+impl Topic {
+    pub(super) fn of(records: &[(&str, Option<&str>)]) -> Arc<Topic> {
+        let records = records.iter().map(|(key, value)| Record { key: (*key).into(), value: value.map(Into::into) }).collect();
+        Arc::new(Topic { records: Mutex::new(records), ..Topic::default() })
+    }
+
+    /// Returns the topic as it is after compaction, when its tombstones have expired.
+    pub(super) fn compacted(&self) -> Arc<Topic> {
+        let records = self.records.lock().unwrap();
+        let last: HashMap<_, _> = records.iter().enumerate().map(|(offset, record)| (&record.key, offset)).collect();
+        let kept = records.iter().enumerate().filter(|(offset, record)| last[&record.key] == *offset && record.value.is_some());
+        Arc::new(Topic { records: Mutex::new(kept.map(|(_, record)| record.clone()).collect()), ..Topic::default() })
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let line =
+            |record: &Record| [record.key.as_slice(), record.value.as_deref().unwrap_or(b"null")].map(String::from_utf8_lossy).join(" ");
+        self.records.lock().unwrap().iter().map(line).collect()
+    }
+}
+
+pub(super) struct Instance {
+    topic: Arc<Topic>,
+    pub(super) store: RwLock<Store>,
+    next_offset: Mutex<usize>,
+    /// Where a follower forwards to.
+    leader: Option<Router>,
+    pub(super) skipped: Mutex<Vec<String>>,
+    pub(super) catch_ups: AtomicUsize,
+}
+
+impl Instance {
+    fn read_topic(&self) {
+        let mut next = self.next_offset.lock().unwrap();
+        for record in &self.topic.records.lock().unwrap()[*next..] {
+            let result = self.store.write().unwrap().apply(&record.key, record.value.as_deref(), *next as i64, 1000);
+            self.skipped.lock().unwrap().extend(result.err());
+            *next += 1;
+        }
+    }
+}
+
+struct Writer<'a> {
+    instance: &'a Instance,
+    _alone: tokio::sync::MutexGuard<'a, ()>,
+}
+
+impl Turn for Writer<'_> {
+    fn write(&mut self, mut records: Vec<Record>) -> Pending<'_, Result<(), WriteError>> {
+        let cut_after = self.instance.topic.cut_after.lock().unwrap().take();
+        records.truncate(cut_after.unwrap_or(usize::MAX));
+        self.instance.topic.records.lock().unwrap().extend(records);
+        self.instance.read_topic();
+        Box::pin(std::future::ready(if cut_after.is_some() { Err(WriteError::Timeout) } else { Ok(()) }))
+    }
+}
+
+impl Backend<Store> for Instance {
+    fn store(&self) -> &RwLock<Store> {
+        &self.store
+    }
+
+    fn turn(&self) -> Pending<'_, Result<Box<dyn Turn + '_>, WriteError>> {
+        Box::pin(async move {
+            if self.leader.is_some() {
+                return Err(WriteError::NotLeader("http://leader".to_owned()));
+            }
+            Ok(Box::new(Writer { instance: self, _alone: self.topic.writer.lock().await }) as Box<dyn Turn + '_>)
+        })
+    }
+
+    fn catch_up(&self) -> Pending<'_, ()> {
+        self.catch_ups.fetch_add(1, Ordering::Relaxed);
+        self.read_topic();
+        Box::pin(std::future::ready(()))
+    }
+
+    fn forward<'a>(&'a self, _: &'a str, request: Request<Bytes>) -> Pending<'a, Result<hyper::Response<Bytes>, String>> {
+        Box::pin(async move { Ok(send(self.leader.as_ref().unwrap(), request).await) })
+    }
+
+    fn kafka_cluster_id(&self) -> &str {
+        "cluster"
+    }
+}
+
+pub(super) async fn send(router: &Router, request: Request<Bytes>) -> hyper::Response<Bytes> {
+    fn call<S: ServiceExt<Request>>(mut service: S, request: Request) -> S::Future {
+        service.call(request)
+    }
+    let (head, body) = call(router.clone(), request.map(Body::from)).await.unwrap().into_parts();
+    hyper::Response::from_parts(head, axum::body::to_bytes(body, usize::MAX).await.unwrap())
+}
+
+#[derive(Clone)]
+pub(super) struct Registry {
+    pub(super) topic: Arc<Topic>,
+    pub(super) instance: Arc<Instance>,
+    pub(super) router: Router,
+}
+
+impl Registry {
+    pub(super) fn start(topic: Arc<Topic>) -> Registry {
+        Registry::with(topic, Settings::default(), None)
+    }
+
+    pub(super) fn follower(&self) -> Registry {
+        Registry::with(self.topic.clone(), Settings::default(), Some(self.router.clone()))
+    }
+
+    pub(super) fn with(topic: Arc<Topic>, settings: Settings, leader: Option<Router>) -> Registry {
+        let instance = Arc::new(Instance {
+            topic: topic.clone(),
+            store: RwLock::new(Store::new(settings)),
+            next_offset: Mutex::default(),
+            leader,
+            skipped: Mutex::default(),
+            catch_ups: AtomicUsize::new(0),
+        });
+        instance.read_topic();
+        Registry { topic, router: router(instance.clone()), instance }
+    }
+
+    /// Sends `METHOD PATH [BODY]`, and returns the body of the response.
+    pub(super) async fn text(&self, request: &str) -> String {
+        let mut parts = request.splitn(3, ' ');
+        let request = Request::builder().method(parts.next().unwrap()).uri(parts.next().unwrap());
+        let response = send(&self.router, request.body(parts.next().unwrap_or_default().to_owned().into()).unwrap()).await;
+        let text = String::from_utf8(response.body().to_vec()).unwrap();
+        assert_eq!(response.status().is_success(), !text.starts_with(r#"{"error_code":"#), "{text}");
+        text
+    }
+
+    /// Returns the JSON of the response, or the code of its error.
+    pub(super) async fn ask(&self, request: &str) -> Value {
+        let json: Value = serde_json::from_str(&self.text(request).await).unwrap_or_default();
+        json.get("error_code").cloned().unwrap_or(json)
+    }
+
+    /// Registers a schema that differs for each number, and is compatible with all others.
+    pub(super) async fn register(&self, subject: &str, number: u64) -> Value {
+        self.ask(&format!("POST /subjects/{subject}/versions {{\"schema\":{}}}", numbered(number))).await
+    }
+}
+
+pub(super) fn numbered(number: u64) -> Value {
+    format!(r#"{{"type":"record","name":"R","doc":"{number}","fields":[]}}"#).into()
+}

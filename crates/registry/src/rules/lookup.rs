@@ -1,0 +1,176 @@
+//! Finds the version that a request means: by number, by id, or by its schema. A subject without a
+//! context is looked for in the default context first, and then in the others.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use ottla_schema::identity::{Metadata, RuleSet};
+use ottla_schema::{Schema, SchemaType, Strictness};
+
+use super::error::{ApiError, INVALID_SCHEMA, Result};
+use super::parser::{Parsed, Purpose, Schemas};
+use crate::store::Store;
+use crate::store::config::Config;
+use crate::store::names::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
+use crate::store::version::{Content, Version};
+
+/// The property with which a client pins the number of the version that it registers.
+const VERSION_PROPERTY: &str = "confluent:version";
+
+/// Returns the subjects that a name can mean, in the order in which they are tried.
+fn candidates<'a>(store: &'a Store, subject: &'a str) -> impl Iterator<Item = String> + 'a {
+    let (context, name) = names::split(subject);
+    let others =
+        [DEFAULT_CONTEXT, ANY_CONTEXT].contains(&context).then(|| store.contexts().map(move |(other, _)| names::join(other, name)));
+    std::iter::once(subject.to_owned()).chain(others.into_iter().flatten().filter(move |other| other != subject))
+}
+
+/// Returns `otherwise` if the subject exists, and else that it does not.
+pub(crate) fn missing(store: &Store, subject: &str, with_deleted: bool, otherwise: ApiError) -> ApiError {
+    if store.versions(subject).any(|version| with_deleted || !version.deleted) { otherwise } else { ApiError::subject_not_found(subject) }
+}
+
+pub(crate) fn by_number(store: &Store, subject: &str, number: i32, with_deleted: bool) -> Result<Arc<Version>> {
+    let version = candidates(store, subject).find_map(|subject| store.version(&subject, number, with_deleted));
+    version.cloned().ok_or_else(|| missing(store, subject, with_deleted, ApiError::version_not_found(number)))
+}
+
+/// Returns a version with the id in exactly this subject or context.
+pub(crate) fn by_id_in<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
+    let context = store.context_of(scope)?;
+    context.holder_in(id, if names::split(scope).1.is_empty() { &context.holders(id).next()?.subject } else { scope })
+}
+
+/// Returns a version with the id. A subject without a context only helps to find the context.
+pub(crate) fn by_id<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
+    if scope.is_empty() || names::is_qualified(scope) {
+        return by_id_in(store, id, scope);
+    }
+    candidates(store, scope).find_map(|subject| by_id_in(store, id, &subject)).or_else(|| by_id_in(store, id, ""))
+}
+
+/// Returns the version of the subject that has exactly this content. It parses nothing. As in
+/// Confluent's answer to such a request, the version has no timestamp.
+pub(crate) fn identical(store: &Store, subject: &str, content: &Content, with_deleted: bool) -> Option<Version> {
+    let context = store.context_of(subject)?;
+    let holders = context.ids_of(content.guid()).filter_map(|(id, _)| context.holder_in(id, subject));
+    let matching = holders.filter(|version| (with_deleted || !version.deleted) && *version.content == *content);
+    matching.max_by_key(|version| (!version.deleted, version.number)).map(|version| Version { timestamp: None, ..Version::clone(version) })
+}
+
+/// Returns the version of a schema under a subject, as `POST /subjects/{subject}` finds it.
+pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &Content, normalize: bool, with_deleted: bool) -> Result<Version> {
+    if !content.is_blank() {
+        let store = schemas.read();
+        let subjects: Vec<_> =
+            candidates(&store, subject).filter(|other| other == subject || store.versions(other).next().is_some()).collect();
+        drop(store);
+        for candidate in subjects {
+            match with_or_without_defaults(schemas, &candidate, content, normalize, with_deleted) {
+                Ok(Some(version)) => return Ok(version),
+                // The references need not exist in the other contexts.
+                Err(error) if error.code != INVALID_SCHEMA || candidate == subject => return Err(error),
+                _ => {}
+            }
+        }
+    }
+    Err(missing(&schemas.read(), subject, with_deleted, ApiError::schema_not_found()))
+}
+
+fn with_or_without_defaults(
+    schemas: Schemas<'_>,
+    subject: &str,
+    content: &Content,
+    normalize: bool,
+    with_deleted: bool,
+) -> Result<Option<Version>> {
+    let mut parsed = schemas.canonicalize(subject, content, Purpose::LookUp, normalize)?;
+    if let Some(version) = in_subject(schemas, subject, &parsed, with_deleted) {
+        return Ok(Some(version));
+    }
+    let store = schemas.read();
+    let (config, latest) = (store.config(subject), store.version(subject, -1, false).cloned());
+    drop(store);
+    inherit(&mut parsed.content, latest.as_deref(), &config);
+    let has_changed = parsed.content.metadata != content.metadata || parsed.content.rule_set != content.rule_set;
+    Ok(has_changed.then(|| in_subject(schemas, subject, &parsed, with_deleted)).flatten())
+}
+
+/// Returns the version of exactly this subject that is the schema, or else the latest equivalent one.
+pub(crate) fn in_subject(schemas: Schemas<'_>, subject: &str, parsed: &Parsed, with_deleted: bool) -> Option<Version> {
+    let store = schemas.read();
+    if let Some(version) = identical(&store, subject, &parsed.content, with_deleted) {
+        return Some(version);
+    }
+    let versions: Vec<_> = store.versions(subject).filter(|version| with_deleted || !version.deleted).cloned().collect();
+    drop(store);
+    equivalent(schemas, parsed, &versions)
+}
+
+/// Returns the last of the versions that differs from the schema only in how it is written.
+pub(crate) fn equivalent(schemas: Schemas<'_>, new: &Parsed, versions: &[Arc<Version>]) -> Option<Version> {
+    let mut comparable = versions.iter().rev().filter(|old| is_comparable(&new.content, old)).peekable();
+    comparable.peek()?;
+    let wanted = shape(&*new.schema, &new.content)?;
+    let wanted_hash = hash(Some(&wanted));
+    let shape_of = |old: &Version| shape(&*schemas.parse_stored(old).ok()?, &old.content);
+    let found = comparable
+        .find(|old| *old.shape.get_or_init(|| hash(shape_of(old).as_deref())) == wanted_hash && shape_of(old).as_ref() == Some(&wanted));
+    found.map(|version| Version::clone(version))
+}
+
+/// Returns whether all but the texts agree. A schema without references may spell out what the
+/// version refers to.
+fn is_comparable(new: &Content, old: &Version) -> bool {
+    let pinned = |content: &Content| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
+    let unpinned = |content: &Content| {
+        let mut metadata = content.metadata.clone().unwrap_or_default();
+        metadata.properties.remove(VERSION_PROPERTY);
+        metadata
+    };
+    new.schema_type == old.content.schema_type
+        && (new.references.is_empty() || new.references == old.content.references)
+        && new.rule_set == old.content.rule_set
+        && match (pinned(new), pinned(&old.content)) {
+            (None, Some(_)) => unpinned(new) == unpinned(&old.content),
+            (Some(number), None) => number == old.number && unpinned(new) == unpinned(&old.content),
+            _ => new.metadata == old.content.metadata,
+        }
+}
+
+/// Returns a text that equivalent schemas share. Avro's are equivalent whatever the order of their
+/// properties, and whether a type is written out or referred to.
+fn shape(schema: &dyn Schema, content: &Content) -> Option<String> {
+    match schema.schema_type() {
+        SchemaType::Avro if content.references.is_empty() => schema.normalized().ok(),
+        SchemaType::Avro => {
+            ottla_schema::parse(SchemaType::Avro, &schema.formatted("resolved").ok()?, &[], Strictness::Stored).ok()?.normalized().ok()
+        }
+        SchemaType::Json | SchemaType::Protobuf => Some(schema.canonical().to_owned()),
+    }
+}
+
+fn hash(shape: Option<&str>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    shape.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Gives a schema the metadata and rules of the latest version if it has none, and then puts the
+/// config's defaults below them and its overrides above.
+pub(crate) fn inherit(content: &mut Content, latest: Option<&Version>, config: &Config) {
+    let own = content.metadata.take().or_else(|| latest?.content.metadata.clone());
+    let layers = [config.default_metadata.clone(), own.map(|own| *own), config.override_metadata.clone()];
+    content.metadata = layers.into_iter().flatten().reduce(Metadata::merge).map(Box::new);
+    let own = content.rule_set.take().or_else(|| latest?.content.rule_set.clone());
+    let layers = [config.default_rule_set.clone(), own.map(|own| *own), config.override_rule_set.clone()];
+    content.rule_set = layers.into_iter().flatten().reduce(RuleSet::merge).map(Box::new);
+}
+
+/// Writes the version's number into the metadata if the request named a version, or if the metadata
+/// has a number already.
+pub(crate) fn pin_version(content: &mut Content, number: i32, is_requested: bool) {
+    if is_requested || content.property(VERSION_PROPERTY).is_some() {
+        content.metadata.get_or_insert_default().properties.insert(VERSION_PROPERTY.to_owned(), number.to_string());
+    }
+}

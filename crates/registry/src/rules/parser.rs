@@ -1,0 +1,181 @@
+//! Resolves a schema's references and parses it, through a cache of bounded size.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+
+use ottla_schema::identity::Reference;
+use ottla_schema::{Dependency, Schema, SchemaError, SchemaType, Strictness, limits};
+
+use super::error::{ApiError, Result};
+use crate::store::version::{Content, Version};
+use crate::store::{Store, names};
+
+/// The bytes of text in one generation of the cache. A parsed schema is several times its text.
+const GENERATION_BYTES: usize = 2 << 20;
+
+/// The store, with the means to parse what is in it.
+#[derive(Clone, Copy)]
+pub(crate) struct Schemas<'a> {
+    pub(crate) store: &'a RwLock<Store>,
+    pub(crate) cache: &'a Cache,
+}
+
+/// Why a schema from a request is parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It may be an old one, so it gets the benefit of the doubt.
+    LookUp,
+    Register,
+}
+
+/// A schema from a request, as it would be stored.
+pub(crate) struct Parsed {
+    pub(crate) content: Content,
+    pub(crate) schema: Arc<dyn Schema>,
+}
+
+impl<'a> Schemas<'a> {
+    pub(crate) fn read(self) -> RwLockReadGuard<'a, Store> {
+        self.store.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn parse_stored(self, version: &Version) -> Result<Arc<dyn Schema>> {
+        self.parse(&version.subject, &version.content, Strictness::Stored, true)
+    }
+
+    /// Gives a schema its canonical or normalized text, and its references their versions.
+    pub(crate) fn canonicalize(self, subject: &str, content: &Content, purpose: Purpose, normalize: bool) -> Result<Parsed> {
+        if content.is_blank() {
+            return Err(ApiError::invalid_schema("Empty schema"));
+        }
+        let mut content = content.clone();
+        let store = self.read();
+        let (config, imports) = (store.config(subject), store.mode(subject).imports());
+        let is_new = purpose == Purpose::Register && !imports;
+        let validates = is_new && config.validate_new_schemas.unwrap_or(store.settings().validate_new_schemas);
+        for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
+            reference.version = store.version(&names::beside(subject, &reference.subject), -1, false).map_or(-1, |latest| latest.number);
+        }
+        drop(store);
+
+        // Of the formats, only Avro has checks that `validateNewSchemas` turns off.
+        let is_strict = validates || is_new && content.schema_type != SchemaType::Avro.name();
+        let mut schema = self.parse(subject, &content, if is_strict { Strictness::New } else { Strictness::Stored }, !validates)?;
+        if (normalize || config.normalize == Some(true)) && !imports {
+            content.text = schema.normalized().map_err(|error| invalid(&content, &error.to_string()))?.into();
+            // Avro's references depend on each other in the order of the request.
+            schema = self.parse(subject, &content, Strictness::Stored, true)?;
+            content.references.sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
+            content.references.dedup();
+        } else {
+            content.text = schema.canonical().into();
+        }
+        Ok(Parsed { content, schema })
+    }
+
+    fn parse(self, subject: &str, content: &Content, strictness: Strictness, with_deleted: bool) -> Result<Arc<dyn Schema>> {
+        let schema_type = SchemaType::from_name(&content.schema_type)
+            .ok_or_else(|| ApiError::invalid_schema(format!("Invalid schema type {}", content.schema_type)))?;
+        let dependencies = resolve(&self.read(), subject, &content.references, with_deleted).map_err(|cause| invalid(content, &cause))?;
+        self.cache.parse(schema_type, &content.text, &dependencies, strictness).map_err(|error| invalid(content, &error.to_string()))
+    }
+}
+
+pub(crate) fn invalid(content: &Content, cause: &str) -> ApiError {
+    ApiError::invalid_schema(format!("Invalid schema of type {}, details: {cause}", content.schema_type))
+}
+
+/// Returns the schemas to which the references lead, each after its own dependencies. A name counts
+/// once, which ends cycles.
+fn resolve(store: &Store, subject: &str, references: &[Reference], with_deleted: bool) -> std::result::Result<Vec<Dependency>, String> {
+    let mut dependencies = Vec::new();
+    let mut seen = HashMap::new();
+    let mut path = vec![(subject, references.iter(), None)];
+    while let Some((parent, pending, _)) = path.last_mut() {
+        let Some(Reference { name, subject, version }) = pending.next() else {
+            dependencies.extend(path.pop().and_then(|(_, _, finished)| finished));
+            continue;
+        };
+        if name.is_empty() || subject.is_empty() || *version == 0 {
+            return Err(format!("Invalid reference: {{name='{name}', subject='{subject}', version={version}}}"));
+        }
+        let subject = names::beside(parent, subject);
+        let target = store.version(&subject, *version, with_deleted);
+        let target = target.ok_or_else(|| format!("No schema reference found for subject \"{subject}\" and version {version}"))?;
+        if let Some(&first) = seen.get(name) {
+            if first != target.number && store.settings().reference_versions_strict {
+                return Err(format!("Conflicting reference versions for \"{name}\": version {first} and version {}", target.number));
+            }
+        } else if seen.len() == limits::DEPENDENCIES {
+            return Err(format!("the schema refers to more than {} others, which is the limit", limits::DEPENDENCIES));
+        } else {
+            seen.insert(name, target.number);
+            let dependency = Dependency { name: name.clone(), text: target.content.text.clone() };
+            path.push((&target.subject, target.content.references.iter(), Some(dependency)));
+        }
+    }
+    Ok(dependencies)
+}
+
+/// The schemas that were parsed last. A key has all that the parser sees, so no entry goes stale.
+pub(crate) struct Cache {
+    generation_entries: usize,
+    generations: Mutex<Generations>,
+}
+
+/// When the young generation is full, it replaces the old one.
+#[derive(Default)]
+struct Generations {
+    young: HashMap<Input, Arc<dyn Schema>>,
+    young_bytes: usize,
+    old: HashMap<Input, Arc<dyn Schema>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct Input {
+    schema_type: SchemaType,
+    is_new: bool,
+    text: Arc<str>,
+    dependencies: Vec<(String, Arc<str>)>,
+}
+
+impl Cache {
+    pub(crate) fn new(entries: usize) -> Cache {
+        Cache { generation_entries: entries / 2, generations: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Generations> {
+        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn parse(
+        &self,
+        schema_type: SchemaType,
+        text: &Arc<str>,
+        dependencies: &[Dependency],
+        strictness: Strictness,
+    ) -> std::result::Result<Arc<dyn Schema>, SchemaError> {
+        let bytes = text.len() + dependencies.iter().map(|dependency| dependency.name.len() + dependency.text.len()).sum::<usize>();
+        if bytes > GENERATION_BYTES || self.generation_entries == 0 {
+            return ottla_schema::parse(schema_type, text, dependencies, strictness);
+        }
+        let named = dependencies.iter().map(|dependency| (dependency.name.clone(), dependency.text.clone())).collect();
+        let input = Input { schema_type, is_new: strictness == Strictness::New, text: text.clone(), dependencies: named };
+        let mut generations = self.lock();
+        if let Some(schema) = generations.young.get(&input) {
+            return Ok(schema.clone());
+        }
+        let old = generations.old.remove(&input);
+        drop(generations);
+
+        let schema = old.map_or_else(|| ottla_schema::parse(schema_type, text, dependencies, strictness), Ok)?;
+        let mut generations = self.lock();
+        if generations.young.len() >= self.generation_entries || generations.young_bytes + bytes > GENERATION_BYTES {
+            generations.old = std::mem::take(&mut generations.young);
+            generations.young_bytes = 0;
+        }
+        generations.young_bytes += bytes;
+        generations.young.insert(input, schema.clone());
+        Ok(schema)
+    }
+}

@@ -1,0 +1,64 @@
+//! The records of one change.
+//!
+//! Invariant: the store is consistent after each of them, because a write can be cut short.
+
+use crate::backend::Record;
+use crate::store::Store;
+use crate::store::names;
+use crate::store::records::{self, Key};
+use crate::store::version::Version;
+
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    records: Vec<Record>,
+    /// The contexts whose highest id loses a version.
+    contexts_to_mark: Vec<String>,
+}
+
+impl Plan {
+    pub(crate) fn put(&mut self, key: &Key, value: Vec<u8>) {
+        self.records.push(Record { key: key.to_bytes(), value: Some(value) });
+    }
+
+    /// Adds a tombstone for each spelling of the key. A value under another spelling would survive
+    /// compaction, and come back when the tombstone expires.
+    pub(crate) fn remove(&mut self, store: &Store, key: &Key) {
+        let keys = store.spellings(key).iter().cloned().chain([key.to_bytes()]);
+        self.records.extend(keys.map(|key| Record { key, value: None }));
+    }
+
+    pub(crate) fn put_version(&mut self, store: &Store, version: &Version) {
+        if let Some(replaced) = store.version(&version.subject, version.number, true).filter(|replaced| replaced.id != version.id) {
+            self.release(store, replaced);
+        }
+        self.put(&key_of(version), records::schema_value(version));
+    }
+
+    pub(crate) fn remove_version(&mut self, store: &Store, version: &Version) {
+        self.release(store, version);
+        self.remove(store, &key_of(version));
+    }
+
+    fn release(&mut self, store: &Store, version: &Version) {
+        if store.context_of(&version.subject).is_some_and(|context| version.id == context.highest_id && version.id > context.marked_id) {
+            self.contexts_to_mark.push(names::context_of(&version.subject).to_owned());
+        }
+    }
+
+    /// Returns the records, after a mark for each highest id that compaction could otherwise erase.
+    /// That includes ids which another registry has deleted, so an empty plan can have records too.
+    pub(crate) fn into_records(mut self, store: &Store) -> Vec<Record> {
+        self.contexts_to_mark.extend(store.unmarked_contexts().map(str::to_owned));
+        self.contexts_to_mark.sort();
+        self.contexts_to_mark.dedup();
+        let marks = self.contexts_to_mark.into_iter().filter_map(|context| {
+            let value = Some(records::highest_id_value(store.context(&context)?.highest_id));
+            Some(Record { key: Key::HighestId { context }.to_bytes(), value })
+        });
+        marks.chain(self.records).collect()
+    }
+}
+
+fn key_of(version: &Version) -> Key {
+    Key::Schema { subject: version.subject.to_string(), version: version.number }
+}

@@ -1,0 +1,170 @@
+//! Registers a schema: gives it an id and a version, or finds those that it has.
+
+use std::sync::{Arc, OnceLock};
+
+use super::error::{ApiError, Result};
+use super::parser::{Purpose, Schemas};
+use super::plan::Plan;
+use super::{compatibility, lookup, scopes};
+use crate::store::Store;
+use crate::store::config::Mode;
+use crate::store::names::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT};
+use crate::store::records::{self, Key};
+use crate::store::version::{Content, Version};
+
+pub(crate) struct Registration {
+    pub(crate) subject: String,
+    pub(crate) content: Content,
+    /// The id of an import.
+    pub(crate) id: Option<i32>,
+    /// The number that the version must get. A negative one asks for the next number, even if a
+    /// version before the latest has the schema.
+    pub(crate) version: Option<i32>,
+    pub(crate) normalize: bool,
+    /// Whether the check of compatibility is skipped.
+    pub(crate) force: bool,
+}
+
+impl Registration {
+    pub(crate) fn validate(&self, store: &Store) -> Result<()> {
+        if let Some(rule_set) = &self.content.rule_set {
+            rule_set.validate().map_err(ApiError::invalid_rule_set)?;
+        }
+        let (context, name) = names::split(&self.subject);
+        let is_rejected = store.settings().reject_empty_subject && ["", "*"].contains(&name);
+        if !names::is_valid(&self.subject) || context == GLOBAL_CONTEXT || is_rejected {
+            return Err(ApiError::invalid_subject(&self.subject));
+        }
+        Ok(())
+    }
+
+    /// Returns the version that makes the registration unnecessary. Producers register their schema
+    /// at every start, and get this answer without a leader and in every mode.
+    pub(crate) fn existing(&self, schemas: Schemas<'_>) -> Result<Option<Version>> {
+        if self.content.is_blank() || schemas.read().config(&self.subject).adds_to_schemas() {
+            return Ok(None);
+        }
+        let parsed = schemas.canonicalize(&self.subject, &self.content, Purpose::LookUp, self.normalize)?;
+        let found = match self.version {
+            None => lookup::in_subject(schemas, &self.subject, &parsed, false),
+            Some(1..) if self.id.is_none() => None,
+            Some(number) => {
+                let version = schemas.read().version(&self.subject, number, false).cloned();
+                lookup::equivalent(schemas, &parsed, version.as_slice())
+            }
+        };
+        Ok(found.filter(|version| self.id.is_none_or(|id| id == version.id)))
+    }
+
+    pub(crate) fn plan(&self, schemas: Schemas<'_>, plan: &mut Plan) -> Result<Version> {
+        let subject = self.subject.as_str();
+        let store = schemas.read();
+        let imports = self.check_mode(&store)?.imports();
+        let live: Vec<_> = store.versions(subject).filter(|version| !version.deleted).cloned().collect();
+        let (config, next) = (store.config(subject), store.next_version(subject));
+        drop(store);
+        let number = self.version.filter(|number| imports && *number > 0).or(next);
+        let number = number.ok_or_else(|| ApiError::not_permitted(format!("Subject {subject} has used the highest version number")))?;
+
+        let mut content = self.content.clone();
+        if !imports {
+            let latest = live.last().map(Arc::as_ref);
+            if let Some(latest) = latest.filter(|_| content.is_blank()) {
+                content = Content { metadata: content.metadata, rule_set: content.rule_set, ..Content::clone(&latest.content) };
+            }
+            lookup::inherit(&mut content, latest, &config);
+            lookup::pin_version(&mut content, number, self.version.is_some());
+        }
+        let parsed = schemas.canonicalize(subject, &content, Purpose::Register, self.normalize)?;
+        let id = self.id.or_else(|| known_id(&schemas.read(), subject, &parsed.content));
+
+        if self.version.is_none() {
+            let identical = lookup::identical(&schemas.read(), subject, &parsed.content, false);
+            let found = identical.filter(|version| self.id.is_none_or(|id| id == version.id)).or_else(|| {
+                let fitting: Vec<_> = live.iter().filter(|version| id.is_none_or(|id| id == version.id)).cloned().collect();
+                lookup::equivalent(schemas, &parsed, &fitting)
+            });
+            if let Some(version) = found {
+                return Ok(Version { timestamp: None, ..version });
+            }
+        }
+        if !imports && !self.force {
+            let reasons = compatibility::reasons(schemas, subject, &parsed, &live)?;
+            if !reasons.is_empty() {
+                let start = "Schema being registered is incompatible with an earlier schema for subject";
+                return Err(ApiError::new(40901, format!("{start} \"{subject}\", details: [{}]", reasons.join(", "))));
+            }
+        }
+        if self.version.is_some_and(|wanted| wanted > 0 && wanted != number) {
+            return Err(ApiError::invalid_schema("Version is not one more than previous version"));
+        }
+
+        let store = schemas.read();
+        let id = id.or_else(|| store.context_of(subject).map_or(0, |context| context.highest_id).checked_add(1));
+        let version = Version {
+            subject: subject.into(),
+            number,
+            id: id.ok_or_else(|| ApiError::not_permitted(format!("The context of subject {subject} has used the highest id")))?,
+            guid: parsed.content.guid(),
+            content: Arc::new(parsed.content),
+            deleted: false,
+            timestamp: None,
+            shape: OnceLock::new(),
+        };
+        check_overwrite(&store, &version)?;
+        add_records(&store, &version, plan);
+        Ok(version)
+    }
+
+    fn check_mode(&self, store: &Store) -> Result<Mode> {
+        scopes::check_writable(store, &self.subject)?;
+        match (store.mode(&self.subject), self.id) {
+            (Mode::ReadWrite, Some(_)) => Err(scopes::wrong_mode(&self.subject, "is not in import mode")),
+            (Mode::Import | Mode::Forward, None) => Err(scopes::wrong_mode(&self.subject, "is not in read-write mode")),
+            (mode, _) => Ok(mode),
+        }
+    }
+}
+
+/// Returns the id that the content has in the subject's context.
+fn known_id(store: &Store, subject: &str, content: &Content) -> Option<i32> {
+    store.context_of(subject)?.ids_of(content.guid()).find(|(_, known)| *known == content).map(|(id, _)| id)
+}
+
+/// Refuses an import that would change what an id or a version in use stands for.
+fn check_overwrite(store: &Store, new: &Version) -> Result<()> {
+    let holder = store.context_of(&new.subject).and_then(|context| context.holders(new.id).next());
+    if holder.is_some_and(|holder| holder.content != new.content) {
+        let context = names::join(names::context_of(&new.subject), "");
+        return Err(ApiError::not_permitted(format!("Overwrite new schema with id {} in context {context} is not permitted.", new.id)));
+    }
+    match store.version(&new.subject, new.number, true) {
+        Some(old) if old.id != new.id && !old.deleted => Err(ApiError::not_permitted(format!(
+            "Version {} of subject {} has the id {}. Delete that version before you import another schema in its place.",
+            old.number, old.subject, old.id
+        ))),
+        Some(old) if old.content != new.content && store.referrers(old).next().is_some() => Err(ApiError::referenced(old)),
+        _ => Ok(()),
+    }
+}
+
+fn add_records(store: &Store, new: &Version, plan: &mut Plan) {
+    let context = names::context_of(&new.subject);
+    if context != DEFAULT_CONTEXT && !store.context(context).is_some_and(|context| context.is_listed) {
+        plan.put(&Key::Context { context: context.to_owned() }, records::context_value(context));
+    }
+    plan.put_version(store, new);
+
+    // The new version replaces the soft-deleted ones with its id. They go after it has come, so
+    // that the id can be read wherever the write ends.
+    let is_replaced =
+        |old: &&Arc<Version>| old.deleted && old.id == new.id && old.number < new.number && store.referrers(old).next().is_none();
+    let replaced: Vec<_> = store.versions(&new.subject).filter(is_replaced).collect();
+    for old in &replaced {
+        plan.remove_version(store, old);
+    }
+    // At a tombstone, Confluent's reader forgets the references of the id until it sees them again.
+    if !replaced.is_empty() && !new.content.references.is_empty() {
+        plan.put_version(store, new);
+    }
+}

@@ -1,0 +1,113 @@
+//! Changes the config and the mode of a scope: a subject, a context, or "" for the top level.
+
+use ottla_schema::compatibility::Level;
+use ottla_schema::fields::Fields;
+
+use super::compatibility;
+use super::error::{ApiError, Result};
+use super::plan::Plan;
+use crate::store::Store;
+use crate::store::config::{Config, Mode, REQUESTED_LEVEL};
+use crate::store::names::{self, GLOBAL_CONTEXT};
+use crate::store::records::{self, Key};
+
+pub(crate) fn wrong_mode(scope: &str, state: &str) -> ApiError {
+    let (subject, context) = (if scope.is_empty() { "null" } else { scope }, names::join(names::context_of(scope), ""));
+    ApiError::not_permitted(format!("Subject {subject} in context {context} {state}"))
+}
+
+pub(crate) fn check_writable(store: &Store, scope: &str) -> Result<()> {
+    match store.mode(scope) {
+        Mode::ReadOnly | Mode::ReadOnlyOverride => Err(wrong_mode(scope, "is in read-only mode")),
+        _ => Ok(()),
+    }
+}
+
+fn check_name(scope: &str) -> Result<()> {
+    if names::is_valid(scope) { Ok(()) } else { Err(ApiError::invalid_subject(scope)) }
+}
+
+/// Returns the config as it is after the change.
+pub(crate) fn update_config(store: &Store, scope: &str, changes: Fields<'_>, plan: &mut Plan) -> Result<Config> {
+    if changes.text(REQUESTED_LEVEL).map_err(ApiError::bad_request)?.is_some_and(|name| Level::from_name(&name).is_none()) {
+        let levels = "none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive";
+        return Err(ApiError::new(42203, format!("Invalid compatibility level. Valid values are {levels}")));
+    }
+    let mut config = store.stored_config(scope).cloned().unwrap_or_default();
+    config.update(changes, REQUESTED_LEVEL).map_err(ApiError::bad_request)?;
+    if changes.has("compatibilityPolicy") {
+        compatibility::policy(config.policy.as_deref())?;
+    }
+    for rule_set in config.default_rule_set.iter().chain(&config.override_rule_set) {
+        rule_set.validate().map_err(ApiError::invalid_rule_set)?;
+    }
+    check_name(scope)?;
+    check_writable(store, scope)?;
+    plan.put(&Key::Config { scope: scope.to_owned() }, records::config_value(scope, &config));
+    Ok(config)
+}
+
+/// Returns the config as it was.
+pub(crate) fn delete_config(store: &Store, scope: &str, plan: &mut Plan) -> Result<Config> {
+    let config = store.own_config(scope).ok_or_else(|| ApiError::subject_not_found(scope))?;
+    check_writable(store, scope)?;
+    plan.remove(store, &Key::Config { scope: scope.to_owned() });
+    Ok(config)
+}
+
+/// Sets the mode of this name, or removes the scope's own.
+pub(crate) fn set_mode(store: &Store, scope: &str, name: Option<&str>, force: bool, plan: &mut Plan) -> Result<()> {
+    check_name(scope)?;
+    let mode = name.map(|name| Mode::from_name(name).ok_or_else(invalid_mode)).transpose()?;
+    if mode == Some(Mode::Forward) && names::split(scope) != (GLOBAL_CONTEXT, "") {
+        return Err(ApiError::new(42204, "Forward mode only supported on global level"));
+    }
+    check_mutability(store)?;
+    if mode == Some(Mode::Import) && store.mode(scope) != Mode::Import && !force {
+        clear_for_import(store, scope, plan)?;
+    }
+    let key = Key::Mode { scope: scope.to_owned() };
+    match mode {
+        Some(mode) => plan.put(&key, records::mode_value(scope, mode)),
+        None => plan.remove(store, &key),
+    }
+    Ok(())
+}
+
+pub(crate) fn invalid_mode() -> ApiError {
+    ApiError::new(42204, "Invalid mode. Valid values are READWRITE, READONLY, IMPORT and FORWARD.")
+}
+
+/// Frees the ids and numbers of the soft-deleted versions, which must be all that the scope has.
+fn clear_for_import(store: &Store, scope: &str, plan: &mut Plan) -> Result<()> {
+    if store.versions_in(scope).any(|version| !version.deleted) {
+        return Err(ApiError::not_permitted("Cannot import since found existing subjects"));
+    }
+    for version in store.versions_in(scope) {
+        if store.referrers(version).next().is_some() {
+            return Err(ApiError::referenced(version));
+        }
+        plan.remove_version(store, version);
+    }
+    Ok(())
+}
+
+/// Returns the mode as it was. With `recursive`, the subjects of a context lose theirs too.
+pub(crate) fn delete_mode(store: &Store, scope: &str, recursive: bool, plan: &mut Plan) -> Result<Option<Mode>> {
+    let mode = store.own_mode(scope);
+    if mode.is_none() && !recursive {
+        return Err(ApiError::subject_not_found(scope));
+    }
+    check_mutability(store)?;
+    if let ((context, ""), true) = (names::split(scope), recursive) {
+        for subject in store.scopes_with_mode().filter(|other| *other != scope && names::context_of(other) == context) {
+            plan.remove(store, &Key::Mode { scope: subject.to_owned() });
+        }
+    }
+    plan.remove(store, &Key::Mode { scope: scope.to_owned() });
+    Ok(mode)
+}
+
+fn check_mutability(store: &Store) -> Result<()> {
+    if store.settings().mode_mutability { Ok(()) } else { Err(ApiError::not_permitted("Mode changes are not allowed")) }
+}

@@ -1,0 +1,100 @@
+//! The schemas of one context, with their indexes. Each context counts its own ids.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use ottla_schema::identity::Guid;
+
+use super::version::{Content, Version};
+
+/// The versions of a subject by their numbers, with the soft-deleted ones.
+pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Context {
+    /// Whether the topic has a CONTEXT record for it.
+    pub(crate) is_listed: bool,
+    /// The highest id that any record has shown.
+    pub(crate) highest_id: i32,
+    /// The id in the context's [mark](super::records::Key::HighestId).
+    pub(crate) marked_id: i32,
+    /// By qualified name. No entry is empty.
+    pub(super) subjects: BTreeMap<Arc<str>, Versions>,
+    /// The versions that hold each id, by subject and number. No entry is empty.
+    ids: HashMap<i32, BTreeMap<(Arc<str>, i32), Arc<Version>>>,
+    /// The content that versions of one GUID and id share, and how many they are.
+    guids: BTreeMap<(Guid, i32), (Arc<Content>, usize)>,
+}
+
+impl Context {
+    /// Adds a version whose place is free.
+    pub(super) fn insert(&mut self, mut version: Version) {
+        let (shared, count) = self.guids.entry((version.guid, version.id)).or_insert_with(|| (version.content.clone(), 0));
+        *count += 1;
+        if *shared == version.content {
+            version.content = shared.clone();
+        }
+        if let Some((subject, _)) = self.subjects.get_key_value(&version.subject) {
+            version.subject = subject.clone();
+        }
+        let version = Arc::new(version);
+        self.highest_id = self.highest_id.max(version.id);
+        self.ids.entry(version.id).or_default().insert((version.subject.clone(), version.number), version.clone());
+        self.subjects.entry(version.subject.clone()).or_default().insert(version.number, version);
+    }
+
+    pub(super) fn remove(&mut self, subject: &str, number: i32) -> Option<Arc<Version>> {
+        let versions = self.subjects.get_mut(subject)?;
+        let version = versions.remove(&number)?;
+        if versions.is_empty() {
+            self.subjects.remove(subject);
+        }
+        if let Some(holders) = self.ids.get_mut(&version.id) {
+            holders.remove(&(version.subject.clone(), number));
+            if holders.is_empty() {
+                self.ids.remove(&version.id);
+            }
+        }
+        if let Some((_, count)) = self.guids.get_mut(&(version.guid, version.id)) {
+            *count -= 1;
+            if *count == 0 {
+                self.guids.remove(&(version.guid, version.id));
+            }
+        }
+        Some(version)
+    }
+
+    /// Returns whether compaction could remove the last trace of the highest id.
+    pub(super) fn needs_mark(&self) -> bool {
+        self.highest_id > self.marked_id && !self.ids.contains_key(&self.highest_id)
+    }
+
+    pub(super) fn id_count(&self) -> usize {
+        self.ids.len()
+    }
+
+    /// Returns the versions that hold an id, sorted by subject and number.
+    pub(crate) fn holders(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
+        self.ids.get(&id).into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Returns the version of a subject that stands for an id: the latest, and a live one if there
+    /// is one.
+    pub(crate) fn holder_in(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
+        let (subject, _) = self.subjects.get_key_value(subject)?;
+        let holders = self.ids.get(&id)?.range((subject.clone(), i32::MIN)..=(subject.clone(), i32::MAX));
+        holders.map(|(_, version)| version).max_by_key(|version| !version.deleted)
+    }
+
+    /// Returns the ids of a GUID, highest first. Only an import gives a schema a second one.
+    pub(crate) fn ids_of(&self, guid: Guid) -> impl Iterator<Item = (i32, &Content)> {
+        self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).rev().map(|((_, id), (content, _))| (*id, &**content))
+    }
+
+    /// Returns the subjects whose qualified name starts with the prefix.
+    pub(super) fn subjects_from(&self, prefix: String) -> impl Iterator<Item = (&Arc<str>, &Versions)> {
+        let from = self.subjects.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+        from.take_while(move |(subject, _)| subject.starts_with(&prefix))
+    }
+}
