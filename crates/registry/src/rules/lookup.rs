@@ -73,6 +73,8 @@ pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &Content, 
                 _ => {}
             }
         }
+        // The search was lenient, so that it finds whatever an earlier registry has accepted.
+        schemas.check_valid(subject, content)?;
     }
     Err(missing(&schemas.read(), subject, with_deleted, ApiError::schema_not_found()))
 }

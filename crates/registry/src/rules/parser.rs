@@ -63,14 +63,21 @@ impl<'a> Schemas<'a> {
         let mut schema = self.parse(subject, &content, if is_strict { Strictness::New } else { Strictness::Stored }, !validates)?;
         if (normalize || config.normalize == Some(true)) && !imports {
             content.text = schema.normalized().map_err(|error| invalid(&content, &error.to_string()))?.into();
-            // Avro's references depend on each other in the order of the request.
-            schema = self.parse(subject, &content, Strictness::Stored, true)?;
             content.references.sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
             content.references.dedup();
+            schema = self.parse(subject, &content, Strictness::Stored, true)?;
         } else {
             content.text = schema.canonical().into();
         }
         Ok(Parsed { content, schema })
+    }
+
+    /// Refuses a schema that no config would let a subject register.
+    pub(crate) fn check_valid(self, subject: &str, content: &Content) -> Result<()> {
+        if content.schema_type != SchemaType::Avro.name() && !self.read().mode(subject).imports() {
+            self.parse(subject, content, Strictness::New, true)?;
+        }
+        Ok(())
     }
 
     fn parse(self, subject: &str, content: &Content, strictness: Strictness, with_deleted: bool) -> Result<Arc<dyn Schema>> {

@@ -86,7 +86,7 @@ impl Config {
             }
         }
         if fields.has(level_field) {
-            let level = |name: String| Level::from_name(&name).ok_or_else(|| format!("{name:?} is no compatibility level"));
+            let level = |name: String| Level::from_name(&name).ok_or_else(|| format!("{name:?} is not a compatibility level"));
             self.level = fields.text(level_field)?.map(level).transpose()?;
         }
         for (name, metadata) in [("defaultMetadata", &mut self.default_metadata), ("overrideMetadata", &mut self.override_metadata)] {

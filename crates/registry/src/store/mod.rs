@@ -93,7 +93,7 @@ impl Store {
         match (key, value.as_ref().map(|value| Fields::of(value, "the value")).transpose()?) {
             (Key::Schema { subject, version }, Some(fields)) => {
                 let version = records::read_version(&subject, version, fields, timestamp)?;
-                // As in Confluent's registry, the first schema keeps the id: records were written with it.
+                // The first schema keeps the id, because records were written with it.
                 let holder = self.context_of(&subject).and_then(|context| context.holders(version.id).next());
                 if let Some(holder) = holder.filter(|holder| holder.content.text != version.content.text) {
                     return Err(format!("the id {} belongs to another schema, in the subject {:?}", version.id, holder.subject));

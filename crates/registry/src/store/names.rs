@@ -25,7 +25,7 @@ pub(crate) fn join(context: &str, name: &str) -> String {
 
 /// Returns the one spelling under which a subject is stored.
 pub(crate) fn normalize(subject: &str) -> String {
-    let (context, name) = split(subject);
+    let (context, name) = split(subject.trim_start_matches(":.:"));
     join(context, name)
 }
 

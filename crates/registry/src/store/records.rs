@@ -162,7 +162,7 @@ pub(super) fn read_version(subject: &str, number: i32, fields: Fields<'_>, times
     })
 }
 
-/// Returns the highest id in a value that may be cut off or no JSON at all. The quotes within the
+/// Returns the highest id in a value that may be cut off or not JSON at all. The quotes within the
 /// text of a schema are escaped, so its fields do not match.
 pub(super) fn salvage_id(value: &[u8]) -> Option<i32> {
     let id = |rest: &str| {

@@ -1,9 +1,10 @@
 //! The records that a registry writes, and those that it finds in a topic.
 
+use proptest::prelude::*;
 use serde_json::json;
 
 use super::memory::{Registry, Topic};
-use crate::store::Counts;
+use crate::store::{Counts, Settings, Store};
 
 #[tokio::test]
 async fn records_have_confluents_bytes() {
@@ -82,4 +83,31 @@ async fn the_next_write_marks_an_id_that_another_registry_has_deleted() {
 async fn associations_in_the_topic_are_not_denied() {
     let registry = Registry::start(Topic::of(&[(r#"{"keytype":"ASSOC","subject":"s","magic":0}"#, Some("{}"))]));
     assert_eq!(registry.ask("GET /associations/resources/-/orders").await, 42205);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn the_indexes_agree_after_any_records(
+        records in prop::collection::vec(
+            (
+                r#"\{"keytype":"(SCHEMA|SCHEMA|DELETE_SUBJECT|CLEAR_SUBJECT|CONFIG|NOOP)","subject":(null|"(:[.*]c?:?)?[aé]?"),"version":(-1|1|2|2147483647)\}"#,
+                prop::option::of(r#"\{"id":(-1|1|2|2147483647),"version":2,"schema":"[xy]"(,"references":\[\{"subject":"a","version":1\}\])?\}|.{0,9}"#),
+            ),
+            0..30,
+        )
+    ) {
+        let mut store = Store::new(Settings::default());
+        for (key, value) in &records {
+            let _ = store.apply(key.as_bytes(), value.as_deref().map(str::as_bytes), 0, 0);
+        }
+        prop_assert_eq!(store.versions_in("").count(), store.counts().versions);
+        for version in store.versions_in("") {
+            let context = store.context_of(&version.subject).unwrap();
+            prop_assert!(version.id <= context.highest_id && context.holder_in(version.id, &version.subject).is_some());
+            prop_assert!(context.holders(version.id).all(|holder| holder.content.text == version.content.text));
+            prop_assert!(context.ids_of(version.guid).any(|(id, _)| id == version.id));
+        }
+    }
 }
