@@ -11,6 +11,7 @@
 
 pub mod endpoint;
 pub mod exposition;
+pub mod http_client;
 pub mod loggers;
 pub mod signals;
 
