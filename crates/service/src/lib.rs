@@ -13,6 +13,7 @@
 pub mod companion;
 pub mod endpoint;
 pub mod exposition;
+pub mod http_client;
 pub mod loggers;
 pub mod logins;
 pub mod signals;
