@@ -32,7 +32,9 @@ const JAVA_OPTIONS: &str = "SCHEMA_REGISTRY_OPTS";
 pub const COMPANION: Companion = Companion {
     name: NAME,
     default_port: DEFAULT_PORT,
-    start: |surroundings| Box::pin(async { start_beside(surroundings).await.map_err(|error| advised(&error, "--with schema-registry=PORT")) }),
+    start: |surroundings| {
+        Box::pin(async { start_beside(surroundings).await.map_err(|error| advised(&error, "--with schema-registry=PORT")) })
+    },
 };
 
 /// Returns the command line of `ottla schema-registry`.
@@ -157,7 +159,8 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
 async fn start_beside(surroundings: Surroundings) -> anyhow::Result<Running> {
     let Surroundings { bootstrap_servers, listen, security, properties, in_container } = surroundings;
     let scheme = if security.is_some() { "https" } else { "http" };
-    let mut all = BTreeMap::from([(BOOTSTRAP_SERVERS.to_owned(), bootstrap_servers), ("listeners".to_owned(), format!("{scheme}://{listen}"))]);
+    let mut all =
+        BTreeMap::from([(BOOTSTRAP_SERVERS.to_owned(), bootstrap_servers), ("listeners".to_owned(), format!("{scheme}://{listen}"))]);
     let mut users = None;
     if let Some(security) = security {
         all.extend(security.client.into_iter().map(|(key, value)| (format!("kafkastore.{key}"), value)));

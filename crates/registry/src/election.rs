@@ -55,7 +55,11 @@ pub(crate) struct Identity {
 impl Identity {
     pub(crate) fn url(&self) -> String {
         let Identity { scheme, host, port, .. } = self;
-        if host.contains(':') && !host.starts_with('[') { format!("{scheme}://[{host}]:{port}") } else { format!("{scheme}://{host}:{port}") }
+        if host.contains(':') && !host.starts_with('[') {
+            format!("{scheme}://[{host}]:{port}")
+        } else {
+            format!("{scheme}://{host}:{port}")
+        }
     }
 
     fn to_json(&self) -> Value {
@@ -189,7 +193,12 @@ impl GroupProtocol for Candidate {
         Box::pin(async { Ok(assignments) })
     }
 
-    fn on_join_complete<'a>(&'a mut self, _group: &'a mut Group, _name: &'a str, assignment: Bytes) -> BoxFuture<'a, Result<(), Interruption>> {
+    fn on_join_complete<'a>(
+        &'a mut self,
+        _group: &'a mut Group,
+        _name: &'a str,
+        assignment: Bytes,
+    ) -> BoxFuture<'a, Result<(), Interruption>> {
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
         self.term += 1;
         // The URL decides, because a member that has returned gets the assignment with its old id.

@@ -2,10 +2,11 @@
 //! passes the request on to the leader.
 
 use std::sync::RwLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::header::{self, HeaderName};
 use hyper::{Request, Response};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_client::{HttpClient, HttpErrorKind};
@@ -22,10 +23,6 @@ use crate::writer::{RENEWAL, Writer};
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause before a request is sent again to a leader that could not be reached.
 const FORWARD_PAUSE: Duration = Duration::from_millis(250);
-/// Counts how often a request was passed on. During an election, two instances may each take the
-/// other for the leader.
-const HOPS: HeaderName = HeaderName::from_static("x-ottla-hops");
-const MAX_HOPS: u8 = 3;
 /// The headers that concern only one connection.
 const OF_CONNECTION: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
 
@@ -33,6 +30,8 @@ pub(crate) struct Instance {
     pub(crate) topic: Topic,
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) writer: Mutex<Writer>,
+    /// The last term in which this instance has led and caught up. Terms begin at 1.
+    pub(crate) informed_term: AtomicU64,
     pub(crate) client: HttpClient,
     /// The URL at which the other instances reach this one.
     pub(crate) url: String,
@@ -80,11 +79,6 @@ impl Instance {
     /// Sends a request to the leader. If nothing could be sent, it goes to the next leader, which
     /// may be this instance.
     async fn pass_on(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
-        let hops = request.headers().get(HOPS).and_then(|hops| hops.to_str().ok()?.parse::<u8>().ok()).unwrap_or(0);
-        if hops >= MAX_HOPS {
-            return Err("the instances do not agree on a leader yet".to_owned());
-        }
-        request.headers_mut().insert(HOPS, HeaderValue::from(u16::from(hops) + 1));
         OF_CONNECTION.iter().for_each(|name| _ = request.headers_mut().remove(name));
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
         let (mut url, mut leader, deadline) = (url.to_owned(), self.leader.clone(), Instant::now() + PATIENCE);
@@ -93,8 +87,6 @@ impl Instance {
             match self.client.send(request.clone()).await {
                 Ok(mut response) => {
                     OF_CONNECTION.iter().for_each(|name| _ = response.headers_mut().remove(name));
-                    // The client may look up here what it has just changed.
-                    self.topic.catch_up().await;
                     return Ok(response);
                 }
                 Err(error) if error.kind == HttpErrorKind::Unreachable && Instant::now() < deadline => {}
@@ -126,7 +118,16 @@ impl Backend<Store> for Instance {
     }
 
     fn catch_up(&self) -> Pending<'_, ()> {
-        Box::pin(self.topic.catch_up())
+        let term = match *self.leader.borrow() {
+            Leader::This { term } => Some(term),
+            _ => None,
+        };
+        Box::pin(async move {
+            // A leader has answered all changes of its term itself, so it needs to ask only once.
+            if term != Some(self.informed_term.load(Ordering::Acquire)) && self.topic.catch_up().await {
+                self.informed_term.store(term.unwrap_or(0), Ordering::Release);
+            }
+        })
     }
 
     fn forward<'a>(&'a self, url: &'a str, request: Request<Bytes>) -> Pending<'a, Result<Response<Bytes>, String>> {

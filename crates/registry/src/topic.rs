@@ -26,7 +26,7 @@ pub(crate) const PRODUCER_ID: i64 = 0x6f74_746c_6100_0000;
 /// How long a fetch waits for new records.
 const POLL: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// After an attempt to catch up has failed, look-ups do not wait for another for this long.
+/// After an attempt to catch up has timed out, look-ups do not wait for another for this long.
 const CATCH_UP_PAUSE: Duration = Duration::from_secs(5);
 /// How many batches a writer can look back for its own.
 const REMEMBERED_BATCHES: usize = 16;
@@ -68,8 +68,9 @@ pub(crate) struct Topic {
     pub(crate) store: RwLock<Store>,
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) skipped: AtomicU64,
-    /// Callers that came before this time need no attempt of their own to catch up.
-    caught_up: Mutex<Instant>,
+    /// Callers that came before this time need no attempt of their own to catch up, and share
+    /// this result.
+    caught_up: Mutex<(Instant, bool)>,
 }
 
 impl Topic {
@@ -95,14 +96,16 @@ impl Topic {
             }
         }
         let store = RwLock::new(Store::new(config.settings.clone()));
-        let caught_up = Mutex::new(Instant::now());
+        let caught_up = Mutex::new((Instant::now(), false));
         let topic = Topic { cluster, log, store, progress: watch::Sender::default(), skipped: AtomicU64::new(0), caught_up };
         let mut position = ReadPosition::default();
         let mut attempts = topic.cluster.attempts("reading");
         while !position.is_at_end() {
             match topic.read(&mut position, Duration::ZERO).await {
                 Ok(()) => attempts = topic.cluster.attempts("reading"),
-                Err(ReadError::Unavailable(error)) => attempts.pause(error).await.with_context(|| format!("cannot read the topic {name}"))?,
+                Err(ReadError::Unavailable(error)) => {
+                    attempts.pause(error).await.with_context(|| format!("cannot read the topic {name}"))?
+                }
                 Err(broken) => bail!("the topic {name} {broken}"),
             }
         }
@@ -210,18 +213,22 @@ impl Topic {
         Ok(())
     }
 
-    /// As [`Topic::reach_end`], but it soon gives up, and callers share one request.
-    pub(crate) async fn catch_up(&self) {
+    /// As [`Topic::reach_end`], but it soon gives up, and callers share one request. Returns whether
+    /// it has succeeded.
+    pub(crate) async fn catch_up(&self) -> bool {
         let called = Instant::now();
         if self.progress.borrow().trouble.is_some() {
-            return;
+            return false;
         }
-        let mut caught_up = self.caught_up.lock().await;
-        if *caught_up <= called {
+        let mut last = self.caught_up.lock().await;
+        if last.0 <= called {
             let began = Instant::now();
-            let is_done = matches!(timeout(CATCH_UP_TIMEOUT, self.reach_end()).await, Ok(Ok(())));
-            *caught_up = if is_done { began } else { Instant::now() + CATCH_UP_PAUSE };
+            *last = match timeout(CATCH_UP_TIMEOUT, self.reach_end()).await {
+                Ok(reached) => (began, reached.is_ok()),
+                Err(_) => (Instant::now() + CATCH_UP_PAUSE, false),
+            };
         }
+        last.1
     }
 }
 
@@ -235,7 +242,8 @@ async fn check(log: &CompactedTopic) -> anyhow::Result<()> {
             log.partitions
         );
     }
-    let policy = log.cleanup_policy().await.with_context(|| format!("cannot read the config of the topic {name} (it needs DescribeConfigs)"))?;
+    let policy =
+        log.cleanup_policy().await.with_context(|| format!("cannot read the config of the topic {name} (it needs DescribeConfigs)"))?;
     if policy.split(',').any(|policy| policy.trim() != "compact") {
         bail!(
             "the topic {name} has cleanup.policy={policy}, so the brokers would delete old schemas; change it with: ottla configs \

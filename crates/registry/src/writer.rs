@@ -168,7 +168,8 @@ async fn produce(topic: &Topic, batch: Bytes, limit: Duration) -> Result<i64, Cl
         false => TopicProduceData { name: topic.name().to_owned(), partition_data, ..Default::default() },
     };
     let timeout_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX);
-    let response = connection.send_at(&ProduceRequest { acks: -1, timeout_ms, topic_data: vec![data], ..Default::default() }, version).await?;
+    let response =
+        connection.send_at(&ProduceRequest { acks: -1, timeout_ms, topic_data: vec![data], ..Default::default() }, version).await?;
     let partition = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
     let partition = partition.ok_or(ErrorCode::UnknownServerError)?;
     ApiError::check(partition.error_code, partition.error_message)?;

@@ -14,6 +14,7 @@ pub mod companion;
 pub mod endpoint;
 pub mod exposition;
 pub mod http_client;
+pub mod http_server;
 pub mod loggers;
 pub mod logins;
 pub mod signals;

@@ -1,5 +1,8 @@
 //! The Schema Registry and its tools, as real processes. This file has what the tests share.
 
+mod leaders;
+mod running;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};

@@ -60,7 +60,9 @@ impl Keys {
     }
 
     pub(super) fn boolean(&mut self, key: &str) -> anyhow::Result<Option<bool>> {
-        self.text(key).map(|text| text.to_ascii_lowercase().parse().map_err(|_| anyhow!("{key} is {text:?}; it takes true or false"))).transpose()
+        self.text(key)
+            .map(|text| text.to_ascii_lowercase().parse().map_err(|_| anyhow!("{key} is {text:?}; it takes true or false")))
+            .transpose()
     }
 
     /// Takes a number above 0.

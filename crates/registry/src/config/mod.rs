@@ -148,7 +148,7 @@ fn client(keys: &mut Keys, is_deployed: bool) -> anyhow::Result<ClientConfig> {
     let builder = ClientConfig::builder(ClientKind::Admin).file(properties).flag("bootstrap.servers", addresses);
     let client = builder.build().context("in the kafkastore.* properties")?;
     Ok(match patience {
-        Some(patience) => client.with_wait_limit(patience).with_call_timeout(patience),
+        Some(patience) => client.with_call_timeout(patience),
         None => client,
     })
 }
@@ -187,7 +187,9 @@ fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
 pub(crate) fn of_variables(variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
     // The first are for Java. Kubernetes sets the others if a service is called schema-registry.
     let is_foreign = |name: &str, value: &str| {
-        name.ends_with("OPTS") || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it)) || value.starts_with("tcp://")
+        name.ends_with("OPTS")
+            || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it))
+            || value.starts_with("tcp://")
     };
     let property = |(name, value): (String, String)| {
         let name = name.strip_prefix("SCHEMA_REGISTRY_").filter(|name| !is_foreign(name, &value))?.to_ascii_lowercase();

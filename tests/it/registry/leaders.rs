@@ -1,0 +1,131 @@
+//! Several instances on one topic, while they and their broker are killed and frozen.
+
+use std::collections::BTreeMap;
+
+use ottla::protocol::batch::{BatchBuilder, Batches};
+use ottla::protocol::compression::Compression;
+use ottla::protocol::records::Records;
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::{Registry, eventually, http, start};
+use crate::broker::{self, Broker, free_address};
+
+const QUICK: [&str; 2] = ["kafkagroup.session.timeout.ms=1000", "kafkagroup.heartbeat.interval.ms=100"];
+
+fn quick_broker() -> Broker {
+    Broker::start_with(&["--ephemeral", "--override", "group.min.session.timeout.ms=100"])
+}
+
+fn schema(name: &str) -> String {
+    json!({"type": "fixed", "name": name, "size": 1}).to_string()
+}
+
+/// Registers a schema of its own under the subject `name`, as a client does that tries again.
+fn register(url: &str, name: &str) -> i64 {
+    let request = json!({"schema": schema(name)});
+    eventually("the schema has an id", || http(url, "POST", &format!("/subjects/{name}/versions"), &[], Some(&request))?.1["id"].as_i64())
+}
+
+fn leads(registry: &Registry) -> bool {
+    registry.get("/metrics").as_str().expect("text").contains("\nschema_registry_leader 1")
+}
+
+/// Checks that an instance which reads the topic from its start agrees with all ids that were given.
+fn check(broker: &Broker, ids: &BTreeMap<String, i64>) {
+    let fresh = Registry::start(broker, &["schema.registry.group.id=fresh"]);
+    for (name, id) in ids {
+        assert_eq!(fresh.get(&format!("/schemas/ids/{id}"))["schema"], schema(name), "{ids:?}");
+    }
+}
+
+#[test]
+fn a_follower_passes_changes_on_and_knows_them_at_once() {
+    let broker = quick_broker();
+    let leader = Registry::start(&broker, &QUICK);
+    let follower = Registry::start(&broker, &[QUICK[0], QUICK[1], "leader.eligibility=false"]);
+    assert_eq!(register(&follower.url, "a"), 1);
+    assert_eq!(register(&leader.url, "b"), 2);
+    assert_eq!(follower.get("/subjects"), json!(["a", "b"]));
+    assert!(!leads(&follower));
+
+    assert_eq!(leader.terminate(), Some(0));
+    eventually("nobody leads", || follower.call("GET", "/ready", None).1.as_str()?.contains("leader.eligibility").then_some(()));
+    assert_eq!(follower.call("DELETE", "/subjects/a", None).1["error_code"], 50004);
+}
+
+#[test]
+fn a_killed_instance_takes_its_place_again_before_its_session_ends() {
+    let broker = Broker::start();
+    let listeners = format!("listeners=http://{}", free_address());
+    let properties = [listeners.as_str(), "kafkagroup.session.timeout.ms=600000"];
+    for (name, id) in [("a", 1), ("b", 2)] {
+        assert_eq!(Registry::start(&broker, &properties).register(name, "AVRO", &schema(name)), id);
+    }
+}
+
+#[test]
+fn a_leader_that_wakes_up_gives_no_id_twice() {
+    let broker = quick_broker();
+    let both = [Registry::start(&broker, &QUICK), Registry::start(&broker, &QUICK)];
+    let mut ids = BTreeMap::from(["a", "b"].map(|name| (name.to_owned(), register(&both[usize::from(name == "b")].url, name))));
+    let index = eventually("one leads", || both.iter().position(leads));
+    let (old, new) = (&both[index], &both[1 - index]);
+    old.signal(Signal::STOP);
+    let url = old.url.clone();
+    let waiting = std::thread::spawn(move || register(&url, "late"));
+    eventually("the other leads", || leads(new).then_some(()));
+    ids.insert("c".to_owned(), register(&new.url, "c"));
+    old.signal(Signal::CONT);
+    ids.insert("late".to_owned(), waiting.join().expect("an id"));
+    check(&broker, &ids);
+}
+
+#[test]
+fn two_instances_that_both_lead_give_no_id_twice() {
+    let broker = Broker::start();
+    let both = ["one", "two"].map(|group| Registry::start(&broker, &[&format!("schema.registry.group.id={group}")]));
+    let clients = [0, 1, 2, 3].map(|client| {
+        let url = both[client % 2].url.clone();
+        let names = (0..10).map(move |number| format!("s{client}_{number}"));
+        std::thread::spawn(move || names.map(|name| (name.clone(), register(&url, &name))).collect::<Vec<_>>())
+    });
+    check(&broker, &clients.into_iter().flat_map(|client| client.join().expect("ids")).collect());
+}
+
+#[test]
+fn the_broker_drops_a_write_that_arrives_after_the_next_leader_has_written() {
+    let (broker, old) = start();
+    old.register("a", "AVRO", &schema("a"));
+    let mut connection = broker.connect();
+    let fetched = connection.fetch("_schemas", 0, 0);
+    let bytes = fetched.records.as_ref().and_then(Records::as_bytes).expect("records");
+    let last = Batches::new(bytes).last().expect("a batch").expect("valid");
+    let header = last.header();
+    // The old leader's next write would have had these numbers.
+    let mut late = BatchBuilder::new(Compression::None).producer(header.producer_id, header.producer_epoch, header.last_sequence() + 1);
+    assert_eq!(old.terminate(), Some(0));
+
+    assert_eq!(Registry::start(&broker, &[]).register("b", "AVRO", &schema("b")), 2);
+    let end = connection.fetch("_schemas", 0, 0).high_watermark;
+    late.append(header.max_timestamp, Some(&b"late"[..]), Some(&b"late"[..]), &[]).expect("a small record");
+    connection.produce("_schemas", 0, late.finish().expect("a batch"), -1);
+    assert_eq!(connection.fetch("_schemas", 0, 0).high_watermark, end);
+}
+
+#[test]
+fn look_ups_continue_without_the_broker_and_changes_when_it_is_back() {
+    let (dir, address) = (tempfile::tempdir().expect("a directory"), free_address().to_string());
+    let serve = || Broker::start_command(&mut broker::command(&["--data", &dir.path().display().to_string(), "--listen", &address]));
+    let broker = serve();
+    let registry = Registry::start(&broker, &["kafkastore.timeout.ms=500"]);
+    let mut ids = BTreeMap::from([("a".to_owned(), register(&registry.url, "a"))]);
+    broker.kill();
+    assert_eq!(registry.get("/subjects/a/versions/latest")["id"], 1);
+    assert_eq!(registry.call("GET", "/schemas/ids/2", None).0, 404);
+    assert_eq!(registry.call("POST", "/subjects/b/versions", Some(&json!({"schema": schema("b")}))).0, 500);
+
+    let broker = serve();
+    ids.extend(["c", "b"].map(|name| (name.to_owned(), register(&registry.url, name))));
+    check(&broker, &ids);
+}
