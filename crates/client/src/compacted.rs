@@ -234,7 +234,8 @@ fn apply_batches(bytes: &Bytes, position: &mut ReadPosition, apply: &mut dyn FnM
         records.retain(|record| record.offset >= position.offset());
         apply(header, &records);
         position.next = Some(header.next_offset());
-        position.epoch = Some(header.partition_leader_epoch);
+        // A broker may have forgotten the epochs of old batches, and would take that for divergence.
+        position.epoch = position.is_at_end().then_some(header.partition_leader_epoch);
     }
     Ok(())
 }

@@ -21,7 +21,8 @@ use ottla_wire::common::properties;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::info;
 
-use crate::config::{self, BOOTSTRAP_SERVERS, Config, DEFAULT_PORT};
+use crate::config::listeners::DEFAULT_PORT;
+use crate::config::{self, BOOTSTRAP_SERVERS, Config};
 use crate::server::{self, PortInUse};
 
 const NAME: &str = "schema-registry";

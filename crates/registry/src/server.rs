@@ -3,8 +3,9 @@
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -18,16 +19,19 @@ use ottla_service::http_server::{self, Api, Listener};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, oneshot, watch};
+use tokio::time::{Instant, sleep};
 use tower_service::Service;
 use tracing::{debug, warn};
 
-use crate::config::Config;
 use crate::config::listeners::Endpoint;
+use crate::config::{BOOTSTRAP_SERVERS, Config};
 use crate::election::{Candidate, Identity, Leader};
 use crate::instance::Instance;
 use crate::rest;
 use crate::topic::Topic;
 use crate::writer::Writer;
+
+const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 
 /// Returns when the instance has read the topic and answers look-ups. The election may take longer.
 pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
@@ -39,7 +43,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         endpoint.port = socket.local_addr()?.port();
         listeners.push(Listener { socket, tls: endpoint.tls.clone() });
     }
-    let cluster = Cluster::connect(&config.client, "schema-registry").await?;
+    let cluster = connect(&config).await?;
     let (topic, position) = Topic::load(cluster.clone(), &config).await?;
     let own = &config.listeners[config.inter_instance];
     let identity = Identity {
@@ -86,6 +90,24 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         cluster.close();
     });
     Ok(Running { ready, stop })
+}
+
+/// Waits for the brokers, which often start at the same time. A refused login ends the wait.
+async fn connect(config: &Config) -> anyhow::Result<Cluster> {
+    let (began, mut has_warned) = (Instant::now(), false);
+    loop {
+        match Cluster::connect(&config.client, "schema-registry").await {
+            Ok(cluster) => return Ok(cluster),
+            Err(error) if error.authentication().is_some() => return Err(error.into()),
+            Err(error) if began.elapsed() >= config.init_timeout => {
+                bail!("{error}; name the brokers with --bootstrap-server or {BOOTSTRAP_SERVERS}")
+            }
+            Err(error) if !std::mem::replace(&mut has_warned, true) => {
+                warn!("{error}; trying again for up to {} ms", config.init_timeout.as_millis());
+            }
+            Err(_) => sleep(CONNECT_PAUSE).await,
+        }
+    }
 }
 
 async fn bind(endpoint: &Endpoint) -> anyhow::Result<TcpListener> {

@@ -11,6 +11,8 @@ use ottla_wire::internal::address::{Brackets, split_host_port};
 
 use super::keys::Keys;
 
+pub(crate) const DEFAULT_PORT: u16 = 8081;
+
 /// What follows `ssl.` in the keys that the TLS of a listener reads.
 const TLS_KEYS: [&str; 19] = [
     "cipher.suites",
@@ -73,7 +75,7 @@ fn tls_key(key: &str) -> Option<&str> {
 
 /// Reads `listeners`, of which there is at least one. `default_host` is for a missing key.
 pub(super) fn read(keys: &mut Keys, default_host: &str, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
-    let port = keys.text("port").unwrap_or_else(|| super::DEFAULT_PORT.to_string());
+    let port = keys.text("port").unwrap_or_else(|| DEFAULT_PORT.to_string());
     let urls = keys.list("listeners").filter(|urls| !urls.is_empty()).unwrap_or_else(|| vec![format!("http://{default_host}:{port}")]);
     let protocols = keys.list("listener.protocol.map").unwrap_or_default().join(",").to_ascii_lowercase();
     let shared = keys.take(&tls_key);

@@ -22,7 +22,6 @@ use self::keys::Keys;
 use self::listeners::Endpoint;
 use crate::store::{SearchLimits, Settings};
 
-pub(crate) const DEFAULT_PORT: u16 = 8081;
 pub(crate) const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";
 
 pub(crate) struct Config {
@@ -35,6 +34,8 @@ pub(crate) struct Config {
     pub(crate) forwarding: http_client::Limits,
     pub(crate) forwarding_tls: Option<Arc<ClientTls>>,
     pub(crate) client: ClientConfig,
+    /// How long the start tries to reach a broker.
+    pub(crate) init_timeout: Duration,
     pub(crate) topic: NewTopic,
     pub(crate) validates_topic: bool,
     pub(crate) write_timeout: Duration,
@@ -88,7 +89,8 @@ impl Config {
             write_timeout: keys.millis("kafkastore.timeout.ms", 10_000)?,
             is_eligible: keys.boolean("leader.eligibility")?.or(was_eligible).unwrap_or(true),
             is_sticky: keys.boolean("leader.election.sticky")?.unwrap_or(false),
-            client: client(&mut keys, is_deployed)?,
+            init_timeout: keys.millis("kafkastore.init.timeout.ms", if is_deployed { 60_000 } else { 0 })?,
+            client: client(&mut keys)?,
             listeners,
             inter_instance,
             group,
@@ -127,8 +129,7 @@ fn http(keys: &mut Keys, users: Option<Users>) -> anyhow::Result<http_server::Op
 }
 
 /// Takes all remaining `kafkastore.*` as the properties of the client.
-fn client(keys: &mut Keys, is_deployed: bool) -> anyhow::Result<ClientConfig> {
-    let patience = keys.number("kafkastore.init.timeout.ms")?.or(is_deployed.then_some(60_000)).map(Duration::from_millis);
+fn client(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
     let protocol = keys.0.get("kafkastore.security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim()).to_owned();
     let servers = match keys.list(BOOTSTRAP_SERVERS) {
         Some(servers) => servers,
@@ -146,11 +147,7 @@ fn client(keys: &mut Keys, is_deployed: bool) -> anyhow::Result<ClientConfig> {
     let of_registry = ["checkpoint.", "connection.url", "group.id", "init.", "update.handlers", "write.max.retries", "zk."];
     let properties = keys.take(&|key| key.strip_prefix("kafkastore.").filter(|key| !of_registry.iter().any(|own| key.starts_with(own))));
     let builder = ClientConfig::builder(ClientKind::Admin).file(properties).flag("bootstrap.servers", addresses);
-    let client = builder.build().context("in the kafkastore.* properties")?;
-    Ok(match patience {
-        Some(patience) => client.with_call_timeout(patience),
-        None => client,
-    })
+    builder.build().context("in the kafkastore.* properties")
 }
 
 fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
