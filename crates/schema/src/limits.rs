@@ -11,6 +11,20 @@ pub const DEPENDENCIES: usize = 1_000;
 /// How deep the types of a schema, or the values of a record, nest. At this depth every recursion
 /// fits a stack of 2 MiB, also in a debug build.
 pub const DEPTH: usize = 100;
+/// JSON Schema: the subschemas that a schema reaches, those of its dependencies included.
+pub const JSON_SUBSCHEMAS: usize = 250_000;
+/// JSON Schema: the bytes of a `$ref` or an `$id`, together with its base.
+pub const JSON_URI_BYTES: usize = 2_048;
+/// JSON Schema: the steps of one comparison. A step is about one pair of subschemas or one
+/// difference. It also bounds the subschemas that can apply to one value of a record.
+pub const JSON_STEPS: usize = 2_000_000;
+/// JSON Schema: the bytes of messages after which a comparison lists no further differences.
+pub const JSON_REPORT_BYTES: usize = 1 << 20;
+/// JSON Schema: how often one match of a pattern may backtrack.
+pub const JSON_BACKTRACKS: usize = 100_000;
+/// JSON Schema: the depth of a validated record, times the longest chain of subschemas that apply
+/// to one value through `$ref`, `allOf` and the like.
+pub const JSON_VALIDATION_DEPTH: usize = 600;
 
 pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), SchemaError> {
     let total = text.len() + dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>();

@@ -1,9 +1,111 @@
-//! Schemas of the format json.
+//! JSON Schema, from draft 4 to 2020-12, as Confluent's registry treats it.
+//!
+//! `text` makes the canonical text, and `documents` resolves references. `load` checks a schema and
+//! turns it into a `graph`; `compare` holds two graphs against each other, and `report` words the
+//! result. `codec` validates records against the `bundle` of a schema and its dependencies.
 
+mod assertions;
+mod bundle;
+mod codec;
+mod compare;
+mod decimal;
+mod documents;
+mod graph;
+mod load;
+mod report;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::any::Any;
 use std::sync::Arc;
 
-use crate::model::{Dependency, Schema, SchemaError, Strictness};
+use self::codec::JsonCodec;
+use self::documents::Documents;
+use self::graph::Graph;
+use self::text::{Json, Layout};
+use crate::compatibility::Policy;
+use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
 
-pub(crate) fn parse(_text: &str, _dependencies: &[Dependency], _strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
-    Err(SchemaError::Invalid("json is not supported".to_owned()))
+/// A registry holds many schemas and compares few, so this keeps the text and nothing larger.
+#[derive(Debug)]
+struct JsonSchema {
+    canonical: String,
+    dependencies: Vec<Dependency>,
+    title: Option<String>,
+    /// The names of the top-level properties, sorted.
+    fields: Vec<String>,
+}
+
+pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
+    let root = documents::read(text)?;
+    if strictness == Strictness::New {
+        load::load(&Documents::new(&root, &documents::read_all(dependencies)?)?)?;
+    }
+    let mut fields: Vec<String> = root.get("properties").and_then(Json::members).into_iter().flat_map(|map| map.keys().cloned()).collect();
+    fields.sort_unstable();
+    let title = root.get("title").and_then(Json::as_str).map(str::to_owned);
+    Ok(Arc::new(JsonSchema { canonical: root.to_text(Layout::Compact), dependencies: dependencies.to_vec(), title, fields }))
+}
+
+/// Returns the other documents that a schema refers to: each once, as its `$ref` spells it, and
+/// without the fragment. A [`Dependency`] of that name satisfies the `$ref`.
+pub fn external_references(text: &str) -> Result<Vec<String>, SchemaError> {
+    crate::limits::check_size(text, &[])?;
+    Documents::new(&documents::read(text)?, &[])?.missing()
+}
+
+impl JsonSchema {
+    fn graph(&self) -> Result<Graph, SchemaError> {
+        load::load(&Documents::new(&documents::read(&self.canonical)?, &documents::read_all(&self.dependencies)?)?)
+    }
+}
+
+impl Schema for JsonSchema {
+    fn schema_type(&self) -> SchemaType {
+        SchemaType::Json
+    }
+
+    fn canonical(&self) -> &str {
+        &self.canonical
+    }
+
+    fn normalized(&self) -> Result<String, SchemaError> {
+        Ok(documents::read(&self.canonical)?.to_text(Layout::Sorted))
+    }
+
+    fn formatted(&self, _format: &str) -> Result<String, SchemaError> {
+        Ok(self.canonical.clone())
+    }
+
+    fn pretty(&self) -> String {
+        documents::read(&self.canonical).map_or_else(|_| self.canonical.clone(), |root| root.to_text(Layout::Indented))
+    }
+
+    fn name(&self) -> Option<String> {
+        self.title.clone()
+    }
+
+    fn has_top_level_field(&self, name: &str) -> bool {
+        self.fields.binary_search_by(|field| field.as_str().cmp(name)).is_ok()
+    }
+
+    fn incompatibilities(&self, writer: &dyn Schema, policy: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
+        let Some(writer) = (writer as &dyn Any).downcast_ref::<JsonSchema>() else {
+            return Err(SchemaError::Invalid(format!("cannot compare a JSON schema with one of type {}", writer.schema_type())));
+        };
+        let (old, new) = (writer.graph()?, self.graph()?);
+        Ok(compare::compare(&old, &new, policy)?.incompatibilities(policy, self.title.as_deref().unwrap_or_default()))
+    }
+
+    fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {
+        if !options.validate {
+            return Ok(Box::new(JsonCodec::unchecked()));
+        }
+        let (root, dependencies) = (documents::read(&self.canonical)?, documents::read_all(&self.dependencies)?);
+        let documents = Documents::new(&root, &dependencies)?;
+        // A stored schema has not been checked yet.
+        load::load(&documents)?;
+        Ok(Box::new(JsonCodec::validating(&documents)?))
+    }
 }

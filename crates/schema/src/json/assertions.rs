@@ -1,0 +1,103 @@
+//! Compares the keywords that hold no subschemas: bounds, patterns and sets of values.
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+
+use super::graph::Rules;
+use super::report::{Change, Harm, Step};
+
+/// A bound with its changes: added, removed, increased and decreased.
+macro_rules! bound {
+    ($keyword:literal, $kind:literal, $increased:ident, $decreased:ident) => {
+        (
+            $keyword,
+            [
+                Change(concat!($kind, "_ADDED"), Harm::KeywordAdded),
+                Change(concat!($kind, "_REMOVED"), Harm::None),
+                Change(concat!($kind, "_INCREASED"), Harm::$increased),
+                Change(concat!($kind, "_DECREASED"), Harm::$decreased),
+            ],
+        )
+    };
+}
+
+type Bound = (&'static str, [Change; 4]);
+
+const BOUNDS: [Bound; 10] = [
+    bound!("maxLength", "MAX_LENGTH", None, Lowered),
+    bound!("minLength", "MIN_LENGTH", Raised, None),
+    bound!("maximum", "MAXIMUM", None, Lowered),
+    bound!("minimum", "MINIMUM", Raised, None),
+    bound!("exclusiveMaximum", "EXCLUSIVE_MAXIMUM", None, Lowered),
+    bound!("exclusiveMinimum", "EXCLUSIVE_MINIMUM", Raised, None),
+    bound!("maxProperties", "MAX_PROPERTIES", None, Lowered),
+    bound!("minProperties", "MIN_PROPERTIES", Raised, None),
+    bound!("maxItems", "MAX_ITEMS", None, Lowered),
+    bound!("minItems", "MIN_ITEMS", Raised, None),
+];
+const CONTAINS: [Bound; 2] = [bound!("maxContains", "MAX_CONTAINS", None, Lowered), bound!("minContains", "MIN_CONTAINS", Raised, None)];
+
+/// Returns the changes between two sets of rules for one type, in the registry's order.
+pub(super) fn changes(old: &Rules, new: &Rules) -> Vec<(Step<'static>, Change)> {
+    let bound = |(keyword, [added, removed, increased, decreased]): &Bound| {
+        let change = match (old.bound(keyword), new.bound(keyword)) {
+            (None, Some(_)) => added,
+            (Some(_), None) => removed,
+            (old, new) if old < new => increased,
+            (old, new) if old > new => decreased,
+            _ => return None,
+        };
+        Some((Step::Keyword(keyword), *change))
+    };
+    let pattern = match (old.pattern, new.pattern) {
+        (None, Some(_)) => Some(Change("PATTERN_ADDED", Harm::KeywordAdded)),
+        (Some(_), None) => Some(Change("PATTERN_REMOVED", Harm::None)),
+        (old, new) => (old != new).then_some(Change("PATTERN_CHANGED", Harm::ValueChanged)),
+    };
+    let multiple_of = match (&old.multiple_of, &new.multiple_of) {
+        (None, None) => None,
+        (None, Some(_)) => Some(Change("MULTIPLE_OF_ADDED", Harm::KeywordAdded)),
+        (Some(_), None) => Some(Change("MULTIPLE_OF_REMOVED", Harm::None)),
+        (Some(old), Some(new)) if old.has_value_of(new) => None,
+        (Some(old), Some(new)) if new.is_multiple_of(old) => Some(Change("MULTIPLE_OF_EXPANDED", Harm::Raised)),
+        (Some(old), Some(new)) if old.is_multiple_of(new) => Some(Change("MULTIPLE_OF_REDUCED", Harm::None)),
+        _ => Some(Change("MULTIPLE_OF_CHANGED", Harm::ValueChanged)),
+    };
+    let flag = |old: bool, new: bool, set, cleared| (old != new).then_some(if new { set } else { Change(cleared, Harm::None) });
+    let integer = flag(old.is_integer, new.is_integer, Change("TYPE_NARROWED", Harm::TypeChanged), "TYPE_EXTENDED");
+    let unique = flag(old.has_unique_items, new.has_unique_items, Change("UNIQUE_ITEMS_ADDED", Harm::KeywordAdded), "UNIQUE_ITEMS_REMOVED");
+    let others = [
+        (Step::Keyword("pattern"), pattern),
+        (Step::Keyword("multipleOf"), multiple_of),
+        (Step::Here, integer),
+        (Step::Keyword("uniqueItems"), unique),
+    ];
+    let others = others.into_iter().filter_map(|(step, change)| Some((step, change?)));
+    BOUNDS.iter().filter_map(bound).chain(others).chain(CONTAINS.iter().filter_map(bound)).collect()
+}
+
+/// Returns how `new` relates to `old`, or `None` if neither contains the other.
+fn inclusion(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ordering> {
+    (old.is_subset(new) || new.is_subset(old)).then(|| new.len().cmp(&old.len()))
+}
+
+pub(super) fn enum_change(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Change> {
+    match inclusion(old, new) {
+        Some(Ordering::Equal) => None,
+        Some(Ordering::Greater) => Some(Change("ENUM_ARRAY_EXTENDED", Harm::None)),
+        Some(Ordering::Less) => Some(Change("ENUM_ARRAY_NARROWED", Harm::Fewer)),
+        None => Some(Change("ENUM_ARRAY_CHANGED", Harm::TypeChanged)),
+    }
+}
+
+/// Compares the properties that one property requires beside it.
+pub(super) fn dependency_change(old: Option<&BTreeSet<u64>>, new: Option<&BTreeSet<u64>>) -> Option<Change> {
+    let Some(old) = old else { return Some(Change("DEPENDENCY_ARRAY_ADDED", Harm::KeywordAdded)) };
+    let Some(new) = new else { return Some(Change("DEPENDENCY_ARRAY_REMOVED", Harm::None)) };
+    match inclusion(old, new) {
+        Some(Ordering::Equal) => None,
+        Some(Ordering::Greater) => Some(Change("DEPENDENCY_ARRAY_EXTENDED", Harm::More)),
+        Some(Ordering::Less) => Some(Change("DEPENDENCY_ARRAY_NARROWED", Harm::None)),
+        None => Some(Change("DEPENDENCY_ARRAY_CHANGED", Harm::ValueChanged)),
+    }
+}

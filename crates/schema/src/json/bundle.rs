@@ -1,0 +1,158 @@
+//! Copies a schema and what it refers to into one document for the validator.
+//!
+//! The validator so follows the same references as a comparison and has nothing to fetch. On the
+//! way this file measures the chains of subschemas, which the validator follows on its stack.
+
+use std::collections::HashMap;
+
+use serde_json::{Map, Value};
+
+use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
+use super::load::typed_keyword;
+use super::text::{Json, excerpt};
+use crate::limits;
+use crate::model::SchemaError;
+
+pub(super) struct Bundle {
+    pub(super) schema: Value,
+    /// The longest chain of subschemas that apply to one value.
+    pub(super) chain: usize,
+}
+
+pub(super) fn bundle(documents: &Documents<'_>) -> Result<Bundle, SchemaError> {
+    let mut copier = Copier { documents, indexes: HashMap::new(), targets: Vec::new(), subschemas: Vec::new() };
+    let root = copier.target(documents.root, "#");
+    let mut definitions = Map::new();
+    while let Some((index, schema)) = copier.targets.pop() {
+        definitions.insert(index.to_string(), copier.copy(schema, index)?);
+    }
+    // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
+    let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
+    Ok(Bundle { schema, chain: longest_chain(&copier.subschemas)? })
+}
+
+struct Subschema<'a> {
+    /// The `$ref` below which it stands.
+    place: &'a str,
+    /// The subschemas that apply to the same value.
+    applies: Vec<usize>,
+}
+
+struct Copier<'a> {
+    documents: &'a Documents<'a>,
+    /// The index of each subschema that is referred to, by its address.
+    indexes: HashMap<usize, usize>,
+    targets: Vec<(usize, &'a Json)>,
+    subschemas: Vec<Subschema<'a>>,
+}
+
+impl<'a> Copier<'a> {
+    fn target(&mut self, schema: &'a Json, place: &'a str) -> usize {
+        *self.indexes.entry(schema.address()).or_insert_with(|| {
+            self.targets.push((self.subschemas.len(), schema));
+            self.subschemas.push(Subschema { place, applies: Vec::new() });
+            self.subschemas.len() - 1
+        })
+    }
+
+    /// Copies the value of a keyword of `parent`: a subschema or a list of them.
+    fn child(&mut self, value: &'a Json, parent: usize, is_in_place: bool) -> Result<Value, SchemaError> {
+        if let Json::Array(items) = value {
+            return items.iter().map(|item| self.child(item, parent, is_in_place)).collect();
+        }
+        let index = self.subschemas.len();
+        self.subschemas.push(Subschema { place: self.subschemas[parent].place, applies: Vec::new() });
+        self.subschemas[parent].applies.extend(is_in_place.then_some(index));
+        self.copy(value, index)
+    }
+
+    /// Copies the keywords that constrain a record, in the spelling of draft 7 or of 2020-12.
+    fn copy(&mut self, schema: &'a Json, index: usize) -> Result<Value, SchemaError> {
+        let Some(members) = schema.members() else { return Ok(schema.to_value()) };
+        let draft = self.documents.draft(schema);
+        let is_modern = draft == Draft::Modern;
+        let mut copy = Map::new();
+        for (name, value) in members.iter().filter(|(name, _)| is_modern || *name == "$ref" || !members.contains_key("$ref")) {
+            let copied = match name.as_str() {
+                "$ref" => self.reference(schema, value, index)?,
+                "$dynamicRef" if is_modern && !members.contains_key("$ref") => {
+                    copy.insert("$ref".to_owned(), self.reference(schema, value, index)?);
+                    continue;
+                }
+                "allOf" | "anyOf" | "oneOf" | "not" => self.child(value, index, true)?,
+                "if" | "then" | "else" if draft >= Draft::Seven && members.contains_key("if") => self.child(value, index, true)?,
+                "pattern" => with_literal_hyphens(value.as_str().unwrap_or_default()).into(),
+                "type" | "enum" => value.to_value(),
+                "const" if draft > Draft::Four => value.to_value(),
+                "minContains" | "maxContains" | "format" if is_modern => value.to_value(),
+                _ if typed_keyword(name, draft).is_none() => continue,
+                "exclusiveMinimum" | "exclusiveMaximum" if draft == Draft::Four => {
+                    match (value, members.get(&name["exclusive".len()..].to_lowercase())) {
+                        (Json::Bool(true), Some(bound)) => bound.to_value(),
+                        _ => continue,
+                    }
+                }
+                "dependentRequired" | "required" => value.to_value(),
+                keyword if SCHEMA_MAPS.contains(&keyword) => {
+                    let mut map = Map::new();
+                    for (name, member) in value.members().into_iter().flatten() {
+                        map.insert(name.clone(), self.child(member, index, keyword.starts_with("depend"))?);
+                    }
+                    Value::Object(map)
+                }
+                _ => self.child(value, index, false)?,
+            };
+            copy.insert(name.clone(), copied);
+        }
+        Ok(Value::Object(copy))
+    }
+
+    fn reference(&mut self, schema: &'a Json, value: &'a Json, index: usize) -> Result<Value, SchemaError> {
+        let reference = value.as_str().unwrap_or_default();
+        Ok(match self.documents.resolve(schema, reference).map_err(SchemaError::Invalid)? {
+            Target::Meta(url) => url.into(),
+            Target::Schema(target) => {
+                let target = self.target(target, reference);
+                self.subschemas[index].applies.push(target);
+                format!("#/subschemas/{target}").into()
+            }
+        })
+    }
+}
+
+/// Escapes the hyphen in `[\w-.]`, which Java reads as itself and the validator as a bad range.
+fn with_literal_hyphens(pattern: &str) -> String {
+    let escape = |piece: &str| {
+        ["\\w", "\\d", "\\s"].iter().fold(piece.to_owned(), |text, class| text.replace(&format!("{class}-"), &format!("{class}\\-")))
+    };
+    pattern.split("\\\\").map(escape).collect::<Vec<_>>().join("\\\\")
+}
+
+/// Returns the length of the longest chain. It refuses one that never ends, and chains that fork
+/// and meet so often that following all of them would take too long.
+fn longest_chain(subschemas: &[Subschema<'_>]) -> Result<usize, SchemaError> {
+    // For each finished subschema: its longest chain, and how many subschemas it applies.
+    let mut sizes: Vec<Option<(usize, usize)>> = vec![None; subschemas.len()];
+    let mut is_entered = vec![false; subschemas.len()];
+    let mut stack: Vec<(usize, bool)> = (0..subschemas.len()).rev().map(|index| (index, false)).collect();
+    while let Some((index, is_leaving)) = stack.pop() {
+        let Subschema { place, applies } = &subschemas[index];
+        let refusal = |why: &str| format!("cannot validate records: '{}' {why}", excerpt(place));
+        if is_leaving {
+            let below = applies.iter().filter_map(|other| sizes[*other]);
+            let (chain, count) = below.fold((1, 1), |(chain, count), size| (chain.max(size.0 + 1), count + size.1));
+            if chain > limits::DEPTH {
+                return Err(SchemaError::TooLarge(refusal(&format!("starts a chain of more than {} subschemas", limits::DEPTH))));
+            } else if count > limits::JSON_STEPS {
+                return Err(SchemaError::TooLarge(refusal(&format!("applies more than {} subschemas to a value", limits::JSON_STEPS))));
+            }
+            sizes[index] = Some((chain, count));
+        } else if !std::mem::replace(&mut is_entered[index], true) {
+            stack.push((index, true));
+            stack.extend(applies.iter().map(|other| (*other, false)));
+        } else if sizes[index].is_none() {
+            return Err(SchemaError::Invalid(refusal("refers to itself without passing through a property or an item")));
+        }
+    }
+    Ok(sizes.iter().flatten().map(|size| size.0).max().unwrap_or(1))
+}

@@ -1,0 +1,64 @@
+//! Records of a JSON Schema. They are JSON already, so both directions only check and compact them.
+
+use jsonschema::{PatternOptions, PatternSyntax, Validator};
+
+use super::bundle::bundle;
+use super::documents::{Documents, Draft};
+use super::text::{Layout, Reader, excerpt};
+use crate::limits;
+use crate::model::{Codec, CodecError, SchemaError};
+
+pub(super) struct JsonCodec {
+    validator: Option<Validator>,
+    /// How deep a record may nest.
+    max_depth: usize,
+}
+
+impl JsonCodec {
+    pub(super) fn unchecked() -> JsonCodec {
+        JsonCodec { validator: None, max_depth: limits::DEPTH }
+    }
+
+    pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
+        let bundle = bundle(documents)?;
+        let is_modern = documents.draft(documents.root) == Draft::Modern;
+        let build = |syntax| {
+            jsonschema::options()
+                .offline()
+                .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
+                .with_pattern_options(PatternOptions::fancy_regex().syntax(syntax).backtrack_limit(limits::JSON_BACKTRACKS))
+                .build(&bundle.schema)
+                .map_err(|error| excerpt(&error.to_string()))
+        };
+        // Schemas that were written for Java use what ECMA 262 lacks, such as `(?i)`.
+        let validator = build(PatternSyntax::Ecma262)
+            .or_else(|_| build(PatternSyntax::Engine))
+            .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?;
+        Ok(JsonCodec { validator: Some(validator), max_depth: (limits::JSON_VALIDATION_DEPTH / bundle.chain).min(limits::DEPTH) })
+    }
+}
+
+impl Codec for JsonCodec {
+    fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
+        let text = str::from_utf8(bytes).map_err(|error| CodecError(format!("invalid UTF-8 at byte {}", error.valid_up_to())))?;
+        self.encode(text, out)
+    }
+
+    fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
+        let text = json.strip_prefix('\u{feff}').unwrap_or(json);
+        let record = Reader::new(text, self.max_depth).only().map_err(|error| CodecError(format!("invalid JSON: {}", error.message)))?;
+        if let Some(validator) = &self.validator {
+            let value = record.to_value();
+            // The value stays out of the message, because it can be long or secret.
+            validator.validate(&value).map_err(|error| {
+                CodecError(format!(
+                    "#{}: {}",
+                    excerpt(&error.instance_path().to_string()),
+                    excerpt(&error.masked_with("the value").to_string())
+                ))
+            })?;
+        }
+        out.extend_from_slice(record.to_text(Layout::Compact).as_bytes());
+        Ok(())
+    }
+}

@@ -1,0 +1,252 @@
+//! Compares objects and arrays: what they list, and what they allow beyond that.
+
+use fancy_regex::RegexBuilder;
+use indexmap::IndexMap;
+use ottla_wire::internal::java::hash::sort_as_map;
+
+use super::Comparison;
+use crate::json::assertions;
+use crate::json::graph::{Additional, Graph, NodeId, Rules, Shape};
+use crate::json::report::{Change, Harm, Outcome, Step};
+use crate::json::text::excerpt;
+use crate::limits;
+use crate::model::SchemaError;
+
+/// What compiling a pattern and matching a name cost, in steps.
+const COMPILE_STEPS: usize = 1_000;
+const MATCH_STEPS: usize = 100;
+
+/// The changes around what an object or an array does not list.
+struct Content {
+    additional: &'static str,
+    unevaluated: &'static str,
+    /// For each of the two keywords: allowed, forbidden, narrowed and extended.
+    additional_kinds: [&'static str; 4],
+    unevaluated_kinds: [&'static str; 4],
+    /// From an open schema, covered, not covered, `false` from a closed schema, anything else.
+    removed: [&'static str; 5],
+    /// As `{}` to an open schema, covered, not covered.
+    added: [&'static str; 3],
+}
+
+macro_rules! content {
+    ($keyword:literal, $one:literal, $many:literal) => {
+        Content {
+            additional: concat!("additional", $keyword),
+            unevaluated: concat!("unevaluated", $keyword),
+            additional_kinds: content!("ADDITIONAL_", $many),
+            unevaluated_kinds: content!("UNEVALUATED_", $many),
+            removed: [
+                concat!($one, "_REMOVED_FROM_OPEN_CONTENT_MODEL"),
+                concat!($one, "_REMOVED_IS_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"),
+                concat!($one, "_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"),
+                concat!($one, "_WITH_FALSE_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
+                concat!($one, "_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
+            ],
+            added: [
+                concat!($one, "_WITH_EMPTY_SCHEMA_ADDED_TO_OPEN_CONTENT_MODEL"),
+                concat!($one, "_ADDED_IS_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"),
+                concat!($one, "_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"),
+            ],
+        }
+    };
+    ($a:literal, $b:literal) => {
+        [concat!($a, $b, "_ADDED"), concat!($a, $b, "_REMOVED"), concat!($a, $b, "_NARROWED"), concat!($a, $b, "_EXTENDED")]
+    };
+}
+
+static PROPERTIES: Content = content!("Properties", "PROPERTY", "PROPERTIES");
+static ITEMS: Content = content!("Items", "ITEM", "ITEMS");
+
+impl<'a> Comparison<'a> {
+    pub(super) fn objects(&mut self, out: &mut Outcome<'a>, old: &'a Rules, new: &'a Rules) -> Result<(), SchemaError> {
+        for name in self.names(&old.properties, None)? {
+            let Some(&property) = new.properties.get(name) else { continue };
+            let (kind, harm) = match (old.required.contains(name), new.required.contains(name)) {
+                (true, false) => ("REQUIRED_ATTRIBUTE_REMOVED", Harm::None),
+                (false, true) if self.new.nodes[property].default.is_some() => ("REQUIRED_ATTRIBUTE_WITH_DEFAULT_ADDED", Harm::None),
+                (false, true) => ("REQUIRED_ATTRIBUTE_ADDED", Harm::KeywordAdded),
+                _ => continue,
+            };
+            self.note(out, Step::Name("required", name), kind, harm);
+        }
+        for name in self.names(&old.properties, Some(&new.properties))? {
+            let step = Step::Name("properties", name);
+            match (old.properties.get(name), new.properties.get(name)) {
+                (Some(&old), Some(&new)) => _ = self.descend(out, step, old, new)?,
+                (Some(&property), None) => self.removed(out, step, property, new, &PROPERTIES)?,
+                (None, Some(&property)) => self.added(out, step, property, old, new, &PROPERTIES)?,
+                (None, None) => {}
+            }
+        }
+        for name in self.names(&old.dependent_required, Some(&new.dependent_required))? {
+            let (old, new) = (old.dependent_required.get(name), new.dependent_required.get(name));
+            self.spend(old.map_or(0, |names| names.len() / 16))?;
+            if let Some(Change(kind, harm)) = assertions::dependency_change(old, new) {
+                self.note(out, Step::Name("dependencies", name), kind, harm);
+            }
+        }
+        for name in self.names(&old.dependent_schemas, Some(&new.dependent_schemas))? {
+            let step = Step::Name("dependencies", name);
+            match (old.dependent_schemas.get(name), new.dependent_schemas.get(name)) {
+                (Some(&old), Some(&new)) => _ = self.descend(out, step, old, new)?,
+                (Some(_), None) => self.note(out, step, "DEPENDENCY_SCHEMA_REMOVED", Harm::None),
+                (None, _) => self.note(out, step, "DEPENDENCY_SCHEMA_ADDED", Harm::KeywordAdded),
+            }
+        }
+        self.unlisted(out, old, new, &PROPERTIES)
+    }
+
+    /// Returns the names of both maps in the order of a Java `HashSet`, which is that of the
+    /// registry's messages.
+    fn names<T>(&mut self, old: &'a IndexMap<String, T>, new: Option<&'a IndexMap<String, T>>) -> Result<Vec<&'a str>, SchemaError> {
+        let added = new.into_iter().flat_map(IndexMap::keys).filter(|name| !old.contains_key(*name));
+        let mut names: Vec<&str> = old.keys().chain(added).map(String::as_str).collect();
+        self.spend(names.iter().map(|name| 32 + name.len()).sum::<usize>() / 128)?;
+        sort_as_map(&mut names, |name| *name);
+        Ok(names)
+    }
+
+    pub(super) fn arrays(&mut self, out: &mut Outcome<'a>, old: &'a Rules, new: &'a Rules) -> Result<(), SchemaError> {
+        let step = Step::Keyword("items");
+        match (old.items, new.items) {
+            (Some(old), Some(new)) => _ = self.descend(out, step, old, new)?,
+            (Some(_), None) => self.note(out, step, "SCHEMA_REMOVED", Harm::None),
+            (None, Some(_)) => self.note(out, step, "SCHEMA_ADDED", Harm::ItemsConstrained),
+            (None, None) => {}
+        }
+        for index in 0..old.tuple.len().max(new.tuple.len()) {
+            let step = Step::Index("items", index);
+            match (old.tuple.get(index), new.tuple.get(index)) {
+                (Some(&old), Some(&new)) => _ = self.descend(out, step, old, new)?,
+                (Some(&item), None) => self.removed(out, step, item, new, &ITEMS)?,
+                (None, _) => self.added(out, step, new.tuple[index], old, new, &ITEMS)?,
+            }
+        }
+        self.unlisted(out, old, new, &ITEMS)
+    }
+
+    /// Returns what `rules` say of the property or item at `step`, which they do not list. For the
+    /// registry, any `patternProperties` close an object to the names that they do not match.
+    fn rule_for(&mut self, graph: &Graph, rules: &'a Rules, step: Step<'_>) -> Result<Additional, SchemaError> {
+        for (pattern, schema) in &rules.pattern_properties {
+            if let Step::Name(_, name) = step
+                && self.matches(pattern, name)?
+            {
+                return Ok(Additional::Matching(*schema));
+            }
+        }
+        Ok(match if rules.additional == Additional::Allowed { unevaluated(graph, rules) } else { rules.additional } {
+            Additional::Allowed if !rules.pattern_properties.is_empty() => Additional::Forbidden,
+            rule => rule,
+        })
+    }
+
+    fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, SchemaError> {
+        let refusal = |error: fancy_regex::Error| {
+            let error = excerpt(&error.to_string());
+            SchemaError::TooLarge(format!("cannot match the property '{}' with the pattern '{}': {error}", excerpt(name), excerpt(pattern)))
+        };
+        self.spend(MATCH_STEPS + pattern.len() + name.len())?;
+        if !self.patterns.contains_key(pattern) {
+            self.spend(COMPILE_STEPS)?;
+            self.patterns.insert(pattern, RegexBuilder::new(pattern).backtrack_limit(limits::JSON_BACKTRACKS).build().map_err(refusal)?);
+        }
+        self.patterns[pattern].is_match(name).map_err(refusal)
+    }
+
+    fn removed(
+        &mut self,
+        out: &mut Outcome<'a>,
+        step: Step<'a>,
+        old: NodeId,
+        new: &'a Rules,
+        content: &Content,
+    ) -> Result<(), SchemaError> {
+        let [from_open, covered, uncovered, impossible, from_closed] = content.removed;
+        let (kind, harm) = match self.rule_for(self.new, new, step)? {
+            Additional::Allowed => (from_open, Harm::None),
+            Additional::Matching(rule) if self.descend(out, step, old, rule)? => (covered, Harm::None),
+            Additional::Matching(_) => (uncovered, Harm::RemovedUncovered),
+            Additional::Forbidden if matches!(self.old.nodes[old].shape, Shape::Nothing) => (impossible, Harm::None),
+            Additional::Forbidden => (from_closed, Harm::RemovedFromClosed),
+        };
+        self.note(out, step, kind, harm);
+        Ok(())
+    }
+
+    fn added(
+        &mut self,
+        out: &mut Outcome<'a>,
+        step: Step<'a>,
+        id: NodeId,
+        old: &'a Rules,
+        new: &Rules,
+        content: &Content,
+    ) -> Result<(), SchemaError> {
+        let [empty, covered, uncovered] = content.added;
+        let rule = self.rule_for(self.old, old, step)?;
+        if let Additional::Matching(rule) = rule {
+            let (kind, harm) = if self.descend(out, step, rule, id)? { (covered, Harm::None) } else { (uncovered, Harm::AddedUncovered) };
+            self.note(out, step, kind, harm);
+        }
+        let node = &self.new.nodes[id];
+        let is_required = if let Step::Name(_, name) = step { Some(new.required.contains(name)) } else { None };
+        let (kind, harm) = match (rule, is_required, node.default.is_some()) {
+            (Additional::Allowed, ..) if matches!(node.shape, Shape::Anything) => (empty, Harm::None),
+            (Additional::Allowed, None, _) => ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
+            (Additional::Allowed, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
+            (Additional::Allowed, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
+            (Additional::Allowed, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
+            (Additional::Matching(_), None, _) => return Ok(()),
+            (Additional::Forbidden, None, _) => ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Harm::None),
+            (_, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Harm::None),
+            (_, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_UNOPEN_CONTENT_MODEL", Harm::None),
+            (_, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Harm::RequiredAdded),
+        };
+        self.note(out, step, kind, harm);
+        Ok(())
+    }
+
+    /// Compares the rules for the properties or items that neither schema lists.
+    fn unlisted(&mut self, out: &mut Outcome<'a>, old: &Rules, new: &Rules, content: &Content) -> Result<(), SchemaError> {
+        self.additional(out, content.additional, old.additional, new.additional, content.additional_kinds)?;
+        let (old_rule, new_rule) = (unevaluated(self.old, old), unevaluated(self.new, new));
+        let (step, [_, _, narrowed, extended]) = (Step::Keyword(content.unevaluated), content.unevaluated_kinds);
+        match (old.unevaluated, new.unevaluated) {
+            // For the registry, `true` differs from a missing keyword.
+            (None, Some(_)) if new_rule == Additional::Allowed => self.note(out, step, narrowed, Harm::Fewer),
+            (Some(_), None) if old_rule == Additional::Allowed => self.note(out, step, extended, Harm::None),
+            _ => self.additional(out, content.unevaluated, old_rule, new_rule, content.unevaluated_kinds)?,
+        }
+        Ok(())
+    }
+
+    fn additional(
+        &mut self,
+        out: &mut Outcome<'a>,
+        keyword: &'static str,
+        old: Additional,
+        new: Additional,
+        kinds: [&'static str; 4],
+    ) -> Result<(), SchemaError> {
+        let (step, [allowed, forbidden, narrowed, extended]) = (Step::Keyword(keyword), kinds);
+        match (old, new) {
+            (Additional::Matching(old), Additional::Matching(new)) => _ = self.descend(out, step, old, new)?,
+            _ if old == new => {}
+            (Additional::Forbidden, _) => self.note(out, step, allowed, Harm::None),
+            (_, Additional::Forbidden) => self.note(out, step, forbidden, Harm::KeywordAdded),
+            (Additional::Allowed, _) => self.note(out, step, narrowed, Harm::Fewer),
+            (Additional::Matching(_), _) => self.note(out, step, extended, Harm::None),
+        }
+        Ok(())
+    }
+}
+
+fn unevaluated(graph: &Graph, rules: &Rules) -> Additional {
+    match rules.unevaluated.map(|id| (id, &graph.nodes[id].shape)) {
+        None | Some((_, Shape::Anything)) => Additional::Allowed,
+        Some((_, Shape::Nothing)) => Additional::Forbidden,
+        Some((id, _)) => Additional::Matching(id),
+    }
+}

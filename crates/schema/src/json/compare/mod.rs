@@ -1,0 +1,303 @@
+//! Finds the differences between a writer's schema (`old`) and a reader's (`new`).
+//!
+//! Each pair that a `$ref` leads to is compared once in a round. A pair that is met inside itself,
+//! or too deep for the stack, counts as compatible unless an earlier round found otherwise. Rounds
+//! repeat until they find no further broken pair.
+
+mod containers;
+
+use std::collections::{HashMap, VecDeque};
+use std::mem::discriminant;
+
+use fancy_regex::Regex;
+
+use crate::compatibility::Policy;
+use crate::json::assertions;
+use crate::json::graph::{Combination, Criterion, Graph, Node, NodeId, Shape, Type};
+use crate::json::report::{Change, Finding, Harm, Outcome, Report, Step};
+use crate::limits;
+use crate::model::SchemaError;
+
+/// An index into the outcomes.
+type OutcomeId = usize;
+const NO_DIFFERENCE: OutcomeId = 0;
+
+pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Result<Report<'a>, SchemaError> {
+    let mut run = Comparison {
+        old,
+        new,
+        is_reversed: false,
+        policy,
+        outcomes: vec![Outcome::default()],
+        known: HashMap::new(),
+        broken: HashMap::new(),
+        postponed: Vec::new(),
+        has_assumed: false,
+        patterns: HashMap::new(),
+        depth: 0,
+        steps: 0,
+    };
+    loop {
+        let root = run.pair(old.root, new.root)?;
+        while let Some((is_reversed, old, new)) = run.postponed.pop() {
+            run.reverse_if(is_reversed);
+            run.remembered(old, new)?;
+            run.reverse_if(is_reversed);
+        }
+        let before = run.broken.len();
+        run.broken.extend(run.known.drain().filter_map(|(pair, id)| Some((pair, id.filter(|id| run.outcomes[*id].breaks)?))));
+        if !std::mem::take(&mut run.has_assumed) || run.broken.len() == before {
+            return Ok(Report { outcomes: run.outcomes, root });
+        }
+    }
+}
+
+/// Whether the two schemas have changed roles, as they do below a `not`, and a node of each.
+type Pair = (bool, NodeId, NodeId);
+
+struct Comparison<'a> {
+    old: &'a Graph,
+    new: &'a Graph,
+    is_reversed: bool,
+    policy: Policy,
+    outcomes: Vec<Outcome<'a>>,
+    /// The pairs of this round. One that is still being compared has no outcome yet.
+    known: HashMap<Pair, Option<OutcomeId>>,
+    /// The pairs that earlier rounds found broken.
+    broken: HashMap<Pair, OutcomeId>,
+    postponed: Vec<Pair>,
+    has_assumed: bool,
+    patterns: HashMap<&'a str, Regex>,
+    depth: usize,
+    steps: usize,
+}
+
+impl<'a> Comparison<'a> {
+    fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
+        self.steps += steps;
+        if self.steps > limits::JSON_STEPS {
+            return Err(SchemaError::TooLarge(format!("comparing the schemas takes more than the limit of {} steps", limits::JSON_STEPS)));
+        }
+        Ok(())
+    }
+
+    fn reverse_if(&mut self, condition: bool) {
+        if condition {
+            std::mem::swap(&mut self.old, &mut self.new);
+            self.is_reversed = !self.is_reversed;
+        }
+    }
+
+    fn note(&self, out: &mut Outcome<'a>, step: Step<'a>, kind: &'static str, harm: Harm) {
+        out.breaks |= Change(kind, harm).breaks(self.policy);
+        out.findings.push((step, Finding::Change(Change(kind, harm))));
+    }
+
+    fn include(&self, out: &mut Outcome<'a>, step: Step<'a>, id: OutcomeId) {
+        if id != NO_DIFFERENCE {
+            out.breaks |= self.outcomes[id].breaks;
+            out.findings.push((step, Finding::Below(id)));
+        }
+    }
+
+    /// Adds the differences of two children, and returns whether they are compatible.
+    fn descend(&mut self, out: &mut Outcome<'a>, step: Step<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
+        let id = self.pair(old, new)?;
+        self.include(out, step, id);
+        Ok(!self.outcomes[id].breaks)
+    }
+
+    /// Returns the differences of two nodes if they are compatible.
+    fn attempt(&mut self, old: NodeId, new: NodeId) -> Result<Option<OutcomeId>, SchemaError> {
+        Ok(Some(self.pair(old, new)?).filter(|id| !self.outcomes[*id].breaks))
+    }
+
+    fn pair(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
+        self.spend(1)?;
+        // The registry follows one reference, and not a second one that the first leads to.
+        let target = |graph: &Graph, id: NodeId| if let Shape::Reference(target) = graph.nodes[id].shape { Some(target) } else { None };
+        match (target(self.old, old), target(self.new, new)) {
+            (None, None) if self.depth < limits::DEPTH => self.outcome(old, new),
+            (old_target, new_target) => self.remembered(old_target.unwrap_or(old), new_target.unwrap_or(new)),
+        }
+    }
+
+    fn remembered(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
+        let pair = (self.is_reversed, old, new);
+        match self.known.get(&pair) {
+            Some(Some(id)) => return Ok(*id),
+            Some(None) => {}
+            None if self.depth >= limits::DEPTH => self.postponed.push(pair),
+            None => {
+                self.known.insert(pair, None);
+                let id = self.outcome(old, new)?;
+                self.known.insert(pair, Some(id));
+                return Ok(id);
+            }
+        }
+        let earlier = self.broken.get(&pair).copied();
+        self.has_assumed |= earlier.is_none();
+        Ok(earlier.unwrap_or(NO_DIFFERENCE))
+    }
+
+    fn outcome(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
+        let mut out = Outcome::default();
+        self.depth += 1;
+        if !self.wrapped(&mut out, old, new)? {
+            self.nodes(&mut out, &self.old.nodes[old], &self.new.nodes[new])?;
+        }
+        self.depth -= 1;
+        if out.findings.is_empty() {
+            return Ok(NO_DIFFERENCE);
+        }
+        self.spend(out.findings.len())?;
+        out.findings.shrink_to_fit();
+        self.outcomes.push(out);
+        Ok(self.outcomes.len() - 1)
+    }
+
+    /// Returns whether just one side is a combination, and a member of it settles the matter.
+    fn wrapped(&mut self, out: &mut Outcome<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
+        let (combination, is_new, kind) = match (&self.old.nodes[old].shape, &self.new.nodes[new].shape) {
+            (Shape::Combined(_), Shape::Combined(_)) => return Ok(false),
+            (_, Shape::Combined(sum)) if sum.is_single || sum.criterion != Criterion::All => (sum, true, "SUM_TYPE_EXTENDED"),
+            (Shape::Combined(all), _) if all.is_single || all.criterion == Criterion::All => (all, false, "PRODUCT_TYPE_NARROWED"),
+            _ => return Ok(false),
+        };
+        for &member in combination.members.values() {
+            let (old, new) = if is_new { (old, member) } else { (member, new) };
+            if let Some(id) = self.attempt(old, new)? {
+                self.include(out, Step::Here, id);
+                if !combination.is_single {
+                    self.note(out, Step::Here, kind, Harm::None);
+                }
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn nodes(&mut self, out: &mut Outcome<'a>, old: &'a Node, new: &'a Node) -> Result<(), SchemaError> {
+        let is_alike = match (&old.shape, &new.shape) {
+            (Shape::Typed(old, _), Shape::Typed(new, _)) => old == new,
+            (old, new) => discriminant(old) == discriminant(new),
+        };
+        if !is_alike {
+            // Kafka Connect has written its decimals both as strings and as numbers.
+            let are_bytes = old.is_connect_bytes && new.is_connect_bytes;
+            if !(matches!(old.shape, Shape::Nothing) || matches!(new.shape, Shape::Anything) || are_bytes) {
+                self.note(out, Step::Here, "TYPE_CHANGED", Harm::TypeChanged);
+            }
+            return Ok(());
+        }
+        let annotations = [
+            (old.id != new.id, "ID_CHANGED"),
+            (old.title != new.title, "TITLE_CHANGED"),
+            (old.description != new.description, "DESCRIPTION_CHANGED"),
+            (old.default != new.default, "DEFAULT_CHANGED"),
+        ];
+        annotations.iter().filter(|(differs, _)| *differs).for_each(|(_, kind)| self.note(out, Step::Here, kind, Harm::None));
+        match (&old.shape, &new.shape) {
+            (Shape::Typed(of, old), Shape::Typed(_, new)) => {
+                match of {
+                    Type::Object => self.objects(out, old, new)?,
+                    Type::Array => self.arrays(out, old, new)?,
+                    _ => self.spend(if old.multiple_of.is_some() { 8 } else { 0 })?,
+                }
+                assertions::changes(old, new).into_iter().for_each(|(step, Change(kind, harm))| self.note(out, step, kind, harm));
+            }
+            (Shape::Const(old), Shape::Const(new)) if old != new => {
+                self.note(out, Step::Keyword("const"), "ENUM_ARRAY_CHANGED", Harm::TypeChanged);
+            }
+            (Shape::Enum(old), Shape::Enum(new)) => {
+                self.spend((old.len() + new.len()) / 32)?;
+                if let Some(Change(kind, harm)) = assertions::enum_change(old, new) {
+                    self.note(out, Step::Keyword("enum"), kind, harm);
+                }
+            }
+            (Shape::Not(old), Shape::Not(new)) => {
+                self.reverse_if(true);
+                let excludes_less = self.attempt(*new, *old)?.is_some();
+                self.reverse_if(true);
+                let (kind, harm) = if excludes_less { ("NOT_TYPE_NARROWED", Harm::None) } else { ("NOT_TYPE_EXTENDED", Harm::More) };
+                self.note(out, Step::Keyword("not"), kind, harm);
+            }
+            (Shape::Combined(old), Shape::Combined(new)) => self.combinations(out, old, new)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn combinations(&mut self, out: &mut Outcome<'a>, old: &'a Combination, new: &'a Combination) -> Result<(), SchemaError> {
+        if old.criterion != new.criterion {
+            let is_wider = new.criterion == Criterion::Any
+                || (old.is_single && (new.is_single || new.criterion == Criterion::One))
+                || (new.is_single && old.criterion == Criterion::All);
+            if !is_wider {
+                self.note(out, Step::Here, "COMBINED_TYPE_CHANGED", Harm::TypeChanged);
+                return Ok(());
+            }
+            self.note(out, Step::Here, "COMBINED_TYPE_EXTENDED", Harm::None);
+        }
+        let (old_count, new_count) = (old.members.len(), new.members.len());
+        match (old.criterion, new.criterion) {
+            _ if old_count == new_count => {}
+            (_, Criterion::All) if old_count < new_count => self.note(out, Step::Here, "PRODUCT_TYPE_EXTENDED", Harm::More),
+            _ if old_count < new_count => self.note(out, Step::Here, "SUM_TYPE_EXTENDED", Harm::None),
+            (Criterion::All, _) => self.note(out, Step::Here, "PRODUCT_TYPE_NARROWED", Harm::None),
+            _ => self.note(out, Step::Here, "SUM_TYPE_NARROWED", Harm::Fewer),
+        }
+        let matched = self.match_members(old, new)?;
+        matched.iter().for_each(|(index, id)| self.include(out, Step::Index(old.criterion.keyword(), *index), *id));
+        if matched.len() < old_count.min(new_count) {
+            self.note(out, Step::Here, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", Harm::TypeChanged);
+        }
+        Ok(())
+    }
+
+    /// Gives as many old members as possible a compatible new member of their own, and returns
+    /// their indexes with their differences. It compares two members only when the search for an
+    /// augmenting path needs it and tries unchanged members first, so the usual cost is linear.
+    fn match_members(&mut self, old: &'a Combination, new: &'a Combination) -> Result<Vec<(usize, OutcomeId)>, SchemaError> {
+        let count = new.members.len();
+        self.spend((old.members.len() + count) / 32)?;
+        let mut edges = HashMap::new();
+        let mut owners: Vec<Option<usize>> = vec![None; count];
+        let mut partners: Vec<Option<(usize, OutcomeId)>> = vec![None; old.members.len()];
+        let unchanged: Vec<Option<usize>> = old.members.keys().map(|key| new.members.get_index_of(key)).collect();
+        let mut order: Vec<usize> = (0..old.members.len()).collect();
+        order.sort_by_key(|row| unchanged[*row].is_none());
+        for start in order {
+            let mut reached: HashMap<usize, (usize, OutcomeId)> = HashMap::new();
+            let mut rows = VecDeque::from([start]);
+            'search: while let Some(row) = rows.pop_front() {
+                let first = unchanged[row].unwrap_or(row);
+                for column in (0..count).map(|offset| (first + offset) % count) {
+                    self.spend(1)?;
+                    if reached.contains_key(&column) {
+                        continue;
+                    }
+                    let edge = match edges.get(&(row, column)) {
+                        Some(edge) => *edge,
+                        None => self.attempt(old.members[row], new.members[column])?,
+                    };
+                    edges.insert((row, column), edge);
+                    let Some(id) = edge else { continue };
+                    reached.insert(column, (row, id));
+                    if let Some(owner) = owners[column] {
+                        rows.push_back(owner);
+                        continue;
+                    }
+                    let mut free = Some(column);
+                    while let Some(column) = free {
+                        let (row, id) = reached[&column];
+                        owners[column] = Some(row);
+                        free = partners[row].replace((column, id)).map(|(former, _)| former);
+                    }
+                    break 'search;
+                }
+            }
+        }
+        Ok(partners.into_iter().enumerate().filter_map(|(row, partner)| Some((row, partner?.1))).collect())
+    }
+}

@@ -1,0 +1,123 @@
+//! A schema in the form in which two are compared: a graph whose nodes each have one shape.
+//!
+//! A subschema that says several things, such as a `type` and an `enum`, is an `allOf` of them. The
+//! registry's verdicts depend on this form, so it follows Confluent's and not the specification.
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+
+use super::decimal::Decimal;
+
+/// An index into [`Graph::nodes`].
+pub(super) type NodeId = usize;
+
+#[derive(Debug)]
+pub(super) struct Graph {
+    pub(super) nodes: Vec<Node>,
+    pub(super) root: NodeId,
+}
+
+/// One subschema. Values that are only tested for equality are held as fingerprints.
+#[derive(Debug, Default)]
+pub(super) struct Node {
+    pub(super) shape: Shape,
+    pub(super) id: Option<u64>,
+    pub(super) title: Option<u64>,
+    pub(super) description: Option<u64>,
+    pub(super) default: Option<u64>,
+    /// Whether `connect.type` is `bytes`.
+    pub(super) is_connect_bytes: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) enum Shape {
+    /// `{}` or `true`.
+    #[default]
+    Anything,
+    /// `false`.
+    Nothing,
+    /// `if`, `then` and `else`, or a meta-schema. The registry does not look inside.
+    Opaque,
+    Typed(Type, Box<Rules>),
+    Const(u64),
+    Enum(BTreeSet<u64>),
+    Not(NodeId),
+    Combined(Combination),
+    Reference(NodeId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Type {
+    Null,
+    Boolean,
+    Number,
+    String,
+    Array,
+    Object,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Criterion {
+    All,
+    Any,
+    One,
+}
+
+impl Criterion {
+    pub(super) fn keyword(self) -> &'static str {
+        match self {
+            Criterion::All => "allOf",
+            Criterion::Any => "anyOf",
+            Criterion::One => "oneOf",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Combination {
+    pub(super) criterion: Criterion,
+    /// The members by their fingerprints, so that a repeated one counts once.
+    pub(super) members: IndexMap<u64, NodeId>,
+    /// Whether exactly one member was written.
+    pub(super) is_single: bool,
+    /// Whether this `allOf` only stands for the several things that one subschema says.
+    pub(super) is_implied: bool,
+}
+
+/// What a schema allows beyond the properties or the items that it lists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Additional {
+    #[default]
+    Allowed,
+    Forbidden,
+    Matching(NodeId),
+}
+
+/// The keywords of one type.
+#[derive(Debug, Default)]
+pub(super) struct Rules {
+    /// The values of `minimum`, `maxLength` and the like.
+    pub(super) bounds: Vec<(&'static str, f64)>,
+    pub(super) is_integer: bool,
+    pub(super) multiple_of: Option<Decimal>,
+    pub(super) pattern: Option<u64>,
+    pub(super) has_unique_items: bool,
+    /// The schema of all items.
+    pub(super) items: Option<NodeId>,
+    /// The schemas of the first items.
+    pub(super) tuple: Vec<NodeId>,
+    pub(super) properties: IndexMap<String, NodeId>,
+    pub(super) pattern_properties: Vec<(String, NodeId)>,
+    pub(super) required: BTreeSet<String>,
+    pub(super) dependent_required: IndexMap<String, BTreeSet<u64>>,
+    pub(super) dependent_schemas: IndexMap<String, NodeId>,
+    pub(super) additional: Additional,
+    pub(super) unevaluated: Option<NodeId>,
+}
+
+impl Rules {
+    pub(super) fn bound(&self, keyword: &str) -> Option<f64> {
+        self.bounds.iter().find(|bound| bound.0 == keyword).map(|bound| bound.1)
+    }
+}

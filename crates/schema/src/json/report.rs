@@ -1,0 +1,195 @@
+//! The differences that a comparison finds, and their words: the registry's, and plain ones.
+
+use std::fmt::Write;
+
+use crate::compatibility::Policy;
+use crate::limits;
+use crate::model::Incompatibility;
+
+/// The breaking changes that the policy LENIENT allows.
+const LENIENT: [&str; 9] = [
+    "ADDITIONAL_PROPERTIES_NARROWED",
+    "ADDITIONAL_PROPERTIES_REMOVED",
+    "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+    "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+    "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
+    "UNEVALUATED_PROPERTIES_NARROWED",
+    "UNEVALUATED_PROPERTIES_REMOVED",
+];
+
+/// How a change breaks a reader. Each has its own sentence in a verbose response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Harm {
+    None,
+    KeywordAdded,
+    Raised,
+    Lowered,
+    ValueChanged,
+    Fewer,
+    More,
+    TypeChanged,
+    ItemsConstrained,
+    AddedToOpen,
+    RequiredAdded,
+    RemovedFromClosed,
+    RemovedUncovered,
+    AddedUncovered,
+}
+
+/// The registry's `errorType` and what it does to a reader.
+#[derive(Clone, Copy)]
+pub(super) struct Change(pub(super) &'static str, pub(super) Harm);
+
+impl Change {
+    pub(super) fn breaks(self, policy: Policy) -> bool {
+        self.1 != Harm::None && !(policy == Policy::Lenient && LENIENT.contains(&self.0))
+    }
+
+    /// Returns the description of a verbose response.
+    fn description(self, path: &str) -> String {
+        let (r, w) = (Incompatibility::READER, Incompatibility::WRITER);
+        let at = format!("at path '{path}'");
+        let uncovered = "and is not covered by its partially open content model";
+        match self.1 {
+            Harm::None | Harm::ItemsConstrained => String::new(),
+            Harm::KeywordAdded => format!("The keyword {at} in the {r} schema is not present in the {w} schema"),
+            Harm::Raised => format!("The value {at} in the {r} schema is more than its value in the {w} schema"),
+            Harm::Lowered => format!("The value {at} in the {r} schema is less than its value in the {w} schema"),
+            Harm::ValueChanged => format!("The value {at} is different between the {r} and {w} schema"),
+            Harm::Fewer => format!("An array or combined type {at} has fewer elements in the {r} schema than the {w} schema"),
+            Harm::More => format!("An array or combined type {at} has more elements in the {r} schema than the {w} schema"),
+            Harm::TypeChanged => format!("A type {at} is different between the {r} schema and the {w} schema"),
+            Harm::AddedToOpen => {
+                format!("The {r} schema has an open content model and has a property or item {at} which is missing in the {w} schema")
+            }
+            Harm::RequiredAdded => {
+                format!("The {r} schema has an unopen content model and has a required property {at} which is missing in the {w} schema")
+            }
+            Harm::RemovedFromClosed => {
+                format!("The {r} has a closed content model and is missing a property or item present {at} in the {w} schema")
+            }
+            Harm::RemovedUncovered => {
+                format!("A property or item is missing in the {r} schema but present {at} in the {w} schema {uncovered}")
+            }
+            Harm::AddedUncovered => format!("The {r} schema has a property or item {at} which is missing in the {w} schema {uncovered}"),
+        }
+    }
+
+    fn reason(self, keyword: &str) -> String {
+        let plain = match (self.0, self.1) {
+            ("TYPE_NARROWED", _) => "the reader takes only integers, and the writer writes any number",
+            ("REQUIRED_ATTRIBUTE_ADDED", _) => "the reader requires it and has no default, and the writer may leave it out",
+            ("ENUM_ARRAY_NARROWED" | "ENUM_ARRAY_CHANGED", _) => "the writer allows values that the reader does not",
+            ("SUM_TYPE_NARROWED", _) => "the reader has fewer alternatives than the writer",
+            ("PRODUCT_TYPE_EXTENDED", _) => "the reader has more conditions than the writer",
+            ("COMBINED_TYPE_CHANGED", _) => "the reader combines its subschemas more strictly than the writer",
+            ("COMBINED_TYPE_SUBSCHEMAS_CHANGED", _) => "an alternative or a condition of the writer has no match in the reader",
+            ("NOT_TYPE_EXTENDED", _) => "the reader's \"not\" excludes more than the writer's",
+            (kind, _) if kind.starts_with("DEPENDENCY") => "where it is present, the reader demands more than the writer",
+            (kind, Harm::KeywordAdded) if kind.ends_with("REMOVED") => {
+                return format!("the reader forbids {keyword}, and the writer does not");
+            }
+            (_, Harm::KeywordAdded) => return format!("the reader sets {keyword}, and the writer does not"),
+            (_, Harm::Raised) => return format!("the reader's {keyword} is higher than the writer's"),
+            (_, Harm::Lowered) => return format!("the reader's {keyword} is lower than the writer's"),
+            (_, Harm::ValueChanged) => return format!("the reader's {keyword} differs from the writer's"),
+            (_, Harm::Fewer | Harm::More | Harm::ItemsConstrained) => {
+                return format!("the reader restricts {keyword} more than the writer");
+            }
+            (_, Harm::None | Harm::TypeChanged) => "the reader's type differs from the writer's",
+            (_, Harm::AddedToOpen) => "only the reader describes it, and the writer's schema is open, so it may write anything there",
+            (_, Harm::RequiredAdded) => "the reader requires it and has no default, and the writer does not have it",
+            (_, Harm::RemovedFromClosed) => "the writer may write it, and the reader allows nothing that it does not list",
+            (_, Harm::RemovedUncovered) => "only the writer lists it, and it does not fit the reader's rule for what is not listed",
+            (_, Harm::AddedUncovered) => "only the reader lists it, and the writer's rule for what is not listed allows more",
+        };
+        plain.to_owned()
+    }
+}
+
+/// The way from a subschema to one of its keywords or children.
+#[derive(Clone, Copy)]
+pub(super) enum Step<'a> {
+    Here,
+    Keyword(&'static str),
+    Name(&'static str, &'a str),
+    Index(&'static str, usize),
+}
+
+pub(super) enum Finding {
+    Change(Change),
+    /// The differences of a pair of children, as an index into [`Report::outcomes`].
+    Below(usize),
+}
+
+/// The differences between two subschemas.
+#[derive(Default)]
+pub(super) struct Outcome<'a> {
+    pub(super) findings: Vec<(Step<'a>, Finding)>,
+    pub(super) breaks: bool,
+}
+
+/// All outcomes of a comparison. Shared subschemas share theirs, so it stays small even where the
+/// paths to a difference are too many to list.
+pub(super) struct Report<'a> {
+    pub(super) outcomes: Vec<Outcome<'a>>,
+    pub(super) root: usize,
+}
+
+impl Report<'_> {
+    /// Lists the breaking changes. `title` is the name by which people know the whole record.
+    pub(super) fn incompatibilities(&self, policy: Policy, title: &str) -> Vec<Incompatibility> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut stack = vec![(Step::Here, self.outcomes[self.root].findings.iter())];
+        while let Some((_, findings)) = stack.last_mut().filter(|_| bytes < limits::JSON_REPORT_BYTES) {
+            match findings.next() {
+                None => _ = stack.pop(),
+                Some((step, Finding::Below(id))) if self.outcomes[*id].breaks => stack.push((*step, self.outcomes[*id].findings.iter())),
+                Some((step, Finding::Change(change))) if change.breaks(policy) => {
+                    let steps: Vec<Step<'_>> = stack.iter().map(|(step, _)| *step).chain([*step]).collect();
+                    let entry = describe(*change, &steps, title);
+                    bytes += entry.message.len() + entry.field.len() + steps.len();
+                    found.push(entry);
+                }
+                Some(_) => {}
+            }
+        }
+        found
+    }
+}
+
+/// Returns the registry's path, such as `#/properties/id/maxLength`.
+pub(super) fn path(steps: &[Step<'_>]) -> String {
+    let texts = steps.iter().filter_map(|step| match step {
+        Step::Here => None,
+        Step::Keyword(keyword) => Some((*keyword).to_owned()),
+        Step::Name(keyword, name) => Some(format!("{keyword}/{name}")),
+        Step::Index(keyword, index) => Some(format!("{keyword}/{index}")),
+    });
+    format!("#/{}", texts.collect::<Vec<_>>().join("/"))
+}
+
+fn describe(change: Change, steps: &[Step<'_>], title: &str) -> Incompatibility {
+    let mut field = title.to_owned();
+    for (index, step) in steps.iter().enumerate() {
+        let dot = if field.is_empty() { "" } else { "." };
+        let _ = match step {
+            Step::Name(_, name) => write!(field, "{dot}{name}"),
+            Step::Index("items", item) => write!(field, "[{item}]"),
+            _ if index + 1 == steps.len() => Ok(()),
+            Step::Keyword("items" | "additionalItems" | "unevaluatedItems") => write!(field, "[]"),
+            Step::Keyword("additionalProperties" | "unevaluatedProperties") => write!(field, "{dot}*"),
+            _ => Ok(()),
+        };
+    }
+    let keyword = if let Some(Step::Keyword(keyword)) = steps.last() { keyword } else { "" };
+    Incompatibility {
+        kind: change.0,
+        field: if field.is_empty() { "the record".to_owned() } else { field },
+        reason: change.reason(keyword),
+        // The quotes do not match in Confluent's message either, and clients compare it.
+        message: format!("{{errorType:\"{}\", description:\"{}'}}", change.0, change.description(&path(steps))),
+    }
+}

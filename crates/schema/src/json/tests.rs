@@ -1,0 +1,255 @@
+//! JSON Schema through the traits that its users see.
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::limits;
+
+const MODERN: &str = "https://json-schema.org/draft/2020-12/schema";
+
+fn with(schema: &Value, dependencies: &[(&str, Value)]) -> Result<Arc<dyn Schema>, SchemaError> {
+    let dependency = |(name, text): &(&str, Value)| Dependency { name: (*name).to_owned(), text: text.to_string().into() };
+    parse(&schema.to_string(), &dependencies.iter().map(dependency).collect::<Vec<_>>(), Strictness::New)
+}
+
+fn schema(value: &Value) -> Arc<dyn Schema> {
+    with(value, &[]).unwrap()
+}
+
+fn breaks(old: &Value, new: &Value) -> Vec<String> {
+    let found = schema(new).incompatibilities(&*schema(old), Policy::Strict).unwrap();
+    found.iter().map(|found| format!("{} {}", found.kind, found.field)).collect()
+}
+
+fn validating(schema: &dyn Schema) -> Result<Box<dyn Codec>, SchemaError> {
+    schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })
+}
+
+fn encode(codec: &dyn Codec, record: &str) -> Result<String, String> {
+    let mut out = Vec::new();
+    codec.encode(record, &mut out).map_err(|error| error.0)?;
+    Ok(String::from_utf8(out).unwrap())
+}
+
+/// Returns `count` definitions that each link to the next, and a last one.
+fn chain(count: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
+    let next = |index: usize| json!({"$ref": format!("#/definitions/d{index}")});
+    let links = (0..count).map(|index| (format!("d{index}"), link(next(index + 1))));
+    json!({"$ref": "#/definitions/d0", "definitions": links.chain([(format!("d{count}"), last)]).collect::<Value>()})
+}
+
+#[test]
+fn the_canonical_text_is_jacksons() {
+    for (text, canonical) in [
+        (r#" { "a": 1, "b": 2, "a": 3 } rest"#, r#"{"a":3,"b":2}"#),
+        (r#"{"x":[1.50,1e3,0.0000001,0.000001,-0,-0.0,12.5e1,100e-2]}"#, r#"{"x":[1.50,1E+3,1E-7,0.000001,0,0.0,125,1.00]}"#),
+        (r#"{"x":[123456789012345678901234567890,NaN]}"#, r#"{"x":[123456789012345678901234567890,"NaN"]}"#),
+        (r#"{"x":"\u001f\/\u00e9\ud83d\ude00\n\\"}"#, r#"{"x":"\u001F/é😀\n\\"}"#),
+    ] {
+        assert_eq!(parse(text, &[], Strictness::New).unwrap().canonical(), canonical);
+    }
+}
+
+#[test]
+fn normalizing_sorts_names_and_keeps_lists() {
+    let parsed = schema(&json!({"title": "T", "required": ["b", "a"], "properties": {"\u{ff5e}": {}, "😀": {}}}));
+    assert_eq!(parsed.normalized().unwrap(), "{\"properties\":{\"😀\":{},\"\u{ff5e}\":{}},\"required\":[\"b\",\"a\"],\"title\":\"T\"}");
+    assert!(parsed.has_top_level_field("😀") && !parsed.has_top_level_field("a"));
+    assert_eq!(schema(&json!({"enum": [1], "not": {}})).pretty(), "{\n  \"enum\": [\n    1\n  ],\n  \"not\": {}\n}");
+}
+
+#[test]
+fn a_refusal_names_the_place() {
+    for (text, message) in [
+        ("{\n\"a\":1,}", "invalid JSON: expected a name in double quotes but found '}' at line 2, column 7"),
+        (r#"{"properties":{"a":{"type":"text"}}}"#, "#/properties/a/type: unknown type 'text'"),
+        (r#"{"exclusiveMinimum":true}"#, "#/exclusiveMinimum: expected a number but found a boolean"),
+        (r##"{"$ref":"#/nowhere"}"##, "#/$ref: '#/nowhere' points to nothing"),
+        (r#"{"$ref":"a.json#/b"}"#, "#/$ref: no reference of the schema is named 'a.json', and a $ref never opens a file or a URL"),
+    ] {
+        assert_eq!(parse(text, &[], Strictness::New).unwrap_err().to_string(), message);
+    }
+    assert!(parse(r#"{"type":"text"}"#, &[], Strictness::Stored).is_ok());
+}
+
+#[test]
+fn references_reach_dependencies_ids_and_anchors() {
+    let root = json!({"$schema": MODERN, "$id": "https://shop.example/v1/order.json", "properties": {
+        "a": {"$ref": "../money.json#amount"}, "b": {"$ref": "item"}, "c": {"$ref": "../money.json#/$defs/n"}},
+        "$defs": {"item": {"$id": "item", "type": "string"}}});
+    assert_eq!(external_references(&root.to_string()).unwrap(), ["../money.json"]);
+    let version = |of: &str| {
+        with(&root, &[("https://shop.example/money.json", json!({"definitions": {"n": {"$anchor": "amount", "type": of}}}))]).unwrap()
+    };
+    let found = version("integer").incompatibilities(&*version("number"), Policy::Strict).unwrap();
+    assert_eq!(found.iter().map(|found| found.field.as_str()).collect::<Vec<_>>(), ["a", "c"]);
+    let codec = validating(&*version("integer")).unwrap();
+    assert_eq!(encode(&*codec, r#"{"a": 1.5}"#).unwrap_err(), r#"#/a: the value is not of type "integer""#);
+    assert!(encode(&*codec, r#"{"b": 1}"#).is_err());
+}
+
+#[test]
+fn an_incompatibility_has_the_registrys_words_and_plain_ones() {
+    let order = |tag: Value| schema(&json!({"title": "Order", "properties": {"tags": {"items": tag}}}));
+    let found = order(json!({"maxLength": 3})).incompatibilities(&*order(json!({"maxLength": 5})), Policy::Strict).unwrap();
+    assert_eq!((&*found[0].field, &*found[0].reason), ("Order.tags[]", "the reader's maxLength is lower than the writer's"));
+    assert_eq!(
+        found[0].message.replace(Incompatibility::READER, "new").replace(Incompatibility::WRITER, "old"),
+        "{errorType:\"MAX_LENGTH_DECREASED\", description:\"The value at path '#/properties/tags/items/maxLength' in the new schema \
+         is less than its value in the old schema'}"
+    );
+}
+
+#[test]
+fn a_change_breaks_in_one_direction() {
+    let closed = |properties: Value| json!({"properties": properties, "additionalProperties": false});
+    for (wide, narrow, change) in [
+        (json!({"multipleOf": 0.25}), json!({"multipleOf": 1.5}), "MULTIPLE_OF_EXPANDED the record"),
+        (json!({"enum": [1, 2]}), json!({"enum": [2]}), "ENUM_ARRAY_NARROWED the record"),
+        (json!({"type": ["string", "null"]}), json!({"type": "string"}), "TYPE_CHANGED the record"),
+        (json!({"not": {"type": "integer"}}), json!({"not": {"type": "number"}}), "NOT_TYPE_EXTENDED the record"),
+        (closed(json!({"a": {}})), closed(json!({})), "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL a"),
+        (json!({"items": []}), json!({"items": [{"type": "null"}]}), "ITEM_ADDED_TO_OPEN_CONTENT_MODEL [0]"),
+        (
+            json!({"$schema": MODERN, "type": "object"}),
+            json!({"$schema": MODERN, "unevaluatedProperties": false}),
+            "UNEVALUATED_PROPERTIES_REMOVED the record",
+        ),
+    ] {
+        assert_eq!(breaks(&wide, &narrow), [change]);
+        assert_eq!(breaks(&narrow, &wide), [""; 0]);
+    }
+}
+
+#[test]
+fn lenient_lets_an_open_object_gain_a_property() {
+    let (old, new) = (schema(&json!({"type": "object"})), schema(&json!({"properties": {"a": {"type": "string"}}})));
+    assert_eq!(new.incompatibilities(&*old, Policy::Strict).unwrap().len(), 1);
+    assert_eq!(new.incompatibilities(&*old, Policy::Lenient).unwrap(), []);
+}
+
+#[test]
+fn an_alternative_gives_up_its_match_for_one_that_has_no_other() {
+    let any = |a: u32, b: u32| json!({"anyOf": [{"maxLength": a}, {"maxLength": b}]});
+    assert_eq!(breaks(&any(1, 5), &any(9, 2)), [""; 0]);
+    assert_eq!(breaks(&any(3, 5), &any(9, 2)), ["COMBINED_TYPE_SUBSCHEMAS_CHANGED the record"]);
+}
+
+#[test]
+fn a_break_inside_a_cycle_is_found_from_every_entry() {
+    let version = |of: &str| {
+        json!({"properties": {"a": {"$ref": "#/$defs/a"}, "b": {"oneOf": [{"$ref": "#/$defs/b"}]}}, "$defs": {
+            "a": {"properties": {"next": {"$ref": "#/$defs/b"}, "value": {"type": of}}},
+            "b": {"properties": {"next": {"$ref": "#/$defs/a"}}}}})
+    };
+    assert!(breaks(&version("string"), &version("null")).contains(&"COMBINED_TYPE_SUBSCHEMAS_CHANGED b".to_owned()));
+}
+
+#[test]
+fn long_shared_and_wide_schemas_do_not_explode() {
+    let long = |of: &str| chain(1_500, |next| json!({"properties": {"n": next}}), json!({"type": of}));
+    assert_eq!(breaks(&long("string"), &long("null")).len(), 1);
+    assert!(encode(&*validating(&*schema(&long("null"))).unwrap(), r#"{"n":{}}"#).is_ok());
+
+    let shared = |of: &str| chain(80, |next| json!({"properties": {"a": next, "b": next}}), json!({"type": of}));
+    assert_eq!(breaks(&shared("integer"), &shared("number")), [""; 0]);
+    assert!((1..2_000).contains(&breaks(&shared("number"), &shared("integer")).len()));
+
+    let wide = |values: std::ops::Range<u32>| json!({"oneOf": values.map(|value| json!({"const": value})).collect::<Value>()});
+    assert_eq!(breaks(&wide(1..5_000), &wide(0..5_000)), [""; 0]);
+}
+
+#[test]
+fn a_pattern_that_backtracks_without_end_is_refused() {
+    let old = schema(&json!({"patternProperties": {"^(a|a?)+\\1(?!a)b$": {}}}));
+    let new = schema(&json!({"properties": {"a".repeat(60): {}}}));
+    assert!(matches!(new.incompatibilities(&*old, Policy::Strict), Err(SchemaError::TooLarge(_))));
+}
+
+#[test]
+fn the_deepest_schema_fits_the_stack() {
+    let nested = |depth: usize| format!("{}{{}}{}", r#"{"items":"#.repeat(depth), "}".repeat(depth));
+    let deepest = parse(&nested(2 * limits::DEPTH + 1), &[], Strictness::New).unwrap();
+    assert_eq!(deepest.incompatibilities(&*deepest, Policy::Strict).unwrap(), []);
+    assert!(validating(&*deepest).is_ok());
+    assert!(matches!(parse(&nested(2 * limits::DEPTH + 2), &[], Strictness::New), Err(SchemaError::TooLarge(_))));
+}
+
+#[test]
+fn references_cannot_overflow_the_validators_stack() {
+    let refusal = |value: &Value| validating(&*schema(value)).err().unwrap().to_string();
+    assert!(refusal(&json!({"anyOf": [{"$ref": "#"}]})).contains("refers to itself"));
+    assert!(refusal(&chain(500, |next| next, json!({}))).contains("starts a chain"));
+    assert!(refusal(&chain(30, |next| json!({"allOf": [next, next]}), json!({}))).contains("applies more than"));
+    for links in [1, 9, 45] {
+        let looped = chain(links, |next| json!({"anyOf": [next, {"type": "null"}]}), json!({"type": "array", "items": {"$ref": "#"}}));
+        let codec = validating(&*schema(&looped)).unwrap();
+        let nested = |depth: usize, inner: &str| encode(&*codec, &format!("{}{inner}{}", "[".repeat(depth), "]".repeat(depth)));
+        let depth = (limits::JSON_VALIDATION_DEPTH / (2 * links + 3)).min(limits::DEPTH);
+        assert!(nested(depth, "").is_ok() && nested(depth, "1").is_err());
+        assert!(nested(depth + 1, "").unwrap_err().contains("deeper than the limit"));
+    }
+}
+
+#[test]
+fn a_record_becomes_one_line_with_exact_numbers() {
+    let codec = schema(&json!({"type": "string"})).codec(&CodecOptions::default()).unwrap();
+    assert_eq!(encode(&*codec, "{\n \"a\": 0.10000000000000000001 }\n").unwrap(), r#"{"a":0.10000000000000000001}"#);
+    assert!(encode(&*codec, "{} {}").is_err());
+    assert_eq!(codec.decode(&[], b"\"\xff\"", &mut Vec::new()).unwrap_err().0, "invalid UTF-8 at byte 1");
+}
+
+#[test]
+fn patterns_that_were_written_for_java_validate() {
+    for (pattern, fits, fails) in [(r"^[\w-\.]+$", "a-b.c", "a b"), ("(?i)^yes$", "YES", "no")] {
+        let codec = validating(&*schema(&json!({"pattern": pattern}))).unwrap();
+        assert!(encode(&*codec, &json!(fits).to_string()).is_ok() && encode(&*codec, &json!(fails).to_string()).is_err());
+    }
+}
+
+#[test]
+fn draft_4_marks_a_bound_as_exclusive() {
+    let positive = schema(&json!({"$schema": "http://json-schema.org/draft-04/schema#", "minimum": 0, "exclusiveMinimum": true}));
+    let codec = validating(&*positive).unwrap();
+    assert!(encode(&*codec, "1").is_ok() && encode(&*codec, "0").is_err());
+}
+
+fn schemas() -> impl Strategy<Value = Value> {
+    let leaves = vec![json!({}), json!({"type": ["integer", "null"]}), json!({"enum": [1], "minimum": 0}), json!({"$ref": "#"})];
+    prop::sample::select(leaves).prop_recursive(4, 20, 2, |inner| {
+        (inner.clone(), inner, 0..5).prop_map(|(a, b, shape)| match shape {
+            0 => json!({"properties": {"a": a}, "additionalProperties": b}),
+            1 => json!({"oneOf": [a, b]}),
+            2 => json!({"allOf": [a], "items": b}),
+            3 => json!({"not": a}),
+            _ => json!({"anyOf": [a, b], "type": "object"}),
+        })
+    })
+}
+
+proptest! {
+    #[test]
+    fn a_schema_reads_what_it_writes(mut value in schemas(), is_modern: bool) {
+        if is_modern {
+            value["$schema"] = MODERN.into();
+        }
+        prop_assert_eq!(breaks(&value, &value), [""; 0]);
+    }
+
+    #[test]
+    fn the_reader_agrees_with_serde_json(text in r#"([\[\]{},: ]|"a"|"\\n"|"é|\\|-|0|17|\.5|e2,|true){0,8}"#) {
+        let ours = text::Reader::new(&text, 10).only().ok();
+        prop_assert_eq!(ours.is_some(), serde_json::from_str::<&serde_json::value::RawValue>(&text).is_ok());
+    }
+
+    #[test]
+    fn the_canonical_text_keeps_its_values(number in r"-?(0|[1-9][0-9]{0,20})(\.[0-9]{1,9})?(e-?[0-9]{1,2})?", string in "(?s).*") {
+        let parsed = parse(&format!("[{number}, {}]", json!(string)), &[], Strictness::Stored).unwrap();
+        let (printed, rest) = parsed.canonical()[1..].split_once(',').unwrap();
+        prop_assert_eq!(printed.parse::<f64>(), number.parse::<f64>());
+        prop_assert_eq!(serde_json::from_str::<String>(&rest[..rest.len() - 1]).unwrap(), string);
+        let again = parse(parsed.canonical(), &[], Strictness::Stored).unwrap();
+        prop_assert_eq!(again.canonical(), parsed.canonical());
+    }
+}
