@@ -12,6 +12,22 @@ pub const DEPENDENCIES: usize = 1_000;
 /// fits a stack of 2 MiB, also in a debug build.
 pub const DEPTH: usize = 100;
 
+/// Avro: how deep the values of a record nest, and how deep a comparison follows types by name. It
+/// replaces [`DEPTH`] there. A union counts as a level, so a linked list may have 499 nodes.
+pub const AVRO_DEPTH: usize = 1_000;
+/// Avro: the types, fields and values that checking the defaults, or comparing two schemas, visits.
+pub const AVRO_STEPS: usize = 2_000_000;
+/// Avro: the incompatibilities that one comparison reports. It leaves out further ones.
+pub const AVRO_INCOMPATIBILITIES: usize = 1_000;
+/// Avro: the characters of a number in JSON. A decimal of a higher precision counts as bytes.
+pub const AVRO_DIGITS: usize = 1_000;
+
+/// Avro: returns the bytes to which a record of `size` bytes may grow when it is converted. Nulls and
+/// empty records take no bytes, and defaults no text, so the input alone sets no bound.
+pub const fn avro_converted_bytes(size: usize) -> usize {
+    size.saturating_mul(256).saturating_add(8 << 20)
+}
+
 pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), SchemaError> {
     let total = text.len() + dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>();
     let excess = if text.len() > TEXT_BYTES {

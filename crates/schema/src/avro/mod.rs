@@ -1,9 +1,116 @@
-//! Schemas of the format avro.
+//! Avro schemas and records, as Apache Avro's Java library 1.12 treats them in a Schema Registry.
+//!
+//! The crate `apache-avro` serves the serializers of Rust programs, and is not used here. A schema's
+//! id depends on every byte of its canonical text, and that crate accepts other texts than Java,
+//! prints them differently and has other rules of compatibility. It also builds a tree for each
+//! record, which `decode` avoids.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `syntax`, `text` | read and write JSON as Java does |
+//! | `types`, `parser`, `names`, `defaults` | the model of a schema, and which texts are valid |
+//! | `printer`, `normalize` | the canonical, resolved and normalized texts |
+//! | `resolution`, `findings` | whether a reader reads a writer, and the words for why not |
+//! | `plan`, `decode`, `encode` | records, with `scalar`, `logical`, `union` and `map_order` |
 
+mod decode;
+mod defaults;
+mod encode;
+mod findings;
+mod logical;
+mod map_order;
+mod names;
+mod normalize;
+mod parser;
+mod plan;
+mod printer;
+mod resolution;
+mod scalar;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod text;
+mod types;
+mod union;
+
+use std::any::Any;
 use std::sync::Arc;
 
-use crate::model::{Dependency, Schema, SchemaError, Strictness};
+use self::plan::Plan;
+use self::printer::Style;
+use self::types::{Kind, Types};
+use crate::compatibility::Policy;
+use crate::model::{Codec, CodecError, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
 
-pub(crate) fn parse(_text: &str, _dependencies: &[Dependency], _strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
-    Err(SchemaError::Invalid("avro is not supported".to_owned()))
+pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
+    let types = parser::parse(text, dependencies, strictness)?;
+    let canonical = printer::print(&types, types.root, Style::Canonical)?;
+    Ok(Arc::new(AvroSchema { types: Arc::new(types), canonical, dependencies: dependencies.to_vec(), strictness }))
+}
+
+#[derive(Debug)]
+struct AvroSchema {
+    types: Arc<Types>,
+    canonical: String,
+    dependencies: Vec<Dependency>,
+    strictness: Strictness,
+}
+
+impl Schema for AvroSchema {
+    fn schema_type(&self) -> SchemaType {
+        SchemaType::Avro
+    }
+
+    fn canonical(&self) -> &str {
+        &self.canonical
+    }
+
+    fn normalized(&self) -> Result<String, SchemaError> {
+        // The second reading shows in the result: a type without a namespace gets the one around it.
+        let sorted = printer::print(&self.types, self.types.root, Style::Sorted)?;
+        let types = parser::parse(&sorted, &self.dependencies, self.strictness)?;
+        printer::print(&types, types.root, Style::Canonical)
+    }
+
+    fn formatted(&self, format: &str) -> Result<String, SchemaError> {
+        if format.eq_ignore_ascii_case("resolved") {
+            printer::print(&self.types, self.types.root, Style::Resolved)
+        } else {
+            Ok(self.canonical.clone())
+        }
+    }
+
+    fn pretty(&self) -> String {
+        text::indented(&self.canonical)
+    }
+
+    fn name(&self) -> Option<String> {
+        let root = &self.types[self.types.root];
+        matches!(root.kind, Kind::Record(_)).then(|| root.full_name().to_owned())
+    }
+
+    fn has_top_level_field(&self, name: &str) -> bool {
+        matches!(&self.types[self.types.root].kind, Kind::Record(record) if record.fields.contains_key(name))
+    }
+
+    fn incompatibilities(&self, writer: &dyn Schema, _policy: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
+        match (writer as &dyn Any).downcast_ref::<AvroSchema>() {
+            Some(writer) => resolution::incompatibilities(&self.types, &writer.types),
+            None => Err(SchemaError::Invalid(format!("an AVRO schema cannot be compared with a {} schema", writer.schema_type()))),
+        }
+    }
+
+    fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {
+        Ok(Box::new(Plan::new(Arc::clone(&self.types), options.plain_json)))
+    }
+}
+
+impl Codec for Plan {
+    fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
+        decode::decode(self, bytes, out).map_err(|fault| self.error(fault))
+    }
+
+    fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
+        encode::encode(self, json, out).map_err(|fault| self.error(fault))
+    }
 }

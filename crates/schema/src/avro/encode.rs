@@ -1,0 +1,180 @@
+//! Turns JSON text into a binary record.
+//!
+//! Differs from `kafka-avro-console-producer`: what that drops or changes is refused, namely an unknown
+//! field, a character above U+00FF in bytes, and a number beyond the range of a float. A missing field
+//! takes its default, and `"NaN"` is a number.
+
+use super::plan::{Fault, Plan};
+use super::scalar::{self, Notation};
+use super::syntax::{self, Dialect, Json, Members, SyntaxError};
+use super::text::{described, listed, quoted};
+use super::types::{Field, Id, Kind, Node, Record};
+use super::union;
+use crate::limits::{self, AVRO_DEPTH};
+
+pub(super) fn encode(plan: &Plan, text: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
+    let json = syntax::read(text, Dialect::Record)
+        .map_err(|(SyntaxError::Malformed(reason) | SyntaxError::TooDeep(reason))| Fault::new(reason))?;
+    let start = out.len();
+    let mut encoder = Encoder { plan, out, start, limit: limits::avro_converted_bytes(text.len()), work: 0, depth: 0 };
+    encoder.value(plan.types.root, &json, if plan.is_plain { Notation::Plain } else { Notation::Avro })?;
+    if matches!(plan.types[plan.types.root].kind, Kind::Bytes) {
+        // The serializers write such a record without its length.
+        let length_bytes = out[start..].iter().take_while(|&&byte| byte >= 0x80).count() + 1;
+        out.drain(start..start + length_bytes);
+    }
+    Ok(())
+}
+
+struct Encoder<'a> {
+    plan: &'a Plan,
+    out: &'a mut Vec<u8>,
+    /// Where the record begins in `out`, and how long it may get.
+    start: usize,
+    limit: usize,
+    /// The values so far. Each counts as a byte, because defaults can expand to many empty ones.
+    work: usize,
+    depth: usize,
+}
+
+impl Encoder<'_> {
+    fn value(&mut self, id: Id, json: &Json<'_>, notation: Notation) -> Result<(), Fault> {
+        if self.depth >= AVRO_DEPTH {
+            return Err(Fault::too_deep());
+        }
+        self.spend(1)?;
+        let node = &self.plan.types[id];
+        self.depth += 1;
+        let result = match (&node.kind, json) {
+            (Kind::Record(record), Json::Object(members)) => self.record(record, members, notation),
+            (Kind::Array(inner), Json::Array(items)) => self.array(*inner, items, notation),
+            (Kind::Map(inner), Json::Object(members)) => self.map(*inner, members, notation),
+            (Kind::Union(branches), _) => self.branch(id, branches, json, notation).and_then(|(position, json)| {
+                scalar::write_long(self.out, position as i64);
+                self.value(branches[position], json, notation)
+            }),
+            _ => self.scalar(node, json, notation),
+        };
+        self.depth -= 1;
+        result
+    }
+
+    fn spend(&mut self, work: usize) -> Result<(), Fault> {
+        self.work += work;
+        if self.out.len() - self.start + self.work > self.limit { Err(Fault::too_large(self.limit)) } else { Ok(()) }
+    }
+
+    fn scalar(&mut self, node: &Node, json: &Json<'_>, notation: Notation) -> Result<(), Fault> {
+        let value = scalar::read(node, json, notation).ok_or_else(|| unexpected(&scalar::expectation(node, notation), json, notation))?;
+        let size = if let Kind::Fixed(size) = node.kind { Some(size) } else { None };
+        // A short decimal is padded to the size, so check before writing.
+        if size.is_some_and(|size| size > self.limit) {
+            return Err(Fault::too_large(self.limit));
+        }
+        value.write(size, self.out);
+        Ok(())
+    }
+
+    fn record(&mut self, record: &Record, members: &Members<'_>, notation: Notation) -> Result<(), Fault> {
+        // Java accepts a default with members that are no fields.
+        if notation != Notation::Default {
+            check_keys(record, members)?;
+        }
+        for (name, field) in &record.fields {
+            let result = match (member(record, name, field, members), &field.default) {
+                (Some((_, json)), _) => self.value(field.id, json, notation),
+                (None, Some(default)) => self.value(field.id, default, Notation::Default),
+                (None, None) => Err(Fault::new("the field is missing and has no default")),
+            };
+            result.map_err(|fault| fault.in_field(name))?;
+        }
+        Ok(())
+    }
+
+    fn array(&mut self, inner: Id, items: &[Json<'_>], notation: Notation) -> Result<(), Fault> {
+        scalar::write_long(self.out, items.len() as i64);
+        for (index, item) in items.iter().enumerate() {
+            self.value(inner, item, notation).map_err(|fault| fault.in_item(index))?;
+        }
+        self.out.extend((!items.is_empty()).then_some(0));
+        Ok(())
+    }
+
+    fn map(&mut self, inner: Id, members: &Members<'_>, notation: Notation) -> Result<(), Fault> {
+        scalar::write_long(self.out, members.len() as i64);
+        for (key, member) in members {
+            scalar::write_bytes(self.out, key.as_bytes());
+            self.value(inner, member, notation).map_err(|fault| fault.in_entry(key.as_bytes()))?;
+        }
+        self.out.extend((!members.is_empty()).then_some(0));
+        Ok(())
+    }
+
+    /// Returns the position of a union's branch, and the value for it.
+    fn branch<'j, 't>(&mut self, id: Id, branches: &[Id], json: &'j Json<'t>, notation: Notation) -> Result<(usize, &'j Json<'t>), Fault> {
+        let types = &*self.plan.types;
+        // `decode` prints a union at the top bare in either notation.
+        let may_be_bare = notation != Notation::Avro || self.depth == 1 || *json == Json::Null;
+        let mut named = None;
+        if let Json::Object(members) = json
+            && let Some((key, inner)) = members.first().filter(|_| members.len() == 1 && notation != Notation::Default)
+            && let Some(&position) = self.plan.union(id).positions.get(&**key)
+        {
+            named = Some((position, inner));
+            let node = &types[branches[position]];
+            let has_shape = match node.kind {
+                Kind::Record(_) | Kind::Map(_) => matches!(inner, Json::Object(_)),
+                Kind::Array(_) => matches!(inner, Json::Array(_)),
+                _ => scalar::read(node, inner, notation).is_some(),
+            };
+            if has_shape {
+                return Ok((position, inner));
+            }
+        }
+        self.spend(branches.len() / 8)?;
+        let bare = may_be_bare.then(|| union::choose(types, branches, json, notation)).flatten();
+        // If only one branch can be meant, its own error says best what is wrong.
+        let only = || {
+            let is_meant = |kind: &Kind| {
+                !matches!(kind, Kind::Null) && (branches.len() <= 2 || matches!((kind, json), (Kind::Record(_), Json::Object(_))))
+            };
+            let mut meant = (0..branches.len()).filter(|&position| may_be_bare && is_meant(&types[branches[position]].kind));
+            meant.next().filter(|_| meant.next().is_none()).map(|position| (position, json))
+        };
+        bare.map(|position| (position, json)).or(named).or_else(only).ok_or_else(|| {
+            let names = listed(branches.iter().map(|&branch| types[branch].full_name()));
+            let expected = if may_be_bare { "a value of one of the types" } else { "{\"TYPE\": value} with one of the types" };
+            unexpected(&format!("{expected} {names}"), json, notation)
+        })
+    }
+}
+
+/// Returns the position and the value of the member that has the name or an alias of a field.
+fn member<'j, 't>(record: &Record, name: &str, field: &Field, members: &'j Members<'t>) -> Option<(usize, &'j Json<'t>)> {
+    let mut aliases = field.aliases.iter().filter(|alias| !record.fields.contains_key(*alias));
+    let found = members.get_full(name).or_else(|| aliases.find_map(|alias| members.get_full(alias.as_str())));
+    found.map(|(position, _, json)| (position, json))
+}
+
+fn check_keys(record: &Record, members: &Members<'_>) -> Result<(), Fault> {
+    if members.keys().all(|key| record.fields.contains_key(&**key)) {
+        return Ok(());
+    }
+    let mut is_used = vec![false; members.len()];
+    for (position, _) in record.fields.iter().filter_map(|(name, field)| member(record, name, field, members)) {
+        is_used[position] = true;
+    }
+    match members.keys().zip(is_used).find(|(_, is_used)| !is_used) {
+        Some((key, _)) => Err(Fault::new(format!(
+            "there is no field {}; the fields are {}",
+            quoted(key),
+            listed(record.fields.keys().map(String::as_str))
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn unexpected(expected: &str, json: &Json<'_>, notation: Notation) -> Fault {
+    let source = if notation == Notation::Default { " in the schema's default" } else { "" };
+    Fault::new(format!("expected {expected}, found {}{source}", described(json)))
+}

@@ -1,0 +1,255 @@
+//! Keeps what a comparison finds, and words it: once as the registry's verbose message, once plainly.
+//!
+//! Findings and places are shared, not copied, and get their words only at the end. Most are never
+//! reported, because another branch of a union fits.
+
+use super::normalize::java_order;
+use super::printer::{self, Style};
+use super::text::listed;
+use super::types::{Enum, Id, Kind, Node, Types};
+use crate::limits::{AVRO_INCOMPATIBILITIES, TEXT_BYTES};
+use crate::model::{Incompatibility, SchemaError};
+
+/// The position of an entry in [`Findings`], or `None` if the types are compatible.
+pub(super) type Outcome = Option<usize>;
+
+/// The position of the last step on a way through the reader's schema.
+#[derive(Clone, Copy)]
+pub(super) struct Place(Option<usize>);
+
+impl Place {
+    pub(super) const ROOT: Place = Place(None);
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Step<'a> {
+    /// A field with its position, name and type.
+    Field(usize, &'a str, Id),
+    Type,
+    Items,
+    Values,
+    Branch(usize),
+    /// Java's paths start again inside a branch of the reader's union.
+    Restart,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Mismatch<'a> {
+    Type,
+    Name,
+    /// The sizes of the reader and of the writer.
+    Size(usize, usize),
+    /// The enums of the reader and of the writer.
+    Symbols(&'a Enum, &'a Enum),
+    /// The writer lacks this field, and it has no default.
+    Default(&'a str),
+    /// The same for a field whose enum has a default.
+    EnumField,
+    /// No branch fits. It holds why the branch of the same name does not, if there is one.
+    Branch(Outcome),
+}
+
+struct Finding<'a> {
+    mismatch: Mismatch<'a>,
+    reader: Id,
+    writer: Id,
+    place: Place,
+}
+
+enum Entry<'a> {
+    One(Finding<'a>),
+    Both(usize, usize),
+}
+
+#[derive(Default)]
+pub(super) struct Findings<'a> {
+    entries: Vec<Entry<'a>>,
+    steps: Vec<(Place, Step<'a>)>,
+}
+
+impl<'a> Findings<'a> {
+    pub(super) fn step(&mut self, from: Place, step: Step<'a>) -> Place {
+        self.steps.push((from, step));
+        Place(Some(self.steps.len() - 1))
+    }
+
+    pub(super) fn add(&mut self, mismatch: Mismatch<'a>, reader: Id, writer: Id, place: Place) -> Outcome {
+        self.entries.push(Entry::One(Finding { mismatch, reader, writer, place }));
+        Some(self.entries.len() - 1)
+    }
+
+    pub(super) fn join(&mut self, first: Outcome, second: Outcome) -> Outcome {
+        let (Some(one), Some(other)) = (first, second) else { return first.or(second) };
+        self.entries.push(Entry::Both(one, other));
+        Some(self.entries.len() - 1)
+    }
+
+    /// Returns the findings of an outcome in the order in which they were found.
+    fn list(&self, outcome: Outcome) -> impl Iterator<Item = &Finding<'a>> {
+        let mut stack = Vec::from_iter(outcome);
+        std::iter::from_fn(move || {
+            loop {
+                match &self.entries[stack.pop()?] {
+                    Entry::One(finding) => return Some(finding),
+                    Entry::Both(first, second) => stack.extend([*second, *first]),
+                }
+            }
+        })
+    }
+
+    pub(super) fn report(&self, outcome: Outcome, reader: &Types, writer: &Types) -> Vec<Incompatibility> {
+        let (mut report, mut bytes) = (Vec::new(), 0);
+        for finding in self.list(outcome).take(AVRO_INCOMPATIBILITIES) {
+            let (kind, message) = self.message(finding, &reader[finding.reader], &writer[finding.writer]);
+            // People want to know what is wrong inside an optional record, not that its branch is gone.
+            let mut cause = finding;
+            while let Mismatch::Branch(inner) = cause.mismatch
+                && let Some(inner) = self.list(inner).next()
+            {
+                cause = inner;
+            }
+            let (field, reason) = (self.field(cause.place, reader), reason(cause, reader, writer));
+            bytes += message.len() + field.len() + reason.len();
+            report.push(Incompatibility { kind, field, reason, message });
+            if bytes > TEXT_BYTES {
+                break;
+            }
+        }
+        report
+    }
+
+    fn way(&self, place: Place) -> Vec<Step<'a>> {
+        let positions = std::iter::successors(place.0, |&position| self.steps[position].0.0);
+        let mut way: Vec<_> = positions.map(|position| self.steps[position].1).collect();
+        way.reverse();
+        way
+    }
+
+    fn field(&self, place: Place, reader: &Types) -> String {
+        let mut field = reader[reader.root].simple_name().to_owned();
+        for step in self.way(place) {
+            match step {
+                Step::Field(_, name, _) => field.extend([".", name]),
+                Step::Items | Step::Values => field.push_str("[]"),
+                Step::Type | Step::Branch(_) | Step::Restart => {}
+            }
+        }
+        field
+    }
+
+    fn path(&self, place: Place, last: Option<&str>) -> String {
+        let mut parts = Vec::new();
+        for step in self.way(place) {
+            match step {
+                Step::Field(position, ..) => parts.push(format!("fields/{position}")),
+                Step::Type => parts.push("type".to_owned()),
+                Step::Items => parts.push("items".to_owned()),
+                Step::Values => parts.push("values".to_owned()),
+                Step::Branch(position) => parts.push(position.to_string()),
+                Step::Restart => parts.clear(),
+            }
+        }
+        parts.extend(last.map(str::to_owned));
+        format!("/{}", parts.join("/"))
+    }
+
+    fn message(&self, finding: &Finding<'_>, reader: &Node, writer: &Node) -> (&'static str, String) {
+        let (new, old) = (Incompatibility::READER, Incompatibility::WRITER);
+        let path = |last| self.path(finding.place, last);
+        let (kind, description, detail) = match finding.mismatch {
+            Mismatch::Type | Mismatch::EnumField => (
+                "TYPE_MISMATCH",
+                format!("The type (path '{}') of a field in the {new} schema does not match with the {old} schema", path(None)),
+                format!("reader type: {} not compatible with writer type: {}", upper(reader), upper(writer)),
+            ),
+            Mismatch::Name => (
+                "NAME_MISMATCH",
+                format!("The name of the schema has changed (path '{}')", path(Some("name"))),
+                format!("expected: {}", writer.full_name()),
+            ),
+            Mismatch::Size(ours, theirs) => (
+                "FIXED_SIZE_MISMATCH",
+                format!(
+                    "The size of FIXED type field at path '{}' in the {new} schema does not match with the {old} schema",
+                    path(Some("size"))
+                ),
+                format!("expected: {theirs}, found: {ours}"),
+            ),
+            Mismatch::Symbols(ours, theirs) => {
+                let symbols = format!("[{}]", missing_symbols(ours, theirs).join(", "));
+                let path = path(Some("symbols"));
+                let description = format!("The {new} schema is missing enum symbols '{symbols}' at path '{path}' in the {old} schema");
+                ("MISSING_ENUM_SYMBOLS", description, symbols)
+            }
+            Mismatch::Default(name) => (
+                "READER_FIELD_MISSING_DEFAULT_VALUE",
+                format!(
+                    "The field '{name}' at path '{}' in the {new} schema has no default value and is missing in the {old} schema",
+                    path(None)
+                ),
+                name.to_owned(),
+            ),
+            Mismatch::Branch(_) => (
+                "MISSING_UNION_BRANCH",
+                format!("The {new} schema is missing a type inside a union field at path '{}' in the {old} schema", path(None)),
+                format!("reader union lacking writer type: {}", upper(writer)),
+            ),
+        };
+        (kind, format!("{{errorType:'{kind}', description:'{description}', additionalInfo:'{detail}'}}"))
+    }
+}
+
+fn upper(node: &Node) -> String {
+    node.kind.name().to_ascii_uppercase()
+}
+
+fn missing_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> Vec<&'a str> {
+    let mut symbols: Vec<&str> = writer.symbols.difference(&reader.symbols).map(String::as_str).collect();
+    symbols.sort_by(|one, other| java_order(one, other));
+    symbols
+}
+
+fn reason(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
+    let name = |types: &Types, id: Id| match &types[id].kind {
+        Kind::Union(branches) => format!("[{}]", listed(branches.iter().map(|&branch| types[branch].simple_name()))),
+        kind if types[id].named.is_some() => format!("the {} {}", kind.name(), types[id].full_name().escape_debug()),
+        kind => kind.name().to_owned(),
+    };
+    let (ours, theirs) = (name(reader, finding.reader), name(writer, finding.writer));
+    match finding.mismatch {
+        Mismatch::Type | Mismatch::Branch(_) => format!("the writer can write {theirs}, and the reader takes only {ours}"),
+        Mismatch::Name => format!("the writer has {theirs}, and the reader has {ours} without an alias for it"),
+        Mismatch::Size(ours, theirs) => format!("the writer writes {theirs} bytes, and the reader takes {ours}"),
+        Mismatch::Symbols(ours, theirs) => {
+            format!(
+                "the writer can write {}, which the reader's enum lacks, and that has no default",
+                listed(missing_symbols(ours, theirs).into_iter())
+            )
+        }
+        Mismatch::Default(_) | Mismatch::EnumField => "the writer lacks this field, and the reader has no default for it".to_owned(),
+    }
+}
+
+/// Words the case that the reader's field at `place` matches several fields of the writer's `record`.
+/// Java gives up there, so it is the only finding, and the registry has no `errorType` for it.
+pub(super) fn ambiguous(
+    findings: &Findings<'_>,
+    place: Place,
+    record: Id,
+    reader: &Types,
+    writer: &Types,
+) -> Result<Incompatibility, SchemaError> {
+    let field = match findings.way(place).last() {
+        Some(&Step::Field(position, name, id)) => format!("{name} type:{} pos:{position}", upper(&reader[id])),
+        _ => String::new(),
+    };
+    Ok(Incompatibility {
+        kind: "AMBIGUOUS_FIELD_ALIAS",
+        field: findings.field(place, reader),
+        reason: "the name and the aliases of the reader's field match more than one field of the writer".to_owned(),
+        message: format!(
+            "Unexpected exception during compatibility check: Reader record field {field} matches multiple fields in writer record schema {}",
+            printer::print(writer, record, Style::Resolved)?
+        ),
+    })
+}

@@ -1,0 +1,61 @@
+//! Puts the entries of a printed map into the order of Java's `HashMap`, in which
+//! `kafka-avro-console-consumer` prints them.
+//!
+//! Differs: where more than eight keys share a bucket, Java's order depends on a tree.
+
+use std::cell::Cell;
+use std::ops::Range;
+
+type Entries = Vec<(u32, Range<usize>)>;
+
+thread_local! {
+    /// The list of the last record, so that the next one allocates nothing.
+    static SPARE: Cell<Entries> = const { Cell::new(Vec::new()) };
+}
+
+/// The hash code and the place in the output of each entry, for all maps that are open.
+#[derive(Default)]
+pub(super) struct MapOrder(Entries);
+
+impl MapOrder {
+    /// Returns the mark to pass to [`close`](Self::close).
+    pub(super) fn open(&mut self) -> usize {
+        if self.0.capacity() == 0 {
+            self.0 = SPARE.take();
+        }
+        self.0.len()
+    }
+
+    /// `text` is where the entry and its comma lie in the output.
+    pub(super) fn add(&mut self, key: &[u8], is_java_string: bool, text: Range<usize>) {
+        let next = |hash: u32, unit: u32| hash.wrapping_mul(31).wrapping_add(unit);
+        let hash = if is_java_string {
+            String::from_utf8_lossy(key).encode_utf16().map(u32::from).fold(0, next)
+        } else {
+            key.iter().map(|&byte| byte as i8 as u32).fold(1, next)
+        };
+        self.0.push((hash ^ (hash >> 16), text));
+    }
+
+    /// Reorders the entries since `mark`, with which `out` ends.
+    pub(super) fn close(&mut self, mark: usize, out: &mut Vec<u8>) {
+        let entries = &mut self.0[mark..];
+        if entries.len() > 1 {
+            let (start, end) = (entries[0].1.start, out.len());
+            let buckets = (entries.len() * 4).div_ceil(3).next_power_of_two();
+            entries.sort_unstable_by_key(|(hash, text)| (*hash as usize & (buckets - 1), text.start));
+            entries.iter().for_each(|(_, text)| out.extend_from_within(text.clone()));
+            out.drain(start..end);
+        }
+        self.0.truncate(mark);
+    }
+}
+
+impl Drop for MapOrder {
+    fn drop(&mut self) {
+        if (1..=4096).contains(&self.0.capacity()) {
+            self.0.clear();
+            SPARE.set(std::mem::take(&mut self.0));
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Which names are valid, and when a name may be defined twice.
+
+use std::collections::{HashMap, HashSet};
+
+use super::syntax::Json;
+use super::text::quoted;
+use super::types::{Field, Id, Kind, Properties, Types};
+use crate::limits::DEPTH;
+use crate::model::SchemaError;
+
+/// A new name is ASCII.
+pub(super) fn check_new(what: &str, name: &str) -> Result<(), SchemaError> {
+    check(what, name, '\x7f')
+}
+
+/// A stored name may have the letters and digits of any script, and any namespace or alias is valid.
+pub(super) fn check_stored(types: &Types) -> Result<(), SchemaError> {
+    let check = |what, name: &str| check(what, name, '\u{ffff}');
+    let (mut waiting, mut seen) = (vec![types.root], vec![false; types.nodes.len()]);
+    while let Some(id) = waiting.pop() {
+        if std::mem::replace(&mut seen[id], true) {
+            continue;
+        }
+        check("name", types[id].simple_name())?;
+        match &types[id].kind {
+            Kind::Array(inner) | Kind::Map(inner) => waiting.push(*inner),
+            Kind::Union(branches) => waiting.extend(branches),
+            Kind::Enum(enumeration) => enumeration.symbols.iter().try_for_each(|symbol| check("symbol", symbol))?,
+            Kind::Record(record) => {
+                record.fields.keys().try_for_each(|name| check("field name", name))?;
+                waiting.extend(record.fields.values().map(|field| field.id));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn check(what: &str, name: &str, last: char) -> Result<(), SchemaError> {
+    let wrong = name.char_indices().find(|&(at, c)| c > last || !(c == '_' || c.is_alphabetic() || (at > 0 && c.is_numeric())));
+    Err(SchemaError::Invalid(match wrong {
+        None if name.is_empty() => format!("the {what} is empty"),
+        None => return Ok(()),
+        Some((0, c)) => format!("the {what} {} starts with {c:?}; use a letter from A to Z or '_'", quoted(name)),
+        Some((_, c)) => format!("the {what} {} contains {c:?}; use letters from A to Z, digits and '_'", quoted(name)),
+    }))
+}
+
+/// Returns whether two definitions of a name agree, apart from docs, aliases and the defaults of enums.
+pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
+    is_same(types, first, second, &mut HashSet::new(), 0)
+}
+
+fn is_same(types: &Types, one: Id, other: Id, seen: &mut HashSet<(Id, Id)>, depth: usize) -> bool {
+    if one == other || !seen.insert((one, other)) {
+        return true;
+    }
+    let (one, other) = (&types[one], &types[other]);
+    // The types of one text nest `DEPTH` deep, with a union at each level.
+    if depth > 2 * DEPTH + 1 || one.full_name() != other.full_name() || !have_same_members(&one.properties, &other.properties) {
+        return false;
+    }
+    let mut same = |one: Id, other: Id| is_same(types, one, other, seen, depth + 1);
+    match (&one.kind, &other.kind) {
+        (Kind::Pending(_), _) | (_, Kind::Pending(_)) => false,
+        (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) => same(*a, *b),
+        (Kind::Union(a), Kind::Union(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(*a, *b)),
+        (Kind::Enum(a), Kind::Enum(b)) => a.symbols.iter().eq(&b.symbols),
+        (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
+        (Kind::Record(a), Kind::Record(b)) => {
+            let is_nan = |field: &Field| matches!(field.default, Some(Json::Double(number)) if number.is_nan());
+            a.fields.keys().eq(b.fields.keys())
+                && a.fields.values().zip(b.fields.values()).all(|(a, b)| {
+                    let same_default = a.default == b.default || (is_nan(a) && is_nan(b));
+                    same_default && a.order == b.order && have_same_members(&a.properties, &b.properties) && same(a.id, b.id)
+                })
+        }
+        (a, b) => a.name() == b.name(),
+    }
+}
+
+fn have_same_members(one: &Properties, other: &Properties) -> bool {
+    one.len() == other.len() && {
+        let other: HashMap<_, _> = other.iter().map(|(key, value)| (key, value)).collect();
+        one.iter().all(|(key, value)| other.get(key) == Some(&value))
+    }
+}

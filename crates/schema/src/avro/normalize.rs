@@ -1,0 +1,84 @@
+//! What `normalize=true` does to properties and defaults: it sorts keys, and converts a default to the
+//! type of its field.
+
+use std::cmp::Ordering;
+
+use super::logical::Logical;
+use super::syntax::{Json, Members};
+use super::types::{Id, Kind, Node, Properties, Types};
+
+const MISFIT: &str = "the default does not suit its type, which for a union is the first branch";
+
+/// Compares as Java compares strings.
+pub(super) fn java_order(one: &str, other: &str) -> Ordering {
+    one.encode_utf16().cmp(other.encode_utf16())
+}
+
+/// Returns the properties that come before the sorted ones.
+pub(super) fn leading_keys(node: &Node) -> &'static [&'static str] {
+    match node.logical {
+        None => &[],
+        Some(Logical::Decimal { scale: 0, .. }) => &["logicalType", "precision"],
+        Some(Logical::Decimal { .. }) => &["logicalType", "precision", "scale"],
+        Some(_) => &["logicalType"],
+    }
+}
+
+pub(super) fn properties(properties: &Properties, leading: &[&str]) -> Result<Properties, &'static str> {
+    let mut result = Vec::with_capacity(properties.len());
+    for (key, value) in properties {
+        result.push((key.clone(), sorted(value)?));
+    }
+    let rank = |key: &str| leading.iter().position(|leader| *leader == key).unwrap_or(leading.len());
+    result.sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)).then_with(|| java_order(one, other)));
+    Ok(result)
+}
+
+fn sorted(value: &Json<'static>) -> Result<Json<'static>, &'static str> {
+    match value {
+        Json::Number(_) if value.has_big_integer() => Err("an integer has more than 64 bits"),
+        Json::Array(items) => items.iter().map(sorted).collect::<Result<_, _>>().map(Json::Array),
+        Json::Object(members) => sorted_object(members, &|_, member| sorted(member)),
+        _ => Ok(value.clone()),
+    }
+}
+
+type Convert<'a> = dyn Fn(&str, &Json<'static>) -> Result<Json<'static>, &'static str> + 'a;
+
+fn sorted_object(members: &Members<'static>, convert: &Convert<'_>) -> Result<Json<'static>, &'static str> {
+    let mut result = Members::with_capacity(members.len());
+    for (key, member) in members {
+        result.insert(key.clone(), convert(key, member)?);
+    }
+    result.sort_by(|one, _, other, _| java_order(one, other));
+    Ok(Json::Object(Box::new(result)))
+}
+
+/// Returns `None` where the registry drops the default: for a number or a string that does not suit
+/// the type, or the first branch of a union.
+pub(super) fn default(types: &Types, id: Id, value: &Json<'static>) -> Result<Option<Json<'static>>, &'static str> {
+    let part = |id: Id, value: &Json<'static>| default(types, id, value)?.ok_or(MISFIT);
+    // A float keeps the digits that it is printed with.
+    let float = |number: f64| Json::Double((number as f32).to_string().parse().unwrap_or(number));
+    Ok(match (&types[id].kind, value) {
+        (Kind::Union(branches), _) => default(types, *branches.first().ok_or(MISFIT)?, value)?,
+        (_, Json::Null | Json::Bool(_)) | (Kind::Double, Json::Double(_)) | (Kind::String | Kind::Enum(_), Json::String(_)) => {
+            Some(value.clone())
+        }
+        (Kind::Int | Kind::Long, Json::Number(_)) => value.as_long().map(|_| value.clone()),
+        (Kind::Double, Json::Number(_)) => value.as_long().map(|number| Json::Double(number as f64)),
+        (Kind::Float, Json::Number(_)) => value.as_long().map(|number| float(number as f64)),
+        (Kind::Float, Json::Double(number)) => Some(float(*number)),
+        (Kind::Bytes | Kind::Fixed(_), Json::String(text)) => Some(Json::String(text.replace(|c| c > '\u{ff}', "?").into())),
+        (Kind::Array(inner), Json::Array(items)) => {
+            Some(Json::Array(items.iter().map(|item| part(*inner, item)).collect::<Result<_, _>>()?))
+        }
+        (_, Json::Array(items)) if !items.is_empty() => return Err(MISFIT),
+        (Kind::Map(inner), Json::Object(members)) => Some(sorted_object(members, &|_, member| part(*inner, member))?),
+        (Kind::Record(record), Json::Object(members)) => {
+            Some(sorted_object(members, &|key, member| part(record.fields.get(key).ok_or(MISFIT)?.id, member))?)
+        }
+        (_, Json::Array(_) | Json::Object(_)) => Some(sorted(value)?),
+        _ => None,
+    })
+}

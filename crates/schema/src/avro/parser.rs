@@ -1,0 +1,404 @@
+//! Turns the text of a schema and those of its dependencies into [`Types`], and refuses what Java
+//! refuses.
+//!
+//! A name may be used before its definition. It is [`Kind::Pending`] until the end of its text.
+
+use std::collections::{HashMap, HashSet};
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::defaults::DefaultCheck;
+use super::logical::{Logical, Underlying};
+use super::names;
+use super::syntax::{self, Dialect, Json, SyntaxError};
+use super::text::{described, quoted};
+use super::types::{Enum, Field, Id, Kind, Name, Named, Node, Properties, Record, Types};
+use crate::limits::{DEPTH, TOTAL_BYTES};
+use crate::model::{Dependency, SchemaError, Strictness};
+
+const TYPE_KEYS: [&str; 10] = ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "items", "values", "size"];
+const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
+
+pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Types, SchemaError> {
+    let mut parser = Parser {
+        types: Types::default(),
+        by_name: HashMap::new(),
+        is_new: strictness == Strictness::New,
+        defaults: DefaultCheck::default(),
+        place: Vec::new(),
+        name_bytes: 0,
+    };
+    for dependency in dependencies {
+        let id =
+            parser.document(&dependency.text).map_err(|error| within(&format!("the reference {}", quoted(&dependency.name)), error))?;
+        parser.types.referenced.push(id);
+    }
+    parser.types.root = parser.document(text)?;
+    if !parser.is_new {
+        names::check_stored(&parser.types)?;
+    }
+    Ok(parser.types)
+}
+
+fn within(place: &str, error: SchemaError) -> SchemaError {
+    match error {
+        SchemaError::Invalid(reason) => SchemaError::Invalid(format!("{place}: {reason}")),
+        SchemaError::TooLarge(reason) => SchemaError::TooLarge(format!("{place}: {reason}")),
+    }
+}
+
+fn invalid<T>(reason: String) -> Result<T, SchemaError> {
+    Err(SchemaError::Invalid(reason))
+}
+
+fn too_deep(what: &str) -> SchemaError {
+    SchemaError::TooLarge(format!("{what} deeper than the limit of {DEPTH} levels"))
+}
+
+struct Parser {
+    types: Types,
+    by_name: HashMap<String, Id>,
+    is_new: bool,
+    defaults: DefaultCheck,
+    /// The outermost type and the fields that lead to what is being read. An error leaves it as it is.
+    place: Vec<String>,
+    /// The length of all full names so far. Each repeats its namespace, which the text states once.
+    name_bytes: usize,
+}
+
+impl Parser {
+    fn document(&mut self, text: &str) -> Result<Id, SchemaError> {
+        let json = syntax::read(text, Dialect::Schema).map_err(|error| match error {
+            SyntaxError::Malformed(reason) => SchemaError::Invalid(reason),
+            SyntaxError::TooDeep(reason) => SchemaError::TooLarge(reason),
+        })?;
+        let first = self.types.nodes.len();
+        let root = self
+            .any_type(&json, None, 0)
+            .map_err(|error| if self.place.is_empty() { error } else { within(&quoted(&self.place.join(".")), error) })?;
+        self.link(first)?;
+        let root = self.target(root)?;
+        // A second definition of a name gives way to the first.
+        Ok(self.types[root].named.as_ref().map_or(root, |named| self.by_name[&named.name.0]))
+    }
+
+    fn add(&mut self, node: Node) -> Id {
+        self.types.nodes.push(node);
+        self.types.nodes.len() - 1
+    }
+
+    fn any_type(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<Id, SchemaError> {
+        match json {
+            Json::String(name) => self.by_reference(name, namespace),
+            Json::Object(_) => self.definition(json, namespace, depth),
+            Json::Array(branches) => {
+                let mut ids = Vec::with_capacity(branches.len());
+                for branch in branches {
+                    if matches!(branch, Json::Array(_)) {
+                        return invalid("a union cannot contain a union".to_owned());
+                    }
+                    ids.push(self.any_type(branch, namespace, depth)?);
+                }
+                Ok(self.add(Node::bare(Kind::Union(ids))))
+            }
+            _ => invalid(format!("a type is a name, an object or an array, not {}", described(json))),
+        }
+    }
+
+    fn by_reference(&mut self, name: &str, namespace: Option<&str>) -> Result<Id, SchemaError> {
+        if let Some(kind) = Kind::primitive(name) {
+            return Ok(self.add(Node::bare(kind)));
+        }
+        let full = self.joined(namespace.filter(|_| !name.contains('.')), name)?;
+        match self.by_name.get(&full).or_else(|| self.by_name.get(name)) {
+            Some(&id) => Ok(id),
+            None => Ok(self.add(Node::bare(Kind::Pending(full)))),
+        }
+    }
+
+    fn definition(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<Id, SchemaError> {
+        let keyword = required_text(json, "type")?;
+        let is_named = matches!(keyword, "record" | "error" | "enum" | "fixed");
+        let named = if is_named { Some(Box::new(self.named(json, namespace)?)) } else { None };
+        let is_outermost = is_named && self.place.is_empty();
+        if is_outermost {
+            self.place.extend(named.as_ref().map(|named| named.name.simple().to_owned()));
+        }
+        let kind = match keyword {
+            "record" | "error" | "array" | "map" if depth >= DEPTH => return Err(too_deep("the types nest")),
+            "record" | "error" => {
+                let fields = self.fields(json, named.as_ref().and_then(|named| named.name.namespace()), depth + 1)?;
+                Kind::Record(Box::new(Record { fields, is_error: keyword == "error" }))
+            }
+            "array" => Kind::Array(self.any_type(required(json, "items")?, namespace, depth + 1)?),
+            "map" => Kind::Map(self.any_type(required(json, "values")?, namespace, depth + 1)?),
+            "enum" => self.enumeration(json)?,
+            "fixed" => fixed(json)?,
+            _ => match Kind::primitive(keyword) {
+                Some(kind) => kind,
+                None => return self.by_reference(keyword, namespace),
+            },
+        };
+        let id = self.finish(json, kind, named)?;
+        if is_outermost {
+            self.place.clear();
+        }
+        Ok(id)
+    }
+
+    /// Adds a type with its properties, and defines its name.
+    fn finish(&mut self, json: &Json<'_>, kind: Kind, named: Option<Box<Named>>) -> Result<Id, SchemaError> {
+        let is_enum = matches!(kind, Kind::Enum(_));
+        let properties = properties(json, &|key| TYPE_KEYS.contains(&key) || (is_enum && key == "default"))?;
+        let mut node = Node { kind, named, properties, logical: None };
+        node.logical = Logical::of(json, self.underlying(&node.kind));
+        // Java copies these three kinds when it links names, and the copy shows in the text.
+        if matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_)) {
+            if let Some((key, _)) = node.properties.iter().find(|(_, value)| value.has_big_integer()) {
+                return invalid(format!("the property {} has an integer of more than 64 bits", quoted(key)));
+            }
+            if node.logical.is_some() {
+                node.properties.sort_by_key(|(key, _)| key != "logicalType");
+            }
+        }
+        let id = self.add(node);
+        if let Some(named) = &self.types[id].named {
+            let first = *self.by_name.entry(named.name.0.clone()).or_insert(id);
+            if !names::may_redefine(&self.types, first, id) {
+                return invalid(format!("Can't redefine: {}", named.name.0.escape_debug()));
+            }
+        }
+        Ok(id)
+    }
+
+    fn underlying(&self, kind: &Kind) -> Underlying {
+        match kind {
+            Kind::Int => Underlying::Int,
+            Kind::Long => Underlying::Long,
+            Kind::Bytes => Underlying::Bytes,
+            Kind::String => Underlying::String,
+            Kind::Fixed(size) => Underlying::Fixed(*size),
+            Kind::Array(items) => match &self.types[*items].kind {
+                Kind::Record(record) if record.fields.keys().eq(["key", "value"]) => Underlying::Entries,
+                _ => Underlying::Other,
+            },
+            Kind::Record(record) => {
+                let is_bytes = |name| record.fields.get(name).is_some_and(|field| matches!(self.types[field.id].kind, Kind::Bytes));
+                if record.fields.len() == 2 && is_bytes("metadata") && is_bytes("value") { Underlying::Variant } else { Underlying::Other }
+            }
+            _ => Underlying::Other,
+        }
+    }
+
+    fn named(&mut self, json: &Json<'_>, namespace: Option<&str>) -> Result<Named, SchemaError> {
+        let name = self.name(required_text(json, "name")?, json.get("namespace").and_then(Json::as_str).or(namespace))?;
+        self.check_name("name", name.simple())?;
+        if Kind::primitive(&name.0).is_some() {
+            return invalid(format!("a type cannot be named {}, as a primitive type is", quoted(&name.0)));
+        }
+        let mut full_aliases = IndexSet::new();
+        for alias in aliases(json)? {
+            full_aliases.insert(self.name(&alias, name.namespace())?);
+        }
+        for part in name.namespace().into_iter().flat_map(|namespace| namespace.split('.')) {
+            self.check_name("namespace part", part)?;
+        }
+        full_aliases.iter().try_for_each(|alias| self.check_name("alias", alias.simple()))?;
+        Ok(Named { name, doc: optional_text(json, "doc"), aliases: full_aliases })
+    }
+
+    fn name(&mut self, written: &str, namespace: Option<&str>) -> Result<Name, SchemaError> {
+        let (namespace, simple) = written.rsplit_once('.').map_or((namespace, written), |(own, simple)| (Some(own), simple));
+        self.joined(namespace.filter(|namespace| !namespace.is_empty()), simple).map(Name)
+    }
+
+    fn joined(&mut self, namespace: Option<&str>, simple: &str) -> Result<String, SchemaError> {
+        self.name_bytes += namespace.map_or(0, str::len) + simple.len();
+        if self.name_bytes > TOTAL_BYTES {
+            return Err(SchemaError::TooLarge(format!("the full names together exceed the limit of {TOTAL_BYTES} bytes")));
+        }
+        Ok(namespace.map_or_else(|| simple.to_owned(), |namespace| format!("{namespace}.{simple}")))
+    }
+
+    /// The names of a stored schema are checked at the end, and only those that it uses.
+    fn check_name(&self, what: &str, name: &str) -> Result<(), SchemaError> {
+        if self.is_new { names::check_new(what, name) } else { Ok(()) }
+    }
+
+    fn fields(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<IndexMap<String, Field>, SchemaError> {
+        let entries = required_array(json, "fields")?;
+        let mut fields = IndexMap::with_capacity(entries.len());
+        for entry in entries {
+            let name = required_text(entry, "name")?;
+            self.check_name("field name", name)?;
+            self.place.push(name.to_owned());
+            let id = self.any_type(required(entry, "type")?, namespace, depth)?;
+            if fields.insert(name.to_owned(), self.field(entry, id)?).is_some() {
+                return invalid("the record has two fields of this name".to_owned());
+            }
+            self.place.pop();
+        }
+        Ok(fields)
+    }
+
+    fn field(&mut self, json: &Json<'_>, id: Id) -> Result<Field, SchemaError> {
+        let order = match json.get("order").map(|order| (order, order.as_str().map(str::to_uppercase))) {
+            None => None,
+            Some((order, upper)) => match upper.as_deref() {
+                Some("ASCENDING") => None,
+                Some("DESCENDING") => Some("descending"),
+                Some("IGNORE") => Some("ignore"),
+                _ => return invalid(format!("the order is ascending, descending or ignore, not {}", described(order))),
+            },
+        };
+        let default = match (json.get("default"), &self.types[id].kind) {
+            (None, _) => None,
+            (Some(Json::String(text)), Kind::Float | Kind::Double) => match java_double(text) {
+                Some(number) => Some(Json::Double(number)),
+                None => return invalid(format!("the default {} is not a number", quoted(text))),
+            },
+            (Some(default), _) => Some(default.kept(DEPTH).ok_or_else(|| too_deep("the default nests"))?),
+        };
+        let properties = properties(json, &|key| FIELD_KEYS.contains(&key))?;
+        let field = Field { id, doc: optional_text(json, "doc"), default, order, aliases: aliases(json)?, properties };
+        if self.is_new {
+            self.defaults.check(&self.types, &field, None)?;
+        }
+        Ok(field)
+    }
+
+    fn enumeration(&self, json: &Json<'_>) -> Result<Kind, SchemaError> {
+        let mut symbols = IndexSet::new();
+        for entry in required_array(json, "symbols")? {
+            let Some(symbol) = entry.as_str() else { return invalid(format!("a symbol is a string, not {}", described(entry))) };
+            self.check_name("symbol", symbol)?;
+            if !symbols.insert(symbol.to_owned()) {
+                return invalid(format!("the enum has the symbol {} twice", quoted(symbol)));
+            }
+        }
+        match optional_text(json, "default") {
+            Some(default) if !symbols.contains(&default) => invalid(format!("the enum's default {} is not a symbol", quoted(&default))),
+            default => Ok(Kind::Enum(Box::new(Enum { symbols, default }))),
+        }
+    }
+
+    fn target(&self, id: Id) -> Result<Id, SchemaError> {
+        let Kind::Pending(name) = &self.types[id].kind else { return Ok(id) };
+        let undefined = || SchemaError::Invalid(format!("the type {} is not defined here or in a reference", quoted(name)));
+        self.by_name.get(name).copied().ok_or_else(undefined)
+    }
+
+    /// Replaces the pending names in the types from `first` on, and checks what depends on them.
+    fn link(&mut self, first: Id) -> Result<(), SchemaError> {
+        let ids = first..self.types.nodes.len();
+        let mut targets = Vec::with_capacity(ids.len());
+        for id in ids.clone() {
+            targets.push(self.target(id).map_err(|error| self.at_use_of(id, error))?);
+        }
+        let link = |id: &mut Id| *id = id.checked_sub(first).map_or(*id, |offset| targets[offset]);
+        for node in &mut self.types.nodes[first..] {
+            match &mut node.kind {
+                Kind::Array(inner) | Kind::Map(inner) => link(inner),
+                Kind::Union(branches) => branches.iter_mut().for_each(link),
+                Kind::Record(record) => record.fields.values_mut().for_each(|field| link(&mut field.id)),
+                _ => {}
+            }
+        }
+        for id in ids {
+            match &self.types[id].kind {
+                Kind::Union(branches) => {
+                    let mut seen = HashSet::new();
+                    if let Some(name) = branches.iter().map(|&branch| self.types[branch].full_name()).find(|name| !seen.insert(*name)) {
+                        return Err(self.at_use_of(id, SchemaError::Invalid(format!("the union has the type {} twice", quoted(name)))));
+                    }
+                }
+                Kind::Record(record) if self.is_new => {
+                    for (name, field) in &record.fields {
+                        let checked = self.defaults.check(&self.types, field, Some(id));
+                        checked.map_err(|error| within(&quoted(&format!("{}.{name}", self.types[id].simple_name())), error))?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds to an error the field that has the unnamed type `id`. A type comes after those in it.
+    fn at_use_of(&self, mut id: Id, error: SchemaError) -> SchemaError {
+        for (position, node) in self.types.nodes.iter().enumerate().skip(id) {
+            match &node.kind {
+                Kind::Array(inner) | Kind::Map(inner) if *inner == id => id = position,
+                Kind::Union(branches) if branches.contains(&id) => id = position,
+                Kind::Record(record) => {
+                    if let Some((name, _)) = record.fields.iter().find(|(_, field)| field.id == id) {
+                        return within(&quoted(&format!("{}.{name}", node.simple_name())), error);
+                    }
+                }
+                _ => {}
+            }
+        }
+        error
+    }
+}
+
+fn fixed(json: &Json<'_>) -> Result<Kind, SchemaError> {
+    let size = required(json, "size")?;
+    // Java's arrays end eight short of the largest int.
+    match size.as_int().filter(|&size| size <= i32::MAX - 8).map(usize::try_from) {
+        Some(Ok(size)) => Ok(Kind::Fixed(size)),
+        _ => invalid(format!("the size is a number of bytes, not {}", described(size))),
+    }
+}
+
+/// Reads the decimal forms that `Double.parseDouble` takes.
+fn java_double(text: &str) -> Option<f64> {
+    let text = text.trim_matches(|c| c <= ' ');
+    if matches!(text.strip_prefix(['+', '-']).unwrap_or(text), "NaN" | "Infinity") {
+        return text.parse().ok();
+    }
+    let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
+    digits.parse().ok().filter(|_| !digits.contains(['n', 'N']))
+}
+
+fn properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Result<Properties, SchemaError> {
+    let Json::Object(members) = json else { return Ok(Vec::new()) };
+    let mut properties = Vec::new();
+    for (key, value) in members.iter().filter(|(key, _)| !is_reserved(key)) {
+        properties.push((key.to_string(), value.kept(DEPTH).ok_or_else(|| too_deep(&format!("the property {} nests", quoted(key))))?));
+    }
+    Ok(properties)
+}
+
+fn aliases(json: &Json<'_>) -> Result<Vec<String>, SchemaError> {
+    if json.get("aliases").is_none() {
+        return Ok(Vec::new());
+    }
+    let mut aliases = IndexSet::new();
+    for entry in required_array(json, "aliases")? {
+        let Some(alias) = entry.as_str() else { return invalid(format!("an alias is a string, not {}", described(entry))) };
+        aliases.insert(alias.to_owned());
+    }
+    Ok(aliases.into_iter().collect())
+}
+
+fn required<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j Json<'a>, SchemaError> {
+    json.get(key).ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" is missing")))
+}
+
+fn required_text<'j>(json: &'j Json<'_>, key: &str) -> Result<&'j str, SchemaError> {
+    let value = required(json, key)?;
+    value.as_str().ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" must be a string here, not {}", described(value))))
+}
+
+fn required_array<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j [Json<'a>], SchemaError> {
+    match required(json, key)? {
+        Json::Array(items) => Ok(items),
+        other => invalid(format!("\"{key}\" must be an array, not {}", described(other))),
+    }
+}
+
+/// Java ignores such an attribute if it is not a string.
+fn optional_text(json: &Json<'_>, key: &str) -> Option<String> {
+    json.get(key).and_then(Json::as_str).map(str::to_owned)
+}

@@ -1,0 +1,130 @@
+//! What a codec works out once for a schema, and the errors of both its directions.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use super::syntax::Json;
+use super::text;
+use super::types::{Id, Kind, Node, Types};
+use crate::limits::AVRO_DEPTH;
+use crate::model::CodecError;
+
+pub(super) struct Plan {
+    pub(super) types: Arc<Types>,
+    pub(super) is_plain: bool,
+    /// One entry for each of the types.
+    pub(super) prepared: Vec<Prepared>,
+}
+
+#[derive(Default)]
+pub(super) struct Prepared {
+    /// Ready JSON: `"name":` for each field, `"symbol"` for each symbol, `{"name":` for each branch.
+    pub(super) texts: Vec<Vec<u8>>,
+    /// Whether a map's keys are Java's own strings, which have another hash code than Avro's.
+    pub(super) has_java_keys: bool,
+    pub(super) union: Option<Box<PreparedUnion>>,
+}
+
+pub(super) struct PreparedUnion {
+    pub(super) positions: HashMap<String, usize>,
+    /// Whether more than one branch is written as a number or a string.
+    pub(super) has_rival_scalars: bool,
+    pub(super) has_record: bool,
+    /// For each branch that is a record, whether plain JSON must name it.
+    pub(super) needs_name: Vec<OnceLock<bool>>,
+}
+
+impl Plan {
+    pub(super) fn new(types: Arc<Types>, is_plain: bool) -> Plan {
+        let prepared = types.nodes.iter().map(|node| prepare(&types, node)).collect();
+        Plan { types, is_plain, prepared }
+    }
+
+    pub(super) fn union(&self, id: Id) -> &PreparedUnion {
+        self.prepared[id].union.as_deref().expect("every union is prepared")
+    }
+
+    pub(super) fn error(&self, fault: Fault) -> CodecError {
+        let FaultDetail { reason, mut steps } = *fault.0;
+        if steps.len() > 16 {
+            steps.splice(8..steps.len() - 8, [".(...)".to_owned()]);
+        }
+        let root = &self.types[self.types.root];
+        steps.extend(root.named.as_ref().map(|_| root.simple_name().to_owned()));
+        let place: String = steps.into_iter().rev().collect();
+        CodecError(if place.is_empty() { reason } else { format!("{}: {reason}", place.trim_start_matches('.')) })
+    }
+}
+
+fn prepare(types: &Types, node: &Node) -> Prepared {
+    let ready = |before: &str, name: &str, after: &str| {
+        let mut out = before.as_bytes().to_vec();
+        text::string(&mut out, name);
+        out.extend_from_slice(after.as_bytes());
+        out
+    };
+    let mut prepared = Prepared::default();
+    match &node.kind {
+        Kind::Record(record) => prepared.texts = record.fields.keys().map(|name| ready("", name, ":")).collect(),
+        Kind::Enum(enumeration) => prepared.texts = enumeration.symbols.iter().map(|symbol| ready("", symbol, "")).collect(),
+        Kind::Map(_) => prepared.has_java_keys = node.property("avro.java.string").and_then(Json::as_str) == Some("String"),
+        Kind::Union(branches) => {
+            let nodes = || branches.iter().map(|&branch| &types[branch]);
+            let is_rival =
+                |node: &&Node| !matches!(node.kind, Kind::Null | Kind::Boolean | Kind::Array(_) | Kind::Map(_) | Kind::Record(_));
+            prepared.texts = nodes().map(|node| ready("{", node.full_name(), ":")).collect();
+            prepared.union = Some(Box::new(PreparedUnion {
+                positions: nodes().map(|node| node.full_name().to_owned()).zip(0..).collect(),
+                has_rival_scalars: nodes().filter(is_rival).count() > 1,
+                has_record: nodes().any(|node| matches!(node.kind, Kind::Record(_))),
+                needs_name: nodes().map(|_| OnceLock::new()).collect(),
+            }));
+        }
+        _ => {}
+    }
+    prepared
+}
+
+/// An error on its way out of a record. It collects its place as it goes, so success pays nothing.
+pub(super) struct Fault(Box<FaultDetail>);
+
+struct FaultDetail {
+    reason: String,
+    /// From the inside out.
+    steps: Vec<String>,
+}
+
+impl Fault {
+    #[cold]
+    pub(super) fn new(reason: impl Into<String>) -> Fault {
+        Fault(Box::new(FaultDetail { reason: reason.into(), steps: Vec::new() }))
+    }
+
+    #[cold]
+    pub(super) fn too_deep() -> Fault {
+        Fault::new(format!("the values nest deeper than the limit of {AVRO_DEPTH} levels"))
+    }
+
+    #[cold]
+    pub(super) fn too_large(limit: usize) -> Fault {
+        Fault::new(format!("the record would grow beyond {limit} bytes, the limit for one of its size"))
+    }
+
+    #[cold]
+    pub(super) fn in_field(mut self, name: &str) -> Fault {
+        self.0.steps.push(format!(".{name}"));
+        self
+    }
+
+    #[cold]
+    pub(super) fn in_item(mut self, index: usize) -> Fault {
+        self.0.steps.push(format!("[{index}]"));
+        self
+    }
+
+    #[cold]
+    pub(super) fn in_entry(mut self, key: &[u8]) -> Fault {
+        self.0.steps.push(format!("[{}]", text::quoted(&String::from_utf8_lossy(key))));
+        self
+    }
+}

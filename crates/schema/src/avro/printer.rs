@@ -1,0 +1,175 @@
+//! Prints a schema on one line, with its attributes in the order of Java's `Schema.toString`.
+
+use std::collections::HashSet;
+
+use super::normalize;
+use super::syntax::Json;
+use super::text::{self, quoted};
+use super::types::{Field, Id, Kind, Named, Node, Properties, Types};
+use crate::limits::DEPTH;
+use crate::model::SchemaError;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Style {
+    /// The top types of the dependencies appear by name.
+    Canonical,
+    /// Every type is defined where it is first used.
+    Resolved,
+    /// As `Canonical`, with full names and the changes of `normalize`.
+    Sorted,
+}
+
+pub(super) fn print(types: &Types, id: Id, style: Style) -> Result<String, SchemaError> {
+    let referenced = types.referenced.iter().filter(|_| style != Style::Resolved);
+    let mut printer = Printer { types, style, defined: referenced.map(|&id| types[id].full_name()).collect(), out: Vec::new() };
+    printer.any_type(id, None, 0)?;
+    Ok(String::from_utf8(printer.out).expect("the printer writes only text"))
+}
+
+struct Printer<'a> {
+    types: &'a Types,
+    style: Style,
+    defined: HashSet<&'a str>,
+    out: Vec<u8>,
+}
+
+impl<'a> Printer<'a> {
+    fn any_type(&mut self, id: Id, namespace: Option<&str>, depth: usize) -> Result<(), SchemaError> {
+        let node = &self.types[id];
+        match (&node.kind, &node.named) {
+            (_, Some(named)) if !self.defined.insert(&named.name.0) => {
+                text::string(&mut self.out, named.name.within(namespace.filter(|_| self.style != Style::Sorted)));
+            }
+            (Kind::Union(branches), _) => {
+                self.out.push(b'[');
+                for &branch in branches {
+                    self.any_type(branch, namespace, depth)?;
+                    self.out.push(b',');
+                }
+                text::close(&mut self.out, b']');
+            }
+            // A definition moves to its first use, so this text can nest deeper than the one that was read.
+            (Kind::Record(_) | Kind::Array(_) | Kind::Map(_), _) if depth >= DEPTH => {
+                let name = quoted(node.full_name());
+                return Err(SchemaError::TooLarge(format!("{name}: the types nest deeper than the limit of {DEPTH} levels")));
+            }
+            (Kind::Array(_) | Kind::Map(_), _) | (_, Some(_)) => self.definition(node, namespace, depth + 1)?,
+            (kind, None) if node.properties.is_empty() => text::string(&mut self.out, kind.name()),
+            (_, None) => self.definition(node, namespace, depth)?,
+        }
+        Ok(())
+    }
+
+    fn definition(&mut self, node: &'a Node, namespace: Option<&str>, depth: usize) -> Result<(), SchemaError> {
+        let is_error = matches!(&node.kind, Kind::Record(record) if record.is_error && self.style != Style::Sorted);
+        self.out.extend_from_slice(b"{\"type\":");
+        text::string(&mut self.out, if is_error { "error" } else { node.kind.name() });
+        if let Some(named) = &node.named {
+            self.name_and_doc(named, namespace);
+        }
+        match &node.kind {
+            Kind::Array(inner) | Kind::Map(inner) => {
+                self.key(if matches!(node.kind, Kind::Array(_)) { "items" } else { "values" });
+                self.any_type(*inner, namespace, depth)?;
+            }
+            Kind::Record(record) => {
+                self.key("fields");
+                self.out.push(b'[');
+                for (name, field) in &record.fields {
+                    self.out.extend_from_slice(b"{\"name\":");
+                    text::string(&mut self.out, name);
+                    self.key("type");
+                    self.any_type(field.id, node.named.as_ref().and_then(|named| named.name.namespace()), depth)?;
+                    self.field_attributes(field).map_err(|reason| not_normal(&format!("{}.{name}", node.simple_name()), reason))?;
+                    self.out.extend_from_slice(b"},");
+                }
+                text::close(&mut self.out, b']');
+            }
+            Kind::Enum(enumeration) => {
+                self.strings("symbols", enumeration.symbols.iter().map(String::as_str));
+                self.optional("default", enumeration.default.as_deref());
+            }
+            Kind::Fixed(size) => text::formatted(&mut self.out, format_args!(",\"size\":{size}")),
+            _ => {}
+        }
+        self.properties(&node.properties, normalize::leading_keys(node)).map_err(|reason| not_normal(node.simple_name(), reason))?;
+        match &node.named {
+            Some(named) if self.style == Style::Sorted => self.aliases(named.listed_aliases().collect()),
+            Some(named) => self.aliases(named.aliases.iter().map(|alias| alias.within(named.name.namespace()).to_owned()).collect()),
+            None => {}
+        }
+        self.out.push(b'}');
+        Ok(())
+    }
+
+    fn name_and_doc(&mut self, named: &Named, namespace: Option<&str>) {
+        if self.style == Style::Sorted {
+            self.optional("name", Some(&named.name.0));
+            self.optional("doc", named.doc.as_deref().filter(|doc| !doc.is_empty()));
+        } else {
+            let own = named.name.namespace();
+            self.optional("name", Some(named.name.simple()));
+            self.optional("namespace", (own != namespace).then(|| own.unwrap_or_default()));
+            self.optional("doc", named.doc.as_deref());
+        }
+    }
+
+    fn field_attributes(&mut self, field: &Field) -> Result<(), &'static str> {
+        self.optional("doc", field.doc.as_deref());
+        match &field.default {
+            Some(default) if self.style == Style::Sorted => {
+                if let Some(default) = normalize::default(self.types, field.id, default)? {
+                    self.member("default", &default);
+                }
+            }
+            Some(default) => self.member("default", default),
+            None => {}
+        }
+        self.optional("order", field.order);
+        self.aliases(field.aliases.clone());
+        self.properties(&field.properties, &[])
+    }
+
+    fn properties(&mut self, properties: &Properties, leading: &[&str]) -> Result<(), &'static str> {
+        if self.style == Style::Sorted {
+            normalize::properties(properties, leading)?.iter().for_each(|(key, value)| self.member(key, value));
+        } else {
+            properties.iter().for_each(|(key, value)| self.member(key, value));
+        }
+        Ok(())
+    }
+
+    fn aliases(&mut self, mut aliases: Vec<String>) {
+        if self.style == Style::Sorted {
+            aliases.sort_by(|one, other| normalize::java_order(one, other));
+        }
+        if !aliases.is_empty() {
+            self.strings("aliases", aliases.iter().map(String::as_str));
+        }
+    }
+
+    fn key(&mut self, key: &str) {
+        self.out.push(b',');
+        text::string(&mut self.out, key);
+        self.out.push(b':');
+    }
+
+    fn member(&mut self, key: &str, value: &Json<'_>) {
+        self.key(key);
+        text::value(&mut self.out, value);
+    }
+
+    fn optional(&mut self, key: &str, value: Option<&str>) {
+        if let Some(value) = value {
+            self.member(key, &Json::String(value.into()));
+        }
+    }
+
+    fn strings<'s>(&mut self, key: &str, items: impl Iterator<Item = &'s str>) {
+        self.member(key, &Json::Array(items.map(|item| Json::String(item.into())).collect()));
+    }
+}
+
+fn not_normal(place: &str, reason: &str) -> SchemaError {
+    SchemaError::Invalid(format!("{}: the schema cannot be normalized, because {reason}", quoted(place)))
+}

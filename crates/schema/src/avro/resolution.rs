@@ -1,0 +1,205 @@
+//! Finds why a reader cannot read all that a writer writes, by Avro's rules of schema resolution.
+//!
+//! Each pair of types is compared once. A pair that is met again gives the same findings with the
+//! path of the first meeting, and counts as compatible while it is being compared, as in Java.
+
+use std::collections::HashMap;
+
+use super::findings::{self, Findings, Mismatch, Outcome, Place, Step};
+use super::types::{Field, Id, Kind, Node, Record, Types};
+use crate::limits::{AVRO_DEPTH, AVRO_STEPS};
+use crate::model::{Incompatibility, SchemaError};
+
+/// The steps that a comparison in Java's order gets.
+const EXHAUSTIVE_STEPS: usize = 100_000;
+
+pub(super) fn incompatibilities(reader: &Types, writer: &Types) -> Result<Vec<Incompatibility>, SchemaError> {
+    // Java compares every branch of a union with every other in depth, which decides where a shared
+    // type is first met. That takes quadratic time, so large schemas pair their branches by name.
+    for (is_exhaustive, steps_left) in [(true, EXHAUSTIVE_STEPS), (false, AVRO_STEPS)] {
+        let (outcomes, branch_indexes, findings) = Default::default();
+        let mut comparison = Comparison { reader, writer, is_exhaustive, steps_left, depth: 0, outcomes, branch_indexes, findings };
+        match comparison.pair(reader.root, writer.root, Place::ROOT) {
+            Ok(outcome) => return Ok(comparison.findings.report(outcome, reader, writer)),
+            Err(Stop::Ambiguous(place, record)) => {
+                return Ok(vec![findings::ambiguous(&comparison.findings, place, record, reader, writer)?]);
+            }
+            Err(Stop::TooLarge) => {}
+        }
+    }
+    Err(SchemaError::TooLarge(format!("comparing the schemas exceeds the limit of {AVRO_STEPS} steps or {AVRO_DEPTH} levels")))
+}
+
+enum Stop {
+    TooLarge,
+    /// The field at this place matches several fields of this record of the writer.
+    Ambiguous(Place, Id),
+}
+
+/// The positions of a union's branches under each simple name and alias, and under "" for the
+/// branches without a name.
+type BranchIndex<'a> = HashMap<&'a str, Vec<usize>>;
+
+struct Comparison<'a> {
+    reader: &'a Types,
+    writer: &'a Types,
+    is_exhaustive: bool,
+    steps_left: usize,
+    depth: usize,
+    outcomes: HashMap<(Id, Id), Outcome>,
+    branch_indexes: HashMap<Id, BranchIndex<'a>>,
+    findings: Findings<'a>,
+}
+
+impl<'a> Comparison<'a> {
+    fn spend(&mut self, steps: usize) -> Result<(), Stop> {
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or(Stop::TooLarge)?;
+        Ok(())
+    }
+
+    fn pair(&mut self, reader: Id, writer: Id, place: Place) -> Result<Outcome, Stop> {
+        self.spend(1)?;
+        if let Some(&outcome) = self.outcomes.get(&(reader, writer)) {
+            return Ok(outcome);
+        }
+        if self.depth >= AVRO_DEPTH {
+            return Err(Stop::TooLarge);
+        }
+        self.outcomes.insert((reader, writer), None);
+        self.depth += 1;
+        let outcome = match (&self.reader[reader].kind, &self.writer[writer].kind) {
+            (_, Kind::Union(branches)) => self.each_branch(reader, branches, place),
+            (Kind::Union(branches), _) => self.any_branch(reader, branches, writer, place),
+            (Kind::Record(ours), Kind::Record(theirs)) => self.records((reader, ours), (writer, theirs), place),
+            (Kind::Array(ours), Kind::Array(theirs)) => self.below(*ours, *theirs, place, Step::Items),
+            (Kind::Map(ours), Kind::Map(theirs)) => self.below(*ours, *theirs, place, Step::Values),
+            _ => self.leaves(reader, writer, place),
+        }?;
+        self.depth -= 1;
+        self.outcomes.insert((reader, writer), outcome);
+        Ok(outcome)
+    }
+
+    fn below(&mut self, reader: Id, writer: Id, place: Place, step: Step<'a>) -> Result<Outcome, Stop> {
+        let place = self.findings.step(place, step);
+        self.pair(reader, writer, place)
+    }
+
+    /// The reader must read every branch of the writer's union.
+    fn each_branch(&mut self, reader: Id, branches: &[Id], place: Place) -> Result<Outcome, Stop> {
+        let mut outcome = None;
+        for (position, &branch) in branches.iter().enumerate() {
+            let place = self.findings.step(place, Step::Branch(position));
+            let found = if matches!(self.reader[reader].kind, Kind::Union(_)) {
+                let cause = self.below(reader, branch, place, Step::Restart)?;
+                cause.and_then(|_| self.findings.add(Mismatch::Branch(cause), reader, branch, place))
+            } else {
+                self.pair(reader, branch, place)?
+            };
+            outcome = self.findings.join(outcome, found);
+        }
+        Ok(outcome)
+    }
+
+    /// One branch of the reader's union must read the writer's type.
+    fn any_branch(&mut self, reader: Id, branches: &'a [Id], writer: Id, place: Place) -> Result<Outcome, Stop> {
+        let mut cause = None;
+        for position in self.candidates(reader, branches, writer) {
+            let branch = branches[position];
+            let outcome = self.below(branch, writer, place, Step::Restart)?;
+            if outcome.is_none() {
+                return Ok(None);
+            }
+            let (ours, theirs) = (&self.reader[branch], &self.writer[writer]);
+            if ours.kind.name() == theirs.kind.name() && answers_to(ours, theirs) {
+                cause = cause.or(outcome);
+            }
+        }
+        Ok(self.findings.add(Mismatch::Branch(cause), reader, writer, place))
+    }
+
+    fn candidates(&mut self, union: Id, branches: &'a [Id], writer: Id) -> Vec<usize> {
+        if self.is_exhaustive {
+            return (0..branches.len()).collect();
+        }
+        let types = self.reader;
+        let index = self.branch_indexes.entry(union).or_insert_with(|| {
+            let mut index = BranchIndex::new();
+            for (position, &branch) in branches.iter().enumerate() {
+                let named = types[branch].named.as_deref();
+                let aliases = named.iter().flat_map(|named| &named.aliases).map(|alias| alias.0.as_str());
+                for key in aliases.chain([named.map_or("", |named| named.name.simple())]) {
+                    index.entry(key).or_default().push(position);
+                }
+            }
+            index
+        });
+        let keys = self.writer[writer].named.as_ref().map_or(["", ""], |named| [named.name.simple(), &named.name.0]);
+        let mut positions: Vec<usize> = keys.iter().filter_map(|key| index.get(key)).flatten().copied().collect();
+        positions.sort_unstable();
+        positions.dedup();
+        self.steps_left = self.steps_left.saturating_sub(positions.len());
+        positions
+    }
+
+    fn names(&mut self, reader: Id, writer: Id, place: Place) -> Outcome {
+        if answers_to(&self.reader[reader], &self.writer[writer]) { None } else { self.findings.add(Mismatch::Name, reader, writer, place) }
+    }
+
+    fn records(&mut self, (reader, ours): (Id, &'a Record), (writer, theirs): (Id, &Record), place: Place) -> Result<Outcome, Stop> {
+        let mut outcome = self.names(reader, writer, place);
+        for (position, (name, field)) in ours.fields.iter().enumerate() {
+            let place = self.findings.step(place, Step::Field(position, name, field.id));
+            let found = match self.source(name, field, (writer, theirs), place)? {
+                Some(source) => self.below(field.id, source, place, Step::Type)?,
+                None if field.default.is_some() => None,
+                None => self.missing(reader, name, field, writer, place),
+            };
+            outcome = self.findings.join(outcome, found);
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the type of the writer's field that has the name or an alias of the reader's.
+    fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: Place) -> Result<Option<Id>, Stop> {
+        self.spend(1 + field.aliases.len())?;
+        let mut sources = field.aliases.iter().map(String::as_str).chain([name]).filter_map(|name| theirs.fields.get(name));
+        let first = sources.next().map(|source| source.id);
+        if sources.next().is_some() { Err(Stop::Ambiguous(place, writer)) } else { Ok(first) }
+    }
+
+    fn missing(&mut self, reader: Id, name: &'a str, field: &Field, writer: Id, place: Place) -> Outcome {
+        if !matches!(&self.reader[field.id].kind, Kind::Enum(enumeration) if enumeration.default.is_some()) {
+            return self.findings.add(Mismatch::Default(name), reader, writer, place);
+        }
+        // Java compares such an enum with the writer's whole record, and so reports a wrong type.
+        let place = self.findings.step(place, Step::Type);
+        *self.outcomes.entry((field.id, writer)).or_insert_with(|| self.findings.add(Mismatch::EnumField, field.id, writer, place))
+    }
+
+    fn leaves(&mut self, reader: Id, writer: Id, place: Place) -> Result<Outcome, Stop> {
+        let mismatch = match (&self.reader[reader].kind, &self.writer[writer].kind) {
+            (Kind::Fixed(ours), Kind::Fixed(theirs)) => (ours != theirs).then_some(Mismatch::Size(*ours, *theirs)),
+            (Kind::Enum(ours), Kind::Enum(theirs)) => {
+                self.spend(theirs.symbols.len())?;
+                (ours.default.is_none() && !theirs.symbols.is_subset(&ours.symbols)).then_some(Mismatch::Symbols(ours, theirs))
+            }
+            (Kind::Long, Kind::Int)
+            | (Kind::Float, Kind::Int | Kind::Long)
+            | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
+            | (Kind::Bytes, Kind::String)
+            | (Kind::String, Kind::Bytes) => return Ok(None),
+            (ours, theirs) if ours.name() == theirs.name() => return Ok(None),
+            _ => return Ok(self.findings.add(Mismatch::Type, reader, writer, place)),
+        };
+        let names = self.names(reader, writer, place);
+        let content = mismatch.and_then(|mismatch| self.findings.add(mismatch, reader, writer, place));
+        Ok(self.findings.join(names, content))
+    }
+}
+
+/// Returns whether the names match. Namespaces count only in aliases.
+fn answers_to(reader: &Node, writer: &Node) -> bool {
+    reader.simple_name() == writer.simple_name()
+        || reader.named.as_ref().zip(writer.named.as_ref()).is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))
+}

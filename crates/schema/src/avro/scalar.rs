@@ -1,0 +1,153 @@
+//! Reads a JSON value as a type that contains no others, and writes it in Avro's binary encoding.
+
+use num_bigint::{BigInt, Sign};
+
+use super::logical::{self, Logical};
+use super::syntax::{self, Dialect, Json};
+use super::text::listed;
+use super::types::{Kind, Node};
+use crate::limits::AVRO_DIGITS;
+
+/// How JSON states a value.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Notation {
+    /// Avro's JSON encoding: a union names its branch.
+    Avro,
+    /// The same, or with bare unions and readable logical types.
+    Plain,
+    /// The default of a field: unions are bare.
+    Default,
+}
+
+/// A value that suits its type.
+pub(super) enum Scalar<'a> {
+    Null,
+    Boolean(bool),
+    Long(i64),
+    Float(f32),
+    Double(f64),
+    String(&'a str),
+    /// Bytes, one for each character.
+    Latin1(&'a str),
+    Decimal(BigInt),
+    Uuid([u8; 16]),
+}
+
+pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> Option<Scalar<'a>> {
+    let logical = node.logical.filter(|_| notation == Notation::Plain);
+    match (&node.kind, json) {
+        (Kind::Null, Json::Null) => Some(Scalar::Null),
+        (Kind::Boolean, Json::Bool(value)) => Some(Scalar::Boolean(*value)),
+        (Kind::Int | Kind::Long, _) => {
+            let value = match json {
+                Json::Number(text) => json.as_long().or_else(|| logical::unscaled(text, 19, 0)?.try_into().ok()),
+                Json::String(text) => logical?.read_number(text),
+                _ => None,
+            }?;
+            (matches!(node.kind, Kind::Long) || i32::try_from(value).is_ok()).then_some(Scalar::Long(value))
+        }
+        (Kind::Float, Json::Number(text)) => text.parse().ok().filter(|value: &f32| value.is_finite()).map(Scalar::Float),
+        (Kind::Double, Json::Number(text)) => text.parse().ok().filter(|value: &f64| value.is_finite()).map(Scalar::Double),
+        (Kind::Float | Kind::Double, _) => {
+            let value = match json {
+                Json::Double(value) => *value,
+                Json::String(text) if matches!(&**text, "NaN" | "Infinity" | "-Infinity") => text.parse().ok()?,
+                _ => return None,
+            };
+            Some(if matches!(node.kind, Kind::Float) { Scalar::Float(value as f32) } else { Scalar::Double(value) })
+        }
+        (Kind::String, Json::String(text)) => Some(Scalar::String(text)),
+        (Kind::Enum(enumeration), Json::String(text)) => enumeration.symbols.get_index_of(&**text).map(|index| Scalar::Long(index as i64)),
+        (Kind::Bytes | Kind::Fixed(_), _) => match logical {
+            Some(Logical::Decimal { precision, scale }) if precision <= AVRO_DIGITS => decimal(node, json, precision, scale),
+            Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid).or_else(|| latin1(node, json).map(Scalar::Latin1)),
+            _ => latin1(node, json).map(Scalar::Latin1),
+        },
+        _ => None,
+    }
+}
+
+fn latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
+    let text = json.as_str().filter(|text| text.chars().all(|c| c <= '\u{ff}'))?;
+    (!matches!(node.kind, Kind::Fixed(size) if size != text.chars().count())).then_some(text)
+}
+
+/// A string is a number in quotes, or the bytes of Avro's JSON encoding. One that can be both is
+/// refused, because a guess would store another amount.
+fn decimal<'a>(node: &Node, json: &'a Json<'_>, precision: usize, scale: usize) -> Option<Scalar<'a>> {
+    if let Json::Number(text) = json {
+        return logical::unscaled(text, precision, scale).map(Scalar::Decimal);
+    }
+    let as_bytes = latin1(node, json).filter(|text| {
+        let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
+        (1..=AVRO_DIGITS).contains(&bytes.len()) && BigInt::from_signed_bytes_be(&bytes).magnitude().to_string().len() <= precision
+    });
+    match (syntax::read(json.as_str()?, Dialect::Record), as_bytes) {
+        (Ok(Json::Number(_)), Some(_)) => None,
+        (Ok(Json::Number(text)), None) => logical::unscaled(&text, precision, scale).map(Scalar::Decimal),
+        _ => as_bytes.map(Scalar::Latin1),
+    }
+}
+
+/// Returns what to write for a value of the type, for a message.
+pub(super) fn expectation(node: &Node, notation: Notation) -> String {
+    if let Some(expectation) = node.logical.filter(|_| notation == Notation::Plain).and_then(Logical::expectation) {
+        return expectation;
+    }
+    match &node.kind {
+        Kind::Null => "null".to_owned(),
+        Kind::Boolean => "true or false".to_owned(),
+        Kind::Int => "an int (a whole number of 32 bits)".to_owned(),
+        Kind::Long => "a long (a whole number of 64 bits)".to_owned(),
+        Kind::Bytes => "bytes (a string of characters up to \\u00FF)".to_owned(),
+        Kind::Fixed(size) => format!("{size} bytes (a string of characters up to \\u00FF)"),
+        Kind::Enum(enumeration) => format!("one of the symbols {}", listed(enumeration.symbols.iter().map(String::as_str))),
+        Kind::Array(_) => "an array".to_owned(),
+        Kind::Map(_) | Kind::Record(_) => "an object".to_owned(),
+        kind => format!("a {}", kind.name()),
+    }
+}
+
+pub(super) fn write_long(out: &mut Vec<u8>, value: i64) {
+    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
+    while rest >= 0x80 {
+        out.push(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest as u8);
+}
+
+pub(super) fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    write_long(out, bytes.len() as i64);
+    out.extend_from_slice(bytes);
+}
+
+impl Scalar<'_> {
+    /// `size` is that of a fixed type. Bytes without one get their length in front.
+    pub(super) fn write(&self, size: Option<usize>, out: &mut Vec<u8>) {
+        match self {
+            Scalar::Null => {}
+            Scalar::Boolean(value) => out.push(u8::from(*value)),
+            Scalar::Long(value) => write_long(out, *value),
+            Scalar::Float(value) => out.extend_from_slice(&value.to_le_bytes()),
+            Scalar::Double(value) => out.extend_from_slice(&value.to_le_bytes()),
+            Scalar::String(text) => write_bytes(out, text.as_bytes()),
+            Scalar::Uuid(bytes) => out.extend_from_slice(bytes),
+            Scalar::Latin1(text) => {
+                if size.is_none() {
+                    write_long(out, text.chars().count() as i64);
+                }
+                out.extend(text.chars().map(|c| c as u8));
+            }
+            Scalar::Decimal(value) => {
+                let bytes = value.to_signed_bytes_be();
+                let padding = if value.sign() == Sign::Minus { 0xff } else { 0 };
+                match size {
+                    Some(size) => out.resize(out.len() + size.saturating_sub(bytes.len()), padding),
+                    None => write_long(out, bytes.len() as i64),
+                }
+                out.extend_from_slice(&bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Tests of Avro through the traits that its users see.
+
+mod compatibility;
+mod records;
+mod schemas;
+
+use std::sync::Arc;
+
+use crate::{Schema, SchemaError, SchemaType, Strictness};
+
+/// The tests write `'` for the double quotes of JSON.
+fn json(text: &str) -> String {
+    text.replace('\'', "\"")
+}
+
+fn try_parse(text: &str, strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
+    crate::parse(SchemaType::Avro, &json(text), &[], strictness)
+}
+
+fn schema(text: &str) -> Arc<dyn Schema> {
+    try_parse(text, Strictness::New).unwrap()
+}
+
+fn record(name: &str, fields: &str) -> String {
+    format!("{{'type':'record','name':'{name}','fields':[{fields}]}}")
+}
+
+/// Returns a record that contains `leaf` two to the power of `levels` times. `extra` ends each field.
+fn doubling(levels: usize, leaf: &str, extra: &str) -> String {
+    (1..=levels).fold(record("T0", leaf), |inner, level| {
+        record(&format!("T{level}"), &format!("{{'name':'a','type':{inner}{extra}}},{{'name':'b','type':'T{}'{extra}}}", level - 1))
+    })
+}

@@ -1,0 +1,180 @@
+//! A parsed schema: a list of types that name each other by position, so that they can form cycles.
+
+use std::ops::Index;
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::logical::Logical;
+use super::syntax::Json;
+
+/// The position of a type in [`Types`]. A named type has one for all its uses; any other type has
+/// one for each.
+pub(super) type Id = usize;
+
+/// The attributes to which Avro gives no meaning of its own, in the order of the text.
+pub(super) type Properties = Vec<(String, Json<'static>)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Types {
+    pub(super) nodes: Vec<Node>,
+    pub(super) root: Id,
+    /// The top type of each dependency. The canonical text only names them.
+    pub(super) referenced: Vec<Id>,
+}
+
+impl Index<Id> for Types {
+    type Output = Node;
+
+    fn index(&self, id: Id) -> &Node {
+        &self.nodes[id]
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Node {
+    pub(super) kind: Kind,
+    /// Records, enums and fixed types have it.
+    pub(super) named: Option<Box<Named>>,
+    pub(super) properties: Properties,
+    /// The logical type, if the properties state one that is valid for the kind.
+    pub(super) logical: Option<Logical>,
+}
+
+impl Node {
+    pub(super) fn bare(kind: Kind) -> Node {
+        Node { kind, named: None, properties: Vec::new(), logical: None }
+    }
+
+    /// Returns the name that tells the type from the others in a union.
+    pub(super) fn full_name(&self) -> &str {
+        self.named.as_ref().map_or(self.kind.name(), |named| &named.name.0)
+    }
+
+    pub(super) fn simple_name(&self) -> &str {
+        self.named.as_ref().map_or(self.kind.name(), |named| named.name.simple())
+    }
+
+    pub(super) fn property(&self, key: &str) -> Option<&Json<'static>> {
+        self.properties.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum Kind {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(Id),
+    Map(Id),
+    Union(Vec<Id>),
+    Record(Box<Record>),
+    Enum(Box<Enum>),
+    Fixed(usize),
+    /// A name whose definition has not ended yet. After parsing, no type refers to one.
+    Pending(String),
+}
+
+impl Kind {
+    pub(super) fn primitive(name: &str) -> Option<Kind> {
+        Some(match name {
+            "null" => Kind::Null,
+            "boolean" => Kind::Boolean,
+            "int" => Kind::Int,
+            "long" => Kind::Long,
+            "float" => Kind::Float,
+            "double" => Kind::Double,
+            "bytes" => Kind::Bytes,
+            "string" => Kind::String,
+            _ => return None,
+        })
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Kind::Null => "null",
+            Kind::Boolean => "boolean",
+            Kind::Int => "int",
+            Kind::Long => "long",
+            Kind::Float => "float",
+            Kind::Double => "double",
+            Kind::Bytes => "bytes",
+            Kind::String => "string",
+            Kind::Array(_) => "array",
+            Kind::Map(_) => "map",
+            Kind::Union(_) => "union",
+            Kind::Record(_) | Kind::Pending(_) => "record",
+            Kind::Enum(_) => "enum",
+            Kind::Fixed(_) => "fixed",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Named {
+    pub(super) name: Name,
+    pub(super) doc: Option<String>,
+    pub(super) aliases: IndexSet<Name>,
+}
+
+impl Named {
+    /// Returns the aliases as Java lists them: one without a namespace starts with a dot if the type
+    /// has a namespace. It then matches no writer's name.
+    pub(super) fn listed_aliases(&self) -> impl Iterator<Item = String> {
+        let dot = if self.name.namespace().is_some() { "." } else { "" };
+        self.aliases.iter().map(move |alias| if alias.namespace().is_some() { alias.0.clone() } else { format!("{dot}{}", alias.0) })
+    }
+
+    pub(super) fn has_alias(&self, name: &Name) -> bool {
+        self.aliases.contains(name) && (name.namespace().is_some() || self.name.namespace().is_none())
+    }
+}
+
+/// A full name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Name(pub(super) String);
+
+impl Name {
+    pub(super) fn simple(&self) -> &str {
+        self.0.rsplit_once('.').map_or(&self.0, |(_, simple)| simple)
+    }
+
+    pub(super) fn namespace(&self) -> Option<&str> {
+        self.0.rsplit_once('.').map(|(namespace, _)| namespace)
+    }
+
+    /// Returns the shortest way to write the name inside `namespace`.
+    pub(super) fn within(&self, namespace: Option<&str>) -> &str {
+        let simple = self.simple();
+        let is_keyword = Kind::primitive(simple).is_some() || ["record", "enum", "array", "map", "union", "fixed"].contains(&simple);
+        if self.namespace() == namespace && !is_keyword { simple } else { &self.0 }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Record {
+    pub(super) fields: IndexMap<String, Field>,
+    /// Whether the text calls it `error`, as protocols do.
+    pub(super) is_error: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Field {
+    pub(super) id: Id,
+    pub(super) doc: Option<String>,
+    pub(super) default: Option<Json<'static>>,
+    /// The sort order, unless it is ascending.
+    pub(super) order: Option<&'static str>,
+    pub(super) aliases: Vec<String>,
+    pub(super) properties: Properties,
+}
+
+#[derive(Debug)]
+pub(super) struct Enum {
+    pub(super) symbols: IndexSet<String>,
+    pub(super) default: Option<String>,
+}
