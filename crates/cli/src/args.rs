@@ -76,8 +76,9 @@ pub fn command(name: &'static str, about: &'static str) -> Command {
 
 /// Adds the flags that every tool has. They come last in the help.
 pub fn with_general_args(mut command: Command) -> Command {
-    // A tool that takes the addresses of brokers also takes the name of a profile.
-    let connects = command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list"));
+    // A tool that takes the address of a broker or a registry also takes the name of a profile.
+    let connects =
+        command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list" | "schema-registry"));
     if connects {
         let help = "The cluster of this name (see 'ottla profile') [default: KAFKA_PROFILE, or the one in use]";
         command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
@@ -271,6 +272,11 @@ impl Options {
         if self.matches.try_contains_id(name).is_ok() { self.value(name) } else { Ok(None) }
     }
 
+    /// Returns all values of a flag, or none if this tool does not define the flag.
+    pub(crate) fn values_if_defined(&self, name: &str) -> Vec<&str> {
+        if self.matches.try_contains_id(name).is_ok() { self.values(name) } else { Vec::new() }
+    }
+
     /// Returns the name that a flag has on the command line, given its id.
     pub(crate) fn long_of<'a>(&'a self, id: &'a str) -> &'a str {
         self.longs.get(id).map_or(id, String::as_str)
@@ -292,7 +298,9 @@ impl Options {
         match self.values(name)[..] {
             [] => Ok(None),
             [value] => Ok(Some(value)),
-            _ if is_secret(name) && !self.in_kafkas_words => Err(Usage(format!("--{name} takes one value"))),
+            _ if (is_secret(name) || name == "schema-registry-user") && !self.in_kafkas_words => {
+                Err(Usage(format!("--{name} takes one value")))
+            }
             [first, second, ..] => Err(self.mistake(
                 format!("Found multiple arguments for option {name}, but you asked for only one"),
                 format!("--{name} takes one value, but was given '{first}' and '{second}'"),

@@ -5,8 +5,8 @@ pub const HIDDEN: &str = "[hidden]";
 
 /// Returns whether the value of this setting must not be shown. A misspelt password counts too.
 pub fn is_secret(name: &str) -> bool {
-    const PARTS: [&str; 10] =
-        ["passw", "pasw", "passphrase", "secret", "jaas", "keystore.key", "key.pem", "oauthbearer.config", "token", "hmac"];
+    const PARTS: [&str; 11] =
+        ["passw", "pasw", "passphrase", "secret", "jaas", "keystore.key", "key.pem", "oauthbearer.config", "token", "hmac", "user.info"];
     const HARMLESS_ENDS: [&str; 4] = [".url", "file", ".ms", "tokenauth"];
     let name = name.to_ascii_lowercase();
     PARTS.iter().any(|part| name.contains(part)) && !HARMLESS_ENDS.iter().any(|end| name.ends_with(end))
@@ -29,9 +29,33 @@ pub fn hide(text: &str) -> String {
     }
 }
 
+/// Returns the `USER:PASSWORD@` of each URL in the text.
+pub fn logins(text: &str) -> impl Iterator<Item = &str> {
+    text.split("://").skip(1).filter_map(|rest| Some(&rest[..=rest.rfind('@')?])).filter(|login| login.contains(':'))
+}
+
+/// Returns the value of a property as it may be shown.
+pub fn shown_value(name: &str, value: &str) -> String {
+    if is_secret(name) {
+        return HIDDEN.to_owned();
+    }
+    logins(value).fold(value.to_owned(), |shown, login| shown.replace(login, &format!("{HIDDEN}@")))
+}
+
 /// The flags whose values may contain secrets.
-pub const FLAGS: [&str; 7] =
-    ["command-property", "producer-property", "consumer-property", "producer-props", "add-config", "add-scram", "hmac"];
+pub const FLAGS: [&str; 11] = [
+    "command-property",
+    "producer-property",
+    "consumer-property",
+    "producer-props",
+    "formatter-property",
+    "reader-property",
+    "add-config",
+    "add-scram",
+    "hmac",
+    "schema-registry",
+    "schema-registry-user",
+];
 
 /// Returns a warning if the value of one of [`FLAGS`] contains a secret.
 pub fn warning(flag: &str, value: &str) -> Option<String> {
@@ -39,6 +63,8 @@ pub fn warning(flag: &str, value: &str) -> Option<String> {
     let is_spelt_out = |(name, rest): (&str, &str)| !name.contains("jaas") && !rest.trim_start_matches(['"', '\'']).starts_with("${");
     let way_out = match flag {
         "hmac" if !value.is_empty() && !value.starts_with('@') => "use --hmac @FILE",
+        "schema-registry" if logins(value).next().is_some() => "use --schema-registry-user and --schema-registry-password-file",
+        "schema-registry-user" if value.contains(':') => "use --schema-registry-password-file",
         _ if !secrets(value).any(is_spelt_out) => return None,
         "add-scram" => "write password-file=FILE in its place",
         "add-config" if value.contains("SCRAM-SHA-") => "leave it out to be asked for it, or use --password-file",
@@ -62,8 +88,10 @@ mod tests {
             ("delegation.token.expiry.time.ms=1", "delegation.token.expiry.time.ms=1"),
             ("--password-file", "--password-file"),
             ("retention.ms=1", "retention.ms=1"),
+            ("basic.auth.user.info=ann:p", "basic.auth.user.info=[hidden]"),
         ] {
             assert_eq!(hide(text), expected);
         }
+        assert_eq!(shown_value("schema.registry.url", "http://a:p@ss@one,http://two"), "http://[hidden]@one,http://two");
     }
 }

@@ -60,8 +60,9 @@ pub struct Session {
     /// The user's name for the current cluster.
     cluster: Option<String>,
     consent: Arc<Consent>,
-    /// The parts of the command line that have the form `NAME=SECRET`, the longest first.
-    secrets: Vec<String>,
+    /// The parts of the command line that contain a secret, the longest first, each with the text
+    /// that replaces it.
+    secrets: Vec<(String, String)>,
     /// Whether the user was told what to do about a missing right.
     has_advised: bool,
 }
@@ -216,8 +217,11 @@ impl Session {
 
     /// Keeps the secrets in these arguments out of all warnings and errors.
     pub fn hide_secrets_of(&mut self, words: &[String]) {
-        self.secrets = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}")).collect();
-        self.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+        let named = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}"));
+        self.secrets = named.map(|secret| (secret.clone(), secret_text::hide(&secret))).collect();
+        let logins = words.iter().flat_map(|word| secret_text::logins(word));
+        self.secrets.extend(logins.map(|login| (login.to_owned(), format!("{}@", secret_text::HIDDEN))));
+        self.secrets.sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
     }
 
     /// Warns once if the arguments contain secrets.
@@ -244,7 +248,7 @@ impl Session {
     /// Returns a message on one line and without secrets. The first one about a missing right gets
     /// advice.
     fn for_user(&mut self, message: String) -> Failure {
-        let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, &secret_text::hide(secret)));
+        let message = self.secrets.iter().fold(message, |message, (secret, hidden)| message.replace(secret, hidden));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
         Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::{Arg, Command};
 use ottla_cli::profile::{Entry, Profiles, active};
+use ottla_cli::schema_registry;
 use ottla_wire::internal::Collect;
 use serde_json::json;
 
@@ -15,7 +16,7 @@ use super::args::{self, Options, file, flag, value};
 use super::connect;
 use super::exit::{Exit, Failure, Usage};
 use super::output::{self, Format, Table, TableCell, Tone, text};
-use super::secret_text::{HIDDEN, is_secret};
+use super::secret_text::shown_value;
 use super::session::{Session, runtime};
 use crate::client::{Admin, ClientConfig, ClientKind};
 
@@ -25,7 +26,7 @@ const MEET_WITHIN: Duration = Duration::from_secs(2);
 /// Connects to the cluster of a profile that has a guard, so that the guard learns the cluster's
 /// id.
 fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
-    if !(entry.read_only || entry.ask_first) {
+    if !(entry.read_only || entry.ask_first) || entry.merged().is_ok_and(|properties| is_only_registry(&properties)) {
         return Ok(());
     }
     let config = active(session, Some(name)).ok().and_then(|it| ClientConfig::builder(ClientKind::Admin).profile_from(it).build().ok());
@@ -39,6 +40,11 @@ fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
             .warn(format_args!("the cluster of '{name}' does not answer; until a tool reaches it, its guard may miss its other addresses"));
     }
     Ok(())
+}
+
+fn is_only_registry(properties: &BTreeMap<String, String>) -> bool {
+    let has = |key: &str| properties.contains_key(key);
+    has("schema.registry.url") && !["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"].into_iter().any(has)
 }
 
 /// Warns if a variable keeps the tools from using the profile in use.
@@ -70,11 +76,13 @@ pub(super) fn command() -> Command {
             flag("read-only", "Refuse whatever would change the cluster"),
             flag("ask-first", "Ask before anything is changed; scripts need --yes"),
         ])
+        .args(schema_registry::args().map(|arg| arg.help_heading("To create one")))
         .next_help_heading("To use one")
         .arg(flag("none", "Use no profile any more"))
         .after_help(
             "Examples:\n  \
              ottla profile create prod --bootstrap-server kafka1:9092,kafka2:9092 --read-only\n  \
+             ottla profile create test --bootstrap-server localhost:9092 --schema-registry http://localhost:8081\n  \
              ottla profile use prod\n  \
              kafka-topics --list --profile prod",
         );
@@ -98,7 +106,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Err(Usage(format!("unexpected argument '{extra}'")).into());
     }
     let of_create = ["bootstrap-server", "command-config", "command-property", "read-only", "ask-first"];
-    if let Some(flag) = of_create.iter().find(|flag| action != "create" && options.has(flag)) {
+    if let Some(flag) = of_create.iter().chain(&schema_registry::FLAGS).find(|flag| action != "create" && options.has(flag)) {
         return Err(Usage(format!("--{flag} works only with create; to change a profile, create it again")).into());
     }
     if options.has("none") && (action != "use" || name.is_some()) {
@@ -160,6 +168,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     if let Some(servers) = options.value("bootstrap-server")? {
         properties.insert("bootstrap.servers".to_owned(), servers.to_owned());
     }
+    properties.extend(schema_registry::flag_properties(options)?);
     // The path must be absolute, because the tools will run in other directories.
     let file = match options.value("command-config")? {
         Some(path) => Some(std::path::absolute(path)?.to_string_lossy().into_owned()),
@@ -167,10 +176,14 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     };
     let entry = Entry { file, properties, read_only: options.has("read-only"), ask_first: options.has("ask-first") };
     // This reports mistakes now, and not only when the profile is first used.
-    let config = ClientConfig::builder(ClientKind::Admin).file(entry.merged()?).build().map_err(connect::ConnectError::from)?;
-    for warning in config.warnings() {
-        session.warn(warning);
+    let merged = entry.merged()?;
+    if !is_only_registry(&merged) {
+        let config = ClientConfig::builder(ClientKind::Admin).file(merged.clone()).build().map_err(connect::ConnectError::from)?;
+        for warning in config.warnings() {
+            session.warn(warning);
+        }
     }
+    schema_registry::check_profile(session, options, merged)?;
     if profiles.profiles.contains_key(name) && !session.confirm(&format!("Replace profile '{name}'?"), true)? {
         return Ok(());
     }
@@ -183,8 +196,8 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     meet(session, name, profiles.get(name)?)
 }
 
-fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, &str> {
-    properties.iter().map(|(key, value)| (key.as_str(), if is_secret(key) { HIDDEN } else { value.as_str() })).collect_map()
+fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, String> {
+    properties.iter().map(|(key, value)| (key.as_str(), shown_value(key, value))).collect_map()
 }
 
 /// Returns the word for what a profile allows, and its tone.

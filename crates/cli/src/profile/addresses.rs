@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
+use ottla_serdes::internal::RegistryUrl;
+
 use crate::client_properties::BOOTSTRAP_PROPERTIES;
 
 /// Hosts and ports, each in one spelling.
@@ -12,6 +14,10 @@ pub(super) struct Addresses(BTreeSet<(String, String)>);
 /// Returns the addresses among a client's properties, as they are written.
 pub(super) fn of(properties: &BTreeMap<String, String>) -> Option<&str> {
     BOOTSTRAP_PROPERTIES.iter().find_map(|key| properties.get(*key)).map(String::as_str)
+}
+
+pub(super) fn of_registry(urls: &[RegistryUrl]) -> Addresses {
+    Addresses::parse(&urls.iter().map(|url| url.address.as_str()).collect::<Vec<_>>().join(","))
 }
 
 impl Addresses {

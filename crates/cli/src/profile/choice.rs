@@ -9,7 +9,10 @@
 //! profile for that same address, or has chosen none and only creates a topic.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, OnceLock};
+
+use ottla_serdes::internal::{self as serdes, RegistryUrl};
 
 use super::addresses::{self, Addresses};
 use super::clusters::{COMMON_IDS, Clusters, Seen};
@@ -21,10 +24,17 @@ use crate::session::Session;
 
 /// How the user has chosen a profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ChosenBy {
+pub(crate) enum ChosenBy {
     Flag,
     Variable,
     Use,
+}
+
+/// The profile that the user has chosen.
+pub(crate) struct ChosenProfile<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) properties: &'a BTreeMap<String, String>,
+    pub(crate) by: ChosenBy,
 }
 
 /// A profile, and what is known about its cluster.
@@ -55,10 +65,21 @@ impl Known {
     }
 
     fn allows(&self, api: ApiKey, consent: &Consent) -> Result<(), String> {
+        self.allows_change(format_args!("{} would change the cluster", api.name()), consent)
+    }
+
+    fn allows_change(&self, change: fmt::Arguments<'_>, consent: &Consent) -> Result<(), String> {
         if self.read_only {
-            return Err(format!("profile '{}' is read-only, and {} would change the cluster", self.name, api.name()));
+            return Err(format!("profile '{}' is read-only, and {change}", self.name));
         }
         if self.ask_first { consent.ask(&self.name) } else { Ok(()) }
+    }
+
+    /// Returns whether the profile names a schema registry at one of these addresses.
+    fn has_registry_at(&self, given: &Addresses) -> bool {
+        let own = self.properties.get(serdes::URL).and_then(|urls| RegistryUrl::parse_list(urls).ok()).unwrap_or_default();
+        let own = addresses::of_registry(&own);
+        own.contains_any(given) || own.resolves_like(given)
     }
 
     /// Returns whether the cluster at `given` is this profile's. `met` is its answer, if there is
@@ -118,6 +139,39 @@ impl Choice {
     /// Returns whether the chosen profile says where to connect.
     pub(crate) fn has_address(&self) -> bool {
         self.chosen.as_ref().is_some_and(|(profile, _)| addresses::of(&profile.properties).is_some())
+    }
+
+    /// Returns the profile whose schema registry belongs to a call with these `brokers`. The ids in
+    /// the records of another cluster would mean other schemas.
+    pub(crate) fn for_registry(&self, brokers: Option<&str>) -> Option<ChosenProfile<'_>> {
+        let (profile, by) = self.chosen.as_ref()?;
+        let is_own_cluster = match (brokers, addresses::of(&profile.properties)) {
+            (None, _) => true,
+            (Some(_), None) => *by == ChosenBy::Variable,
+            (Some(brokers), Some(_)) => profile.addresses.contains_all(&Addresses::parse(brokers)),
+        };
+        let chosen = ChosenProfile { name: &profile.name, properties: &profile.properties, by: *by };
+        (*by == ChosenBy::Flag || (is_own_cluster && !self.is_compat)).then_some(chosen)
+    }
+
+    /// Returns the guard of the schema registry at `urls`, by the same rule as for a cluster.
+    pub(crate) fn registry_guard(&self, urls: &[RegistryUrl]) -> serdes::ChangeGuard {
+        let given = addresses::of_registry(urls);
+        let (chosen, guarded, consent) = (self.chosen.clone(), self.guarded.clone(), Arc::clone(&self.consent));
+        // The comparison waits for the first change, because it may have to resolve names.
+        let found = OnceLock::new();
+        Arc::new(move || {
+            let profile = found.get_or_init(|| match &chosen {
+                Some((profile, _)) if profile.has_registry_at(&given) => Some(profile.clone()),
+                _ => {
+                    let named = chosen.as_ref().filter(|(_, by)| *by == ChosenBy::Flag).map(|(profile, _)| &profile.name);
+                    guarded.iter().find(|profile| named == Some(&profile.name) || profile.has_registry_at(&given)).cloned()
+                }
+            });
+            profile
+                .as_ref()
+                .map_or(Ok(()), |profile| profile.allows_change(format_args!("this would change the schema registry"), &consent))
+        })
     }
 
     pub(crate) fn into_chooser(self) -> ProfileChooser {

@@ -15,7 +15,7 @@ mod store;
 use crate::client::ProfileChooser;
 use crate::session::Session;
 
-pub(crate) use choice::Choice;
+pub(crate) use choice::{Choice, ChosenBy, ChosenProfile};
 pub use store::{Entry, Profiles};
 
 /// Returns what chooses the profile for the clients of this call. `asked` is the value of

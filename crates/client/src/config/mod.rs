@@ -504,7 +504,9 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
         Some(near) => format!("{key} (did you mean {near}?)"),
         None => key.to_owned(),
     };
-    let unknown: Vec<String> = keys.filter(|key| !is_known(key)).map(with_hint).collect();
+    // One file usually serves both a client and its serializers.
+    let is_of_registry = |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|prefix| key.starts_with(prefix));
+    let unknown: Vec<String> = keys.filter(|key| !is_known(key) && !is_of_registry(key)).map(with_hint).collect();
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))
 }
 
@@ -607,7 +609,8 @@ mod tests {
 
     #[test]
     fn unknown_keys_are_one_warning_and_other_clients_keys_none() {
-        let config = producer(&[("lingerms", "1"), ("zzz", "1"), ("group.id", "g"), ("sasl.username", "u")]).expect("valid");
+        let others = [("group.id", "g"), ("sasl.username", "u"), ("schema.registry.url", "http://r"), ("basic.auth.user.info", "u:p")];
+        let config = producer(&[&[("lingerms", "1"), ("zzz", "1")], &others[..]].concat()).expect("valid");
         let expected = "These configurations are not known and have no effect: lingerms (did you mean linger.ms?), zzz";
         assert_eq!(config.warnings(), [expected]);
     }

@@ -32,6 +32,7 @@ const OTHERS: [&str; 24] = [
     "KAFKA_LOG",
     "KAFKA_OUTPUT",
     "KAFKA_PROFILE",
+    "KAFKA_SCHEMA_REGISTRY_URL",
     "KAFKA_ORACLE",
 ];
 

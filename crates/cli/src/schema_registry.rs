@@ -1,0 +1,242 @@
+//! Finds the schema registry of a call, and the login for it.
+//!
+//! The URL comes from the first of these: `--schema-registry`, the properties on the command line
+//! and in its files, `--profile`, `KAFKA_PROFILE` or `KAFKA_SCHEMA_REGISTRY_URL` (which must agree),
+//! the profile in use.
+//!
+//! Invariant: a profile's login and certificates go only to the profile's own registry.
+
+use std::collections::BTreeMap;
+
+use clap::{Arg, ValueHint};
+use ottla_serdes::internal::{self as serdes, Registry, RegistryConfig, RegistryUrl, URL, USER_INFO};
+
+use crate::args::{Options, file, value};
+use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
+use crate::exit::{Failure, Usage};
+use crate::profile::{Choice, ChosenBy, ChosenProfile};
+use crate::secret;
+use crate::session::Session;
+
+pub use ottla_serdes::internal::is_registry_property;
+
+type Properties = BTreeMap<String, String>;
+
+const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
+
+/// The names of [`args`].
+pub const FLAGS: [&str; 4] = ["schema-registry", "schema-registry-user", "schema-registry-password-file", "schema-registry-ca"];
+
+/// Defines the flags that say which registry to ask, and as which user.
+pub fn args() -> [Arg; 4] {
+    let [url, user, password, authority] = FLAGS;
+    [
+        value(url, "URL,...", "The schema registry").value_hint(ValueHint::Url).long_help(
+            "The schema registry. Without it: schema.registry.url among the properties, then --profile, then the environment \
+             variable KAFKA_SCHEMA_REGISTRY_URL, then the profile in use",
+        ),
+        value(user, "USER[:PASSWORD]", "The user of the schema registry").value_hint(ValueHint::Other),
+        file(password, "File with that user's password"),
+        file(authority, "PEM file with the authority that signed the schema registry's certificate [default: the system's]"),
+    ]
+    .map(|arg| arg.help_heading("Connection"))
+}
+
+/// Returns the registry of this call, or `None` if nothing names one. It does not connect yet.
+///
+/// It reads [`args`], `--command-config` and `--command-property` and their former names, as far as
+/// the tool has them. `own` are further properties, such as a formatter's, which take precedence
+/// over those. Changes through the registry obey the guards of the profiles.
+pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Option<Registry>> {
+    let mut given = client_properties(options)?;
+    let named_brokers = options.value_if_defined("bootstrap-server")?.or(options.value_if_defined("broker-list")?);
+    let named_brokers = named_brokers.or_else(|| BOOTSTRAP_PROPERTIES.iter().find_map(|key| given.get(*key).map(String::as_str)));
+    let variable = |name| session.variable(name).filter(|value| !value.trim().is_empty() && !session.compat());
+    let choice = Choice::read(session, session.asked_profile())?;
+    let profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
+    overlay(&mut given, own.clone());
+    overlay(&mut given, flag_properties(options)?);
+    let Some((properties, notice)) = choose(given, variable(VARIABLE), profile.as_ref())? else {
+        return match FLAGS.iter().find(|flag| !options.values_if_defined(flag).is_empty()) {
+            Some(flag) => Err(Usage(format!("--{flag} needs --schema-registry URL")).into()),
+            None => Ok(None),
+        };
+    };
+    let mut config = RegistryConfig::new(&properties)?;
+    config.call_limit = session.wait_limit();
+    for warning in config.warnings.iter().chain(&notice) {
+        session.warn(warning);
+    }
+    Ok(Some(Registry::new(config, Some(choice.registry_guard(&urls(&properties))))))
+}
+
+/// Does the same as [`find`] for a tool that cannot work without a registry.
+pub fn require(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Registry> {
+    let missing = || Usage(format!("--schema-registry URL must be specified (or {URL} among the properties, a profile, or {VARIABLE})"));
+    Ok(find(session, options, own)?.ok_or_else(missing)?)
+}
+
+/// Returns the properties for which the flags stand.
+pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
+    let [url, user, password, authority] = FLAGS.map(|flag| options.value_if_defined(flag));
+    let mut properties = Properties::new();
+    if let Some(url) = url? {
+        RegistryUrl::parse_list(url).map_err(|problem| Usage(format!("--schema-registry: {problem}")))?;
+        properties.insert(URL.to_owned(), url.to_owned());
+    }
+    let user_info = match (user?, password?) {
+        (None, None) => None,
+        (Some(user), None) if user.contains(':') => Some(user.to_owned()),
+        (Some(user), Some(path)) if !user.contains(':') => Some(format!("{user}:{}", secret::from_file(path)?)),
+        _ => {
+            return Err(
+                Usage::new("give --schema-registry-user USER with --schema-registry-password-file FILE, or USER:PASSWORD alone").into()
+            );
+        }
+    };
+    if let Some(user_info) = user_info {
+        properties.insert("basic.auth.credentials.source".to_owned(), "USER_INFO".to_owned());
+        properties.insert(USER_INFO.to_owned(), user_info);
+    }
+    if let Some(path) = authority? {
+        // A profile is used in other directories too.
+        properties.insert(format!("{TRUSTSTORE}location"), std::path::absolute(path)?.to_string_lossy().into_owned());
+        properties.insert(format!("{TRUSTSTORE}type"), "PEM".to_owned());
+    }
+    Ok(properties)
+}
+
+/// Reports the mistakes in what a new profile says about its registry. Those in a file are only
+/// warnings, because the profile works for all tools that need no registry.
+pub fn check_profile(session: &mut Session, options: &Options, properties: Properties) -> anyhow::Result<()> {
+    let flag = FLAGS.iter().find(|flag| options.has(flag));
+    if !properties.contains_key(URL) {
+        return flag.map_or(Ok(()), |flag| Err(Usage(format!("--{flag} needs --schema-registry URL")).into()));
+    }
+    match serdes::registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)) {
+        Ok(config) => config.warnings.iter().for_each(|warning| session.warn(warning)),
+        Err(error) if flag.is_some() => return Err(error.into()),
+        Err(error) => session.warn(format_args!("the tools cannot use this schema registry: {error}")),
+    }
+    Ok(())
+}
+
+/// Returns the properties of the tool's client. The tool itself warns of mistakes in them.
+fn client_properties(options: &Options) -> anyhow::Result<Properties> {
+    let values = |flags: [&str; 3]| flags.map(|flag| options.values_if_defined(flag)).concat();
+    let mut properties = Properties::new();
+    for path in values(["consumer.config", "producer.config", "command-config"]) {
+        overlay(&mut properties, read_properties(path)?);
+    }
+    let mut typed = Properties::new();
+    for (key, value) in values(["consumer-property", "producer-property", "command-property"]).iter().filter_map(|it| it.split_once('=')) {
+        typed.insert(key.to_owned(), value.to_owned());
+    }
+    overlay(&mut properties, typed);
+    Ok(properties)
+}
+
+const TRUSTSTORE: &str = "schema.registry.ssl.truststore.";
+
+/// Lets `upper` take precedence. A login or a truststore replaces the one below it as a whole.
+fn overlay(lower: &mut Properties, upper: Properties) {
+    if has_login(&upper) {
+        lower.retain(|key, _| !(serdes::is_credential(key) || (serdes::is_login_property(key) && key.ends_with(".source"))));
+    }
+    if upper.contains_key(&format!("{TRUSTSTORE}type")) && upper.contains_key(&format!("{TRUSTSTORE}location")) {
+        lower.retain(|key, _| !key.starts_with(TRUSTSTORE));
+    }
+    lower.extend(upper);
+}
+
+fn has_login(properties: &Properties) -> bool {
+    properties.keys().any(|key| serdes::is_credential(key)) || urls(properties).iter().any(|url| url.user_info.is_some())
+}
+
+/// Returns no URLs if they are invalid, which [`RegistryConfig::new`] reports.
+fn urls(properties: &Properties) -> Vec<RegistryUrl> {
+    properties.get(URL).and_then(|urls| RegistryUrl::parse_list(urls).ok()).unwrap_or_default()
+}
+
+/// Returns the properties of the registry, and a notice if a profile's login is withheld.
+fn choose(
+    mut given: Properties,
+    variable: Option<&str>,
+    profile: Option<&ChosenProfile<'_>>,
+) -> anyhow::Result<Option<(Properties, Option<String>)>> {
+    let has_url = |properties: &Properties| properties.get(URL).is_some_and(|url| !url.trim().is_empty());
+    // An empty URL on the command line turns the registry off.
+    let is_typed = given.contains_key(URL);
+    let profile = profile.filter(|profile| has_url(profile.properties));
+    if let Some(url) = variable.filter(|_| !is_typed && profile.is_none_or(|profile| profile.by != ChosenBy::Flag)) {
+        given.insert(URL.to_owned(), url.to_owned());
+    }
+    if !has_url(&given) && (is_typed || profile.is_none()) {
+        return Ok(None);
+    }
+    let Some(profile) = profile else { return Ok(Some((serdes::registry_properties(given)?, None))) };
+    for (key, value) in profile.properties.iter().filter(|(key, _)| key.starts_with("config.providers")) {
+        given.entry(key.clone()).or_insert_with(|| value.clone());
+    }
+    let given = serdes::registry_properties(given)?;
+    let mut properties = serdes::registry_properties(profile.properties.clone())?;
+    let (name, own) = (profile.name, urls(&properties));
+    let is_own = |url: &RegistryUrl| own.iter().any(|own| own.covers(url));
+    if !urls(&given).iter().all(is_own) {
+        if !is_typed && profile.by == ChosenBy::Variable {
+            let failure = Failure::new(format!("KAFKA_PROFILE names '{name}', but {VARIABLE} names another schema registry than its own"));
+            return Err(failure.advise(format!("unset one of them, or add --profile {name}")).into());
+        }
+        let is_missed = profile.by != ChosenBy::Use && has_login(&properties) && !has_login(&given);
+        return Ok(Some((given, is_missed.then(|| format!("the login of profile '{name}' is not sent to another schema registry")))));
+    }
+    // The given URL replaces the profile's, which may be where its login is.
+    if let Some(user_info) = own.iter().find_map(|url| url.user_info.as_ref()).filter(|_| given.contains_key(URL)) {
+        overlay(&mut properties, Properties::from([(USER_INFO.to_owned(), user_info.expose().to_owned())]));
+    }
+    overlay(&mut properties, given);
+    Ok(Some((properties, None)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PROFILE: &str = "schema.registry.url=https://own\nbasic.auth.user.info=ann:p\nschema.registry.ssl.keystore.location=k\nacks=all";
+
+    /// Returns the values of the chosen properties, in the order of their keys.
+    fn chosen(given: &str, variable: Option<&str>, profile: &str, by: ChosenBy) -> String {
+        let parse = |text| crate::common::properties::parse(text).unwrap();
+        match choose(parse(given), variable, Some(&ChosenProfile { name: "prod", properties: &parse(profile), by })) {
+            Ok(found) => found.unwrap_or_default().0.into_values().collect::<Vec<_>>().join(" "),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn a_profiles_login_goes_only_to_its_own_registry() {
+        for by in [ChosenBy::Flag, ChosenBy::Variable, ChosenBy::Use] {
+            assert_eq!(chosen("", None, PROFILE, by), "ann:p k https://own");
+            assert_eq!(chosen("schema.registry.url=https://OWN:443/", None, PROFILE, by), "ann:p k https://OWN:443/");
+            for other in ["https://other", "http://own", "https://own,https://other"] {
+                assert_eq!(chosen(&format!("{URL}={other}"), None, PROFILE, by), other);
+            }
+            assert_eq!(chosen("schema.registry.url=https://other", None, "basic.auth.user.info=ann:p", by), "https://other");
+            assert_eq!(chosen("schema.registry.url=https://own", None, "schema.registry.url=https://ann:p@own", by), "ann:p https://own");
+        }
+    }
+
+    #[test]
+    fn the_variable_stands_between_a_named_profile_and_the_one_in_use() {
+        let with_variable = |by| chosen("", Some("http://other"), PROFILE, by);
+        assert_eq!(with_variable(ChosenBy::Flag), "ann:p k https://own");
+        assert!(with_variable(ChosenBy::Variable).ends_with("unset one of them, or add --profile prod"));
+        assert_eq!(with_variable(ChosenBy::Use), "http://other");
+    }
+
+    #[test]
+    fn the_command_line_replaces_the_login_or_turns_the_registry_off() {
+        assert_eq!(chosen("bearer.auth.token=t", None, PROFILE, ChosenBy::Use), "t k https://own");
+        assert_eq!(chosen("schema.registry.url=", Some("http://other"), PROFILE, ChosenBy::Use), "");
+    }
+}

@@ -1,0 +1,85 @@
+//! A map of bounded size whose entries may expire.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+const MAX_ENTRIES: usize = 10_000;
+/// The most bytes of schema text that the entries stand for.
+const MAX_WEIGHT: usize = 64 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Cache<K, V> {
+    entries: HashMap<K, Entry<V>>,
+    weight: usize,
+}
+
+#[derive(Debug)]
+struct Entry<V> {
+    value: V,
+    weight: usize,
+    expires: Option<Instant>,
+}
+
+impl<K, V> Default for Cache<K, V> {
+    fn default() -> Self {
+        Cache { entries: HashMap::new(), weight: 0 }
+    }
+}
+
+impl<K: Clone + Eq + Hash, V> Cache<K, V> {
+    /// Reads the clock only for an entry that expires.
+    pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: std::borrow::Borrow<Q>,
+    {
+        self.entries.get(key).filter(|entry| entry.expires.is_none_or(|expires| Instant::now() < expires)).map(|entry| &entry.value)
+    }
+
+    /// Makes room by dropping arbitrary entries. Dropping the oldest ones would miss every time when
+    /// records cycle through a few more schemas than fit.
+    pub(crate) fn insert(&mut self, key: K, value: V, weight: usize, lifetime: Option<Duration>) {
+        self.remove(&key);
+        while self.entries.len() >= MAX_ENTRIES || self.weight + weight > MAX_WEIGHT {
+            let Some(victim) = self.entries.keys().next().cloned() else { break };
+            self.remove(&victim);
+        }
+        self.weight += weight;
+        self.entries.insert(key, Entry { value, weight, expires: lifetime.map(|lifetime| Instant::now() + lifetime) });
+    }
+
+    fn remove(&mut self, key: &K) {
+        self.weight -= self.entries.remove(key).map_or(0, |entry| entry.weight);
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_entry_stays_and_the_limits_hold() {
+        for (weight, most) in [(1, MAX_ENTRIES), (MAX_WEIGHT / 3, 3)] {
+            let mut cache = Cache::default();
+            for key in 0..most + 10 {
+                cache.insert(key, (), weight, None);
+                assert!(cache.get(&key).is_some());
+            }
+            assert_eq!((cache.entries.len(), cache.weight), (most, most * weight));
+        }
+    }
+
+    #[test]
+    fn an_entry_expires() {
+        let mut cache = Cache::default();
+        cache.insert(1, (), 1, Some(Duration::ZERO));
+        assert!(cache.get(&1).is_none());
+    }
+}

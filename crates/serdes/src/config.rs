@@ -1,0 +1,265 @@
+//! Reads the properties that Confluent's clients take: where the registry is, the login, TLS, and
+//! the patience of the client.
+//!
+//! Differs: `basic.auth.user.info` and `bearer.auth.token` count without their
+//! `credentials.source`, and the default timeouts are shorter.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
+use ottla_security::settings::{SettingError, Settings};
+use ottla_security::tls::ClientTls;
+use ottla_service::http_client::Limits;
+use ottla_wire::common::{config_providers, suggest};
+
+use crate::error::{Result, SerdesError};
+use crate::url::RegistryUrl;
+
+pub const URL: &str = "schema.registry.url";
+pub const USER_INFO: &str = "basic.auth.user.info";
+
+const PREFIX: &str = "schema.registry.";
+const BASIC_SOURCE: &str = "basic.auth.credentials.source";
+const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
+const TOKEN: &str = "bearer.auth.token";
+/// The properties that Confluent Cloud wants beside a token, and their headers.
+const TOKEN_HEADERS: [(&str, &str); 2] =
+    [("bearer.auth.logical.cluster", "target-sr-cluster"), ("bearer.auth.identity.pool.id", "confluent-identity-pool-id")];
+
+/// The properties that count with and without [`PREFIX`].
+const KNOWN: [&str; 13] = [
+    BASIC_SOURCE,
+    USER_INFO,
+    BEARER_SOURCE,
+    TOKEN,
+    TOKEN_HEADERS[0].0,
+    TOKEN_HEADERS[1].0,
+    "http.connect.timeout.ms",
+    "http.read.timeout.ms",
+    "max.retries",
+    "retries.wait.ms",
+    "retries.max.wait.ms",
+    "proxy.host",
+    "proxy.port",
+];
+
+/// Returns whether a property is meant for the client of a registry.
+pub fn is_registry_property(key: &str) -> bool {
+    key.starts_with(PREFIX) || is_login_property(key) || KNOWN.contains(&key)
+}
+
+/// Returns whether a property is part of the login.
+pub fn is_login_property(key: &str) -> bool {
+    ["basic.auth.", "bearer.auth."].iter().any(|group| bare(key).starts_with(group))
+}
+
+/// Returns whether a property holds the password or the token.
+pub fn is_credential(key: &str) -> bool {
+    [USER_INFO, TOKEN].contains(&bare(key))
+}
+
+fn bare(key: &str) -> &str {
+    key.strip_prefix(PREFIX).unwrap_or(key)
+}
+
+/// Keeps the properties of the registry, and replaces the `${provider:...}` references in them.
+pub fn registry_properties(mut properties: BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
+    properties.retain(|key, _| is_registry_property(key) || key.starts_with("config.providers"));
+    if properties.contains_key("config.providers") {
+        config_providers::resolve_strictly(&mut properties, |_| true).map_err(|error| SerdesError::Config(error.to_string()))?;
+    }
+    properties.retain(|key, _| is_registry_property(key));
+    Ok(properties)
+}
+
+/// The valid properties of one client.
+#[derive(Debug)]
+pub struct RegistryConfig {
+    /// Each instance, and the headers of its login, which are marked as sensitive.
+    pub(crate) instances: Vec<(RegistryUrl, HeaderMap)>,
+    pub(crate) tls: Option<Arc<ClientTls>>,
+    pub(crate) limits: Limits,
+    pub(crate) max_retries: u32,
+    pub(crate) first_wait: Duration,
+    pub(crate) longest_wait: Duration,
+    /// The most time for one call with all its retries.
+    pub call_limit: Option<Duration>,
+    /// What the user should know about properties that were accepted, one line each.
+    pub warnings: Vec<String>,
+}
+
+impl RegistryConfig {
+    /// Reads the result of [`registry_properties`].
+    pub fn new(properties: &BTreeMap<String, String>) -> Result<RegistryConfig> {
+        RegistryConfig::read(&Properties(properties)).map_err(|error| SerdesError::Config(error.0))
+    }
+
+    fn read(properties: &Properties<'_>) -> std::result::Result<RegistryConfig, SettingError> {
+        let urls = properties.0.get(URL).ok_or_else(|| SettingError(format!("{URL} is missing")))?;
+        let urls = RegistryUrl::parse_list(urls).map_err(|problem| SettingError(format!("{URL}: {problem}")))?;
+        if properties.text("proxy.host").is_some() {
+            return Err(properties.error("proxy.host", "a proxy is not supported"));
+        }
+        let mut warnings = Vec::from_iter(properties.unknown());
+        let tls = if urls.iter().any(|url| url.is_secure) { Some(Arc::new(properties.tls()?)) } else { None };
+        warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
+        let mut instances = Vec::new();
+        for url in urls {
+            let login = properties.login(&url)?;
+            instances.push((url, login));
+        }
+        let millis = |key, default| properties.number(key, default).map(|millis| Duration::from_millis(millis.into()));
+        // In Java, a timeout of zero never ends.
+        let timeout = |key, default| millis(key, default).map(|limit| if limit.is_zero() { Duration::MAX } else { limit });
+        Ok(RegistryConfig {
+            instances,
+            tls,
+            limits: Limits {
+                connect_timeout: timeout("http.connect.timeout.ms", 5_000)?,
+                response_timeout: timeout("http.read.timeout.ms", 30_000)?,
+                ..Limits::default()
+            },
+            max_retries: properties.number("max.retries", 3)?,
+            first_wait: millis("retries.wait.ms", 250)?,
+            longest_wait: millis("retries.max.wait.ms", 20_000)?,
+            call_limit: None,
+            warnings,
+        })
+    }
+}
+
+struct Properties<'a>(&'a BTreeMap<String, String>);
+
+impl Properties<'_> {
+    /// Returns the name under which `key` is set. The one with the prefix counts first.
+    fn name(&self, key: &str) -> String {
+        let prefixed = format!("{PREFIX}{key}");
+        if self.0.get(&prefixed).is_some_and(|value| !value.trim().is_empty()) { prefixed } else { key.to_owned() }
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.0.get(&self.name(key)).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
+    fn error(&self, key: &str, problem: &str) -> SettingError {
+        SettingError(format!("{}: {problem}", self.name(key)))
+    }
+
+    fn number(&self, key: &str, default: u32) -> std::result::Result<u32, SettingError> {
+        self.text(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.error(key, &format!("{text} is not a valid number"))))
+    }
+
+    fn unknown(&self) -> Option<String> {
+        let with_hint = |key: &String| match suggest::closest(bare(key), KNOWN) {
+            Some(near) => format!("{key} (did you mean {near}?)"),
+            None => key.clone(),
+        };
+        let is_known = |key: &str| key == URL || KNOWN.contains(&bare(key)) || bare(key).starts_with("ssl.");
+        let unknown: Vec<String> = self.0.keys().filter(|key| !is_known(key)).map(with_hint).collect();
+        (!unknown.is_empty()).then(|| format!("these properties of the schema registry have no effect: {}", unknown.join(", ")))
+    }
+
+    fn tls(&self) -> std::result::Result<ClientTls, SettingError> {
+        let own = self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str())));
+        ClientTls::new(&own.collect::<Settings>()).map_err(|error| SettingError(with_prefixed_names(&error.0)))
+    }
+
+    fn login(&self, url: &RegistryUrl) -> std::result::Result<HeaderMap, SettingError> {
+        let required = |key, source| self.text(key).ok_or_else(|| self.error(source, &format!("this source needs {key}")));
+        let unsupported = |key, source: &str, known| self.error(key, &format!("{source} is not supported; use {known}"));
+        let token = match self.text(BEARER_SOURCE) {
+            Some(source) if source.eq_ignore_ascii_case("STATIC_TOKEN") => Some(required(TOKEN, BEARER_SOURCE)?),
+            Some(source) => return Err(unsupported(BEARER_SOURCE, source, "STATIC_TOKEN")),
+            None => self.text(TOKEN),
+        };
+        let of_url = url.user_info.as_ref().map(|secret| secret.expose());
+        let user_info = match self.text(BASIC_SOURCE) {
+            Some(source) if source.eq_ignore_ascii_case("USER_INFO") => Some(required(USER_INFO, BASIC_SOURCE)?),
+            Some(source) if source.eq_ignore_ascii_case("URL") => of_url,
+            Some(source) => return Err(unsupported(BASIC_SOURCE, source, "USER_INFO or URL")),
+            None => of_url.or(self.text(USER_INFO)),
+        };
+        let mut headers = HeaderMap::new();
+        let mut add = |key, name, value: &str| {
+            let mut value = HeaderValue::from_str(value).map_err(|_| self.error(key, "the value contains a control character"))?;
+            value.set_sensitive(true);
+            headers.insert::<HeaderName>(name, value);
+            Ok::<(), SettingError>(())
+        };
+        match (user_info, token) {
+            (Some(_), Some(_)) => return Err(self.error(TOKEN, "there is also a password; give only one of them")),
+            (Some(user_info), None) if !user_info.contains(':') => {
+                return Err(SettingError(format!("{}: expected USER:PASSWORD", of_url.map_or(self.name(USER_INFO), |_| URL.to_owned()))));
+            }
+            (Some(user_info), None) => add(USER_INFO, AUTHORIZATION, &format!("Basic {}", STANDARD.encode(user_info)))?,
+            (None, Some(token)) => add(TOKEN, AUTHORIZATION, &format!("Bearer {token}"))?,
+            (None, None) => {}
+        }
+        for (key, header) in TOKEN_HEADERS {
+            if let Some(value) = self.text(key) {
+                add(key, HeaderName::from_static(header), value)?;
+            }
+        }
+        Ok(headers)
+    }
+}
+
+/// Gives the `ssl.*` properties in a message about TLS the names that they have for a registry.
+pub(crate) fn with_prefixed_names(message: &str) -> String {
+    let prefixed = |word: &str| match word.trim_start_matches('(').starts_with("ssl.") {
+        true => word.replacen("ssl.", "schema.registry.ssl.", 1),
+        false => word.to_owned(),
+    };
+    message.split(' ').map(prefixed).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(lines: &str) -> Result<RegistryConfig> {
+        RegistryConfig::new(&registry_properties(ottla_wire::common::properties::parse(lines).unwrap())?)
+    }
+
+    fn authorization(lines: &str) -> Vec<String> {
+        let config = config(lines).unwrap();
+        assert!(!format!("{config:?}").contains("secret"));
+        config.instances.iter().map(|(_, login)| login.get(AUTHORIZATION).map_or("", |value| value.to_str().unwrap()).to_owned()).collect()
+    }
+
+    #[test]
+    fn each_spelling_of_a_login_counts() {
+        const BASIC: &str = "Basic YW5uOnNlY3JldA==";
+        assert_eq!(authorization("schema.registry.url=http://ann:secret@a,http://b"), [BASIC, ""]);
+        assert_eq!(authorization("schema.registry.url=http://a,http://b\nbasic.auth.user.info=ann:secret"), [BASIC, BASIC]);
+        let older = "basic.auth.credentials.source=USER_INFO\nschema.registry.basic.auth.user.info=ann:secret";
+        assert_eq!(authorization(&format!("schema.registry.url=http://x:y@a\n{older}")), [BASIC]);
+        assert_eq!(authorization("schema.registry.url=http://a\nbearer.auth.token=secret"), ["Bearer secret"]);
+    }
+
+    #[test]
+    fn what_is_not_supported_is_refused_by_name() {
+        for (line, expected) in [
+            ("basic.auth.credentials.source=SASL_INHERIT", "basic.auth.credentials.source: SASL_INHERIT is not supported"),
+            ("bearer.auth.credentials.source=OAUTHBEARER", "bearer.auth.credentials.source: OAUTHBEARER is not supported"),
+            ("basic.auth.credentials.source=USER_INFO", "basic.auth.credentials.source: this source needs basic.auth.user.info"),
+            ("basic.auth.user.info=secret", "basic.auth.user.info: expected USER:PASSWORD"),
+            ("schema.registry.proxy.host=p", "schema.registry.proxy.host: a proxy is not supported"),
+            ("schema.registry.url=https://a\nschema.registry.ssl.truststore.location=/none", "schema.registry.ssl.truststore.location"),
+        ] {
+            let message = config(&format!("schema.registry.url=http://a\n{line}")).unwrap_err().to_string();
+            assert!(message.contains(expected) && !message.contains("secret"), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_property_gets_a_warning_and_one_of_kafka_none() {
+        let config = config("schema.registry.url=http://a\nbasic.auth.userinfo=a:b\nacks=all\nssl.truststore.location=/none").unwrap();
+        let expected = "these properties of the schema registry have no effect: basic.auth.userinfo (did you mean basic.auth.user.info?)";
+        assert_eq!(config.warnings, [expected]);
+    }
+}

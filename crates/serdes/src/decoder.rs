@@ -1,0 +1,112 @@
+//! Turns keys or values into JSON text, for the tools.
+//!
+//! Invariant: [`Decoder::decode`] never waits, and for a record that it can decode it takes no lock
+//! and allocates nothing itself.
+
+use ottla_schema::{Codec, CodecOptions, Schema, SchemaType, limits};
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::error::{Boxed, Result, invalid_record, invalid_schema};
+use crate::registry::Registry;
+use crate::wire::{Framed, Part, SchemaId};
+use crate::writers::{self, Writers};
+
+/// What [`Decoder::decode`] has done. Only `Json` has appended something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decoded {
+    /// The id is `None` for a bare record that a local schema has read.
+    Json { id: Option<SchemaId>, schema_type: SchemaType },
+    /// The bytes do not name a schema.
+    NoSchema,
+    /// Await [`Decoder::fetch`] for this id, and decode again.
+    Miss(SchemaId),
+}
+
+/// Decodes either the keys or the values of any topics.
+pub struct Decoder {
+    part: Part,
+    options: CodecOptions,
+    source: Source,
+}
+
+enum Source {
+    Registry(Registry, Box<Writers<Reader>>),
+    Local(Reader),
+}
+
+struct Reader {
+    schema_type: SchemaType,
+    codec: Box<dyn Codec>,
+}
+
+impl Decoder {
+    /// Reads each record with the schema that it names.
+    pub fn new(registry: Registry, part: Part, options: CodecOptions) -> Decoder {
+        Decoder { part, options, source: Source::Registry(registry, Box::default()) }
+    }
+
+    /// Reads all records with one schema, whether they have an id or not.
+    pub fn local(schema: &dyn Schema, part: Part, options: CodecOptions) -> Result<Decoder> {
+        Ok(Decoder { part, source: Source::Local(Reader::new(schema, &options)?), options })
+    }
+
+    /// Appends the JSON of a key or value to `out`. After an error `out` is as it was before.
+    pub fn decode(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
+        let framed = Framed::read(self.part, headers, bytes);
+        match (&self.source, framed) {
+            (Source::Registry(..), None) => Ok(Decoded::NoSchema),
+            (Source::Registry(_, writers), Some(framed)) => match writers.get(topic, framed.id) {
+                Some(reader) => reader?.framed(&framed, true, out).map_err(|error| error.about(format_args!("schema {}", framed.id))),
+                None => Ok(Decoded::Miss(framed.id)),
+            },
+            (Source::Local(reader), None) => reader.read(None, &[], bytes, out),
+            // A bare Avro record can begin with a zero or a one too.
+            (Source::Local(reader), Some(framed)) => reader
+                .framed(&framed, self.options.message.is_none(), out)
+                .or_else(|error| reader.read(None, &[], bytes, out).map_err(|_| error)),
+        }
+    }
+
+    /// Returns the id for which [`Decoder::decode`] would return a miss.
+    pub fn missing(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Option<SchemaId> {
+        let Source::Registry(_, writers) = &self.source else { return None };
+        Framed::read(self.part, headers, bytes).map(|framed| framed.id).filter(|id| writers.get(topic, *id).is_none())
+    }
+
+    /// Asks the registry for a schema. If that fails, [`Decoder::decode`] returns the error. The
+    /// future may be dropped.
+    pub fn fetch<'a>(&'a mut self, topic: &'a str, id: SchemaId) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let Source::Registry(registry, writers) = &mut self.source else { return };
+            let reader = writers::fetch(registry, topic, self.part, id).await.and_then(|schema| {
+                let reader = schema.parse().and_then(|parsed| Reader::new(&*parsed, &self.options));
+                Ok((reader.map_err(|error| error.about(format_args!("schema {id}")))?, schema.size()))
+            });
+            writers.put(topic, id, reader);
+        })
+    }
+}
+
+impl Reader {
+    fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Reader> {
+        Ok(Reader { schema_type: schema.schema_type(), codec: schema.codec(options).map_err(invalid_schema)? })
+    }
+
+    fn framed(&self, framed: &Framed<'_>, follows_path: bool, out: &mut Vec<u8>) -> Result<Decoded> {
+        if self.schema_type != SchemaType::Protobuf {
+            return self.read(Some(framed.id), &[], framed.data(), out);
+        }
+        let mut buffer = [0; limits::DEPTH];
+        let (path, data) = framed.message(&mut buffer)?;
+        self.read(Some(framed.id), if follows_path { path } else { &[] }, data, out)
+    }
+
+    fn read(&self, id: Option<SchemaId>, path: &[i32], data: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
+        let before = out.len();
+        if let Err(error) = self.codec.decode(path, data, out) {
+            out.truncate(before);
+            return Err(invalid_record(error));
+        }
+        Ok(Decoded::Json { id, schema_type: self.schema_type })
+    }
+}

@@ -1,0 +1,132 @@
+//! Schemas as the REST API sends and takes them.
+
+use std::fmt;
+use std::sync::Arc;
+
+use ottla_schema::identity::Guid;
+use ottla_schema::{Dependency, Schema, SchemaType, Strictness};
+use serde_json::{Value, json};
+
+use crate::error::{Result, invalid_schema};
+
+/// A version of a subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    Latest,
+    Number(i32),
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Version::Latest => f.write_str("latest"),
+            Version::Number(number) => number.fmt(f),
+        }
+    }
+}
+
+/// The version of a subject for which a name in a schema stands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reference {
+    pub name: String,
+    pub subject: String,
+    pub version: i32,
+}
+
+impl Reference {
+    pub fn from_json(json: &Value) -> Option<Reference> {
+        let text = |field: &str| json[field].as_str().map(str::to_owned);
+        Some(Reference { name: text("name")?, subject: text("subject")?, version: int(&json["version"])? })
+    }
+
+    pub fn to_json(&self) -> Value {
+        json!({"name": self.name, "subject": self.subject, "version": self.version})
+    }
+}
+
+/// A schema as a registry takes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaText {
+    pub schema_type: SchemaType,
+    pub text: Arc<str>,
+    pub references: Vec<Reference>,
+}
+
+impl SchemaText {
+    /// Leaves out what has its default, because old registries refuse fields that they do not know.
+    pub(crate) fn to_json(&self) -> Value {
+        let mut json = json!({"schema": &*self.text});
+        if self.schema_type != SchemaType::Avro {
+            json["schemaType"] = self.schema_type.name().into();
+        }
+        if !self.references.is_empty() {
+            json["references"] = self.references.iter().map(Reference::to_json).collect();
+        }
+        json
+    }
+}
+
+/// A schema that a registry holds. An answer about an id may lack the subject and the version, one
+/// about a GUID also the id, and only newer registries have GUIDs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegisteredSchema {
+    pub subject: Option<String>,
+    pub version: Option<i32>,
+    pub id: Option<i32>,
+    pub guid: Option<Guid>,
+    pub schema: SchemaText,
+    /// The other fields of the answer, such as `metadata`, `ruleSet`, `ts` and `deleted`.
+    pub others: serde_json::Map<String, Value>,
+}
+
+impl RegisteredSchema {
+    pub(crate) fn from_json(json: Value) -> Option<RegisteredSchema> {
+        let Value::Object(mut others) = json else { return None };
+        let mut take = |field: &str| others.shift_remove(field).unwrap_or_default();
+        let schema = SchemaText {
+            schema_type: take("schemaType").as_str().map_or(Some(SchemaType::Avro), SchemaType::from_name)?,
+            text: take("schema").as_str()?.into(),
+            references: take("references").as_array().into_iter().flatten().map(Reference::from_json).collect::<Option<_>>()?,
+        };
+        let (subject, guid) = (take("subject").as_str().map(str::to_owned), take("guid").as_str().and_then(Guid::parse));
+        let (version, id) = (int(&take("version")), int(&take("id")));
+        Some(RegisteredSchema { subject, version, id, guid, schema, others })
+    }
+}
+
+/// References, and all schemas to which they lead, each after those on which it depends.
+#[derive(Clone, Debug, Default)]
+pub struct References {
+    pub direct: Vec<Reference>,
+    pub dependencies: Vec<Dependency>,
+}
+
+/// A registered schema with everything that parsing it needs.
+#[derive(Clone, Debug)]
+pub struct ResolvedSchema {
+    pub registered: RegisteredSchema,
+    pub dependencies: Vec<Dependency>,
+}
+
+impl ResolvedSchema {
+    pub fn parse(&self) -> Result<Arc<dyn Schema>> {
+        let SchemaText { schema_type, text, .. } = &self.registered.schema;
+        ottla_schema::parse(*schema_type, text, &self.dependencies, Strictness::Stored).map_err(invalid_schema)
+    }
+
+    /// Returns the bytes of all texts.
+    pub(crate) fn size(&self) -> usize {
+        self.registered.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
+    }
+}
+
+/// What a registry says about a new version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    pub is_compatible: bool,
+    pub messages: Vec<String>,
+}
+
+pub(crate) fn int(json: &Value) -> Option<i32> {
+    json.as_i64()?.try_into().ok()
+}

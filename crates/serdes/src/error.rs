@@ -1,0 +1,88 @@
+//! The one error of this crate.
+
+/// Why a call has failed. The message is one line, and contains no password or token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SerdesError {
+    /// A property or an argument is wrong.
+    #[error("{0}")]
+    Config(String),
+    /// The registry gave no answer, or was not asked because earlier requests had failed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// TLS has failed, or the server is not a Schema Registry.
+    #[error("{0}")]
+    Protocol(String),
+    /// The registry has answered with an error.
+    #[error("{message}")]
+    #[non_exhaustive]
+    Registry {
+        /// The HTTP status.
+        status: u16,
+        /// The registry's code, such as 40401 for an unknown subject. Without one it is the status.
+        error_code: i32,
+        message: String,
+    },
+    /// A schema is invalid, too large, or of another format.
+    #[error("{0}")]
+    Schema(String),
+    /// A record has no schema id, or does not fit its schema.
+    #[error("{0}")]
+    Record(String),
+}
+
+impl SerdesError {
+    /// Returns whether the same call may succeed later. A consumer should then keep the record and
+    /// try again, and not skip it.
+    pub fn is_retriable(&self) -> bool {
+        matches!(self, SerdesError::Unavailable(_) | SerdesError::Registry { status: 408 | 429 | 500 | 502..=504, .. })
+    }
+
+    /// Returns whether the registry has no such subject, version or schema.
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, SerdesError::Registry { status: 404, .. })
+    }
+
+    /// Returns the registry's code for the error.
+    pub fn error_code(&self) -> Option<i32> {
+        match self {
+            SerdesError::Registry { error_code, .. } => Some(*error_code),
+            _ => None,
+        }
+    }
+
+    /// Puts what the error is about in front of its message.
+    pub(crate) fn about(mut self, topic: impl std::fmt::Display) -> SerdesError {
+        let (SerdesError::Config(message)
+        | SerdesError::Unavailable(message)
+        | SerdesError::Protocol(message)
+        | SerdesError::Registry { message, .. }
+        | SerdesError::Schema(message)
+        | SerdesError::Record(message)) = &mut self;
+        *message = format!("{topic}: {message}");
+        self
+    }
+}
+
+pub(crate) type Result<T> = std::result::Result<T, SerdesError>;
+
+/// A future that is compiled in this crate, and not in each one that awaits it.
+pub type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+pub(crate) fn invalid_schema(cause: impl ToString) -> SerdesError {
+    SerdesError::Schema(excerpt(&cause.to_string()))
+}
+
+pub(crate) fn invalid_record(cause: impl ToString) -> SerdesError {
+    SerdesError::Record(excerpt(&cause.to_string()))
+}
+
+/// Returns a stranger's text as one line of bounded length.
+pub(crate) fn excerpt(text: &str) -> String {
+    const CHARACTERS: usize = 4_000;
+    let line = ottla_wire::common::inert::line;
+    match text.char_indices().nth(CHARACTERS) {
+        Some((end, _)) => format!("{}…", line(&text[..end])),
+        None => line(text).into_owned(),
+    }
+}

@@ -1,0 +1,14 @@
+//! What ottla's other crates need from this one. It is not part of the API, and may change in any
+//! release.
+
+pub use crate::config::{RegistryConfig, URL, USER_INFO, is_credential, is_login_property, is_registry_property, registry_properties};
+pub use crate::decoder::{Decoded, Decoder};
+pub use crate::encoder::{Encoder, IdPlace};
+pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version};
+pub use crate::error::Boxed;
+pub use crate::files::{load_schema, read_schema_file};
+pub use crate::local::{LocalSchema, Publication};
+pub use crate::registry::{ChangeGuard, Registry};
+pub use crate::subject::{strategy_of_class, subject_name};
+pub use crate::url::RegistryUrl;
+pub use crate::wire::{Part, SchemaId};

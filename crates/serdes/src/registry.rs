@@ -1,0 +1,292 @@
+//! The calls of the REST API, as far as Confluent's registry and those that imitate it share them.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use hyper::Method;
+use ottla_schema::compatibility::Level;
+use ottla_schema::{Dependency, limits};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use crate::cache::{Cache, lock};
+use crate::config::RegistryConfig;
+use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version, int};
+use crate::error::{Boxed, Result, SerdesError, excerpt};
+use crate::subject::in_context_of;
+use crate::transport::Transport;
+use crate::url::RegistryUrl;
+use crate::wire::SchemaId;
+
+/// A version that was deleted for good can come back with another text, so it is not kept forever.
+const KEEP_REFERENCES_FOR: Duration = Duration::from_secs(60);
+
+/// A function that is called before each change. An error is the reason not to send the request.
+pub type ChangeGuard = Arc<dyn Fn() -> std::result::Result<(), String> + Send + Sync>;
+
+/// The client of one registry. Clones share their connections.
+#[derive(Clone)]
+pub struct Registry(Arc<Shared>);
+
+struct Shared {
+    transport: Transport,
+    guard: Option<ChangeGuard>,
+    referenced: Mutex<Cache<(String, i32), SchemaText>>,
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Registry({})", self.url())
+    }
+}
+
+impl Registry {
+    /// Connects only when the first request is sent.
+    pub fn new(config: RegistryConfig, guard: Option<ChangeGuard>) -> Registry {
+        Registry(Arc::new(Shared { transport: Transport::new(config), guard, referenced: Mutex::default() }))
+    }
+
+    /// Returns the instance that has answered last, or the first one.
+    pub fn url(&self) -> &RegistryUrl {
+        self.0.transport.url()
+    }
+
+    pub(crate) fn warnings(&self) -> &[String] {
+        &self.0.transport.config.warnings
+    }
+
+    /// Returns the subjects that begin with `prefix`. With `deleted`, here and below, the answer
+    /// includes what was soft deleted.
+    pub async fn subjects(&self, prefix: Option<&str>, deleted: bool) -> Result<Vec<String>> {
+        let answer = self.get(with_query("/subjects".to_owned(), &[("subjectPrefix", prefix), flag("deleted", deleted)])).await?;
+        let mut subjects = self.list(answer, |subject| subject.as_str().map(str::to_owned))?;
+        // Some registries ignore the prefix. One with a context is not a plain prefix.
+        if let Some(prefix) = prefix.filter(|prefix| !prefix.starts_with(':')) {
+            subjects.retain(|subject| subject.starts_with(prefix) || subject.starts_with(":."));
+        }
+        Ok(subjects)
+    }
+
+    pub async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
+        let answer = self.get(with_query(format!("/subjects/{}/versions", segment(subject)?), &[flag("deleted", deleted)])).await?;
+        self.list(answer, |version| int(&version))
+    }
+
+    pub async fn version(&self, subject: &str, version: Version, deleted: bool) -> Result<RegisteredSchema> {
+        let path = with_query(format!("/subjects/{}/versions/{version}", segment(subject)?), &[flag("deleted", deleted)]);
+        self.understood(RegisteredSchema::from_json(self.get(path).await?))
+    }
+
+    /// Returns the schema with this id. Each context has its own ids; `subject` lets the registry
+    /// find the right one.
+    pub async fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<RegisteredSchema> {
+        let path = match id {
+            SchemaId::Id(id) => with_query(format!("/schemas/ids/{id}"), &[("subject", subject)]),
+            SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),
+        };
+        let mut found = self.understood(RegisteredSchema::from_json(self.get(path).await?))?;
+        match id {
+            SchemaId::Id(id) => found.id = Some(id),
+            SchemaId::Guid(guid) => found.guid = Some(guid),
+        }
+        Ok(found)
+    }
+
+    /// Returns the subjects and versions that have the schema with this id.
+    pub async fn usages(&self, id: i32, subject: Option<&str>, deleted: bool) -> Result<Vec<(String, i32)>> {
+        let answer = self.get(with_query(format!("/schemas/ids/{id}/versions"), &[("subject", subject), flag("deleted", deleted)])).await?;
+        self.list(answer, |usage| Some((usage["subject"].as_str()?.to_owned(), int(&usage["version"])?)))
+    }
+
+    /// Returns the ids of the schemas that refer to this version.
+    pub async fn referenced_by(&self, subject: &str, version: Version) -> Result<Vec<i32>> {
+        let answer = self.get(format!("/subjects/{}/versions/{version}/referencedby", segment(subject)?)).await?;
+        self.list(answer, |id| int(&id))
+    }
+
+    /// Returns the version of the subject that has this schema.
+    pub async fn look_up(&self, subject: &str, schema: &SchemaText, normalize: bool) -> Result<RegisteredSchema> {
+        let path = with_query(format!("/subjects/{}", segment(subject)?), &[flag("normalize", normalize)]);
+        self.understood(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))
+    }
+
+    /// Adds the schema to the subject unless it is there, and returns its version.
+    pub fn register<'a>(&'a self, subject: &'a str, schema: &'a SchemaText, normalize: bool) -> Boxed<'a, Result<RegisteredSchema>> {
+        Box::pin(async move {
+            let path = with_query(format!("/subjects/{}/versions", segment(subject)?), &[flag("normalize", normalize)]);
+            let answer = self.change(Method::POST, path, Some(schema.to_json())).await?;
+            let id = self.understood(int(&answer["id"]))?;
+            let registered = match RegisteredSchema::from_json(answer) {
+                Some(registered) if registered.version.is_some_and(|version| version > 0) => registered,
+                // Older registries answer with the id alone.
+                _ => self.look_up(subject, schema, normalize).await?,
+            };
+            Ok(RegisteredSchema { id: Some(id), subject: registered.subject.or_else(|| Some(subject.to_owned())), ..registered })
+        })
+    }
+
+    /// Holds a schema against one version, or against those that the subject's level names.
+    pub async fn compatibility(&self, subject: &str, version: Option<Version>, schema: &SchemaText, normalize: bool) -> Result<Verdict> {
+        let version = version.map(|version| format!("/{version}")).unwrap_or_default();
+        let path = format!("/compatibility/subjects/{}/versions{version}", segment(subject)?);
+        let path = with_query(path, &[flag("verbose", true), flag("normalize", normalize)]);
+        let answer = self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?;
+        let messages = answer["messages"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+        Ok(Verdict { is_compatible: self.understood(answer["is_compatible"].as_bool())?, messages })
+    }
+
+    /// Returns the versions that were deleted. A permanent deletion must follow a soft one.
+    pub async fn delete_subject(&self, subject: &str, permanent: bool) -> Result<Vec<i32>> {
+        let path = with_query(format!("/subjects/{}", segment(subject)?), &[flag("permanent", permanent)]);
+        self.list(self.change(Method::DELETE, path, None).await?, |version| int(&version))
+    }
+
+    pub async fn delete_version(&self, subject: &str, version: i32, permanent: bool) -> Result<()> {
+        let path = with_query(format!("/subjects/{}/versions/{version}", segment(subject)?), &[flag("permanent", permanent)]);
+        self.change(Method::DELETE, path, None).await.map(drop)
+    }
+
+    /// Returns the settings of a subject, or of the registry, as the registry sends them; the level
+    /// is in `compatibilityLevel`. Returns `None` if the subject has none and `inherited` is false.
+    pub async fn config(&self, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
+        self.setting("/config", subject, inherited).await
+    }
+
+    pub async fn set_level(&self, subject: Option<&str>, level: Level) -> Result<()> {
+        self.change(Method::PUT, scoped("/config", subject)?, Some(json!({"compatibility": level.name()}))).await.map(drop)
+    }
+
+    /// Removes all settings of a subject, or of the registry.
+    pub async fn delete_config(&self, subject: Option<&str>) -> Result<()> {
+        self.change(Method::DELETE, scoped("/config", subject)?, None).await.map(drop)
+    }
+
+    /// Returns the mode, such as `READWRITE`, in the same way as [`Registry::config`].
+    pub async fn mode(&self, subject: Option<&str>, inherited: bool) -> Result<Option<String>> {
+        Ok(self.setting("/mode", subject, inherited).await?.and_then(|answer| answer["mode"].as_str().map(str::to_owned)))
+    }
+
+    pub async fn set_mode(&self, subject: Option<&str>, mode: &str, force: bool) -> Result<()> {
+        self.change(Method::PUT, with_query(scoped("/mode", subject)?, &[flag("force", force)]), Some(json!({"mode": mode})))
+            .await
+            .map(drop)
+    }
+
+    pub async fn delete_mode(&self, subject: &str) -> Result<()> {
+        self.change(Method::DELETE, scoped("/mode", Some(subject))?, None).await.map(drop)
+    }
+
+    /// Fetches the schemas to which a registered schema refers.
+    pub async fn resolve(&self, registered: RegisteredSchema) -> Result<ResolvedSchema> {
+        let references = self.references(registered.subject.as_deref().unwrap_or_default(), registered.schema.references.clone()).await?;
+        Ok(ResolvedSchema { registered, dependencies: references.dependencies })
+    }
+
+    /// Fetches the schemas to which the references of a schema of `subject` lead. Of two references
+    /// with one name, the first counts.
+    pub fn references<'a>(&'a self, subject: &'a str, direct: Vec<Reference>) -> Boxed<'a, Result<References>> {
+        Box::pin(async move {
+            let (mut dependencies, mut names, mut bytes) = (Vec::new(), HashSet::new(), 0);
+            let mut roots = direct.clone().into_iter();
+            // The schemas whose references are being followed, each with the ones that are left.
+            let mut path: Vec<(Reference, Arc<str>, std::vec::IntoIter<Reference>)> = Vec::new();
+            loop {
+                let (referrer, next) = match path.last_mut() {
+                    Some((referrer, _, left)) => (referrer.subject.as_str(), left.next()),
+                    None => (subject, roots.next()),
+                };
+                let Some(mut reference) = next else {
+                    let Some((finished, text, _)) = path.pop() else { return Ok(References { direct, dependencies }) };
+                    dependencies.push(Dependency { name: finished.name, text });
+                    continue;
+                };
+                reference.subject = in_context_of(referrer, &reference.subject);
+                let place = || excerpt(&format!("the reference to version {} of {}", reference.version, reference.subject));
+                if path.iter().any(|(above, ..)| above.version == reference.version && above.subject == reference.subject) {
+                    return Err(SerdesError::Schema(format!("{} leads back to itself", place())));
+                }
+                if !names.insert(reference.name.clone()) {
+                    continue;
+                }
+                let schema = self.referenced(&reference).await.map_err(|error| error.about(place()))?;
+                bytes += weight(&schema);
+                if names.len() > limits::DEPENDENCIES || bytes > limits::TOTAL_BYTES {
+                    let limit = format!("{} schemas or {} bytes", limits::DEPENDENCIES, limits::TOTAL_BYTES);
+                    return Err(SerdesError::Schema(format!("with {} the references exceed {limit}", place())));
+                }
+                path.push((reference, schema.text, schema.references.into_iter()));
+            }
+        })
+    }
+
+    async fn referenced(&self, reference: &Reference) -> Result<SchemaText> {
+        let key = (reference.subject.clone(), reference.version);
+        let cached = lock(&self.0.referenced).get(&key).cloned();
+        if let Some(schema) = cached {
+            return Ok(schema);
+        }
+        let schema = self.version(&reference.subject, Version::Number(reference.version), true).await?.schema;
+        lock(&self.0.referenced).insert(key, schema.clone(), weight(&schema), Some(KEEP_REFERENCES_FOR));
+        Ok(schema)
+    }
+
+    async fn setting(&self, root: &str, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
+        match self.get(with_query(scoped(root, subject)?, &[flag("defaultToGlobal", inherited && subject.is_some())])).await {
+            // Some registries ignore `defaultToGlobal`.
+            Err(error) if error.is_not_found() && subject.is_some() && inherited => self.get(root.to_owned()).await.map(Some),
+            Err(error) if error.is_not_found() && subject.is_some() => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    fn get(&self, path: String) -> Boxed<'_, Result<Value>> {
+        self.0.transport.call(Method::GET, path, None)
+    }
+
+    async fn change(&self, method: Method, path: String, body: Option<Value>) -> Result<Value> {
+        self.0.guard.as_ref().map_or(Ok(()), |allows| allows()).map_err(SerdesError::Config)?;
+        self.0.transport.call(method, path, body).await
+    }
+
+    fn list<T>(&self, answer: Value, item: fn(Value) -> Option<T>) -> Result<Vec<T>> {
+        let Value::Array(items) = answer else { return self.understood(None) };
+        self.understood(items.into_iter().map(item).collect())
+    }
+
+    fn understood<T>(&self, answer: Option<T>) -> Result<T> {
+        answer.ok_or_else(|| SerdesError::Protocol(format!("{} does not answer as a schema registry does; check the URL", self.url())))
+    }
+}
+
+fn weight(schema: &SchemaText) -> usize {
+    let of_reference = |reference: &Reference| size_of::<Reference>() + reference.name.len() + reference.subject.len();
+    schema.text.len() + schema.references.iter().map(of_reference).sum::<usize>()
+}
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Returns a subject as a segment of a path. An empty one, or one of dots, would turn a request
+/// about a subject into one about the whole registry.
+fn segment(subject: &str) -> Result<String> {
+    if matches!(subject.trim(), "" | "." | "..") {
+        return Err(SerdesError::Config(format!("'{subject}' cannot be the name of a subject")));
+    }
+    Ok(utf8_percent_encode(subject, ESCAPED).to_string())
+}
+
+fn scoped(root: &str, subject: Option<&str>) -> Result<String> {
+    subject.map_or(Ok(root.to_owned()), |subject| Ok(format!("{root}/{}", segment(subject)?)))
+}
+
+fn flag(name: &str, is_set: bool) -> (&str, Option<&str>) {
+    (name, is_set.then_some("true"))
+}
+
+fn with_query(mut path: String, parameters: &[(&str, Option<&str>)]) -> String {
+    for (name, value) in parameters.iter().filter_map(|(name, value)| Some((name, (*value)?))) {
+        path = format!("{path}{}{name}={}", if path.contains('?') { '&' } else { '?' }, utf8_percent_encode(value, ESCAPED));
+    }
+    path
+}

@@ -1,0 +1,46 @@
+//! The names of subjects.
+
+use crate::error::{Result, SerdesError};
+use crate::wire::Part;
+
+/// How a serializer names the subject of its schema. All versions of a subject must be compatible.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SubjectNameStrategy {
+    /// `TOPIC-key` or `TOPIC-value`: a topic has one type of record.
+    #[default]
+    TopicName,
+    /// The full name of the Avro record or Protobuf message, or the title of the JSON Schema.
+    RecordName,
+    /// `TOPIC-NAME`: a topic has several types, which evolve apart from those of other topics.
+    TopicRecordName,
+}
+
+/// Returns the strategy that a value of `value.subject.name.strategy` names, with or without Java's
+/// package.
+pub fn strategy_of_class(class: &str) -> Option<SubjectNameStrategy> {
+    match class.trim().trim_start_matches("io.confluent.kafka.serializers.subject.") {
+        "TopicNameStrategy" => Some(SubjectNameStrategy::TopicName),
+        "RecordNameStrategy" => Some(SubjectNameStrategy::RecordName),
+        "TopicRecordNameStrategy" => Some(SubjectNameStrategy::TopicRecordName),
+        _ => None,
+    }
+}
+
+/// Returns the subject for a schema with this name.
+pub fn subject_name(strategy: SubjectNameStrategy, topic: &str, part: Part, name: Option<&str>) -> Result<String> {
+    match (strategy, name) {
+        (SubjectNameStrategy::TopicName, _) => Ok(format!("{topic}-{}", part.name())),
+        (SubjectNameStrategy::RecordName, Some(name)) => Ok(name.to_owned()),
+        (SubjectNameStrategy::TopicRecordName, Some(name)) => Ok(format!("{topic}-{name}")),
+        (_, None) => Err(SerdesError::Config(format!("{strategy:?}Strategy needs a schema with a name or a title"))),
+    }
+}
+
+/// Returns the subject that a reference means. Without a context it lies in that of `referrer`.
+pub(crate) fn in_context_of(referrer: &str, subject: &str) -> String {
+    match referrer.strip_prefix(":.").and_then(|rest| rest.split(':').next()) {
+        Some(context) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+        _ => subject.to_owned(),
+    }
+}

@@ -1,0 +1,145 @@
+//! Sends a request to the first instance of a registry that answers, and reads its JSON.
+//!
+//! Invariant: a deletion that may have arrived is never repeated, because a second deletion of the
+//! latest version would delete another one.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, LOCATION, USER_AGENT};
+use hyper::{Method, Request, Response};
+use ottla_service::http_client::{HttpClient, HttpError, HttpErrorKind};
+use ottla_wire::common::random::Random;
+use serde_json::Value;
+
+use crate::config::{RegistryConfig, with_prefixed_names};
+use crate::error::{Boxed, Result, SerdesError, excerpt};
+use crate::url::RegistryUrl;
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+
+#[derive(Debug)]
+pub(crate) struct Transport {
+    pub(crate) config: RegistryConfig,
+    http: HttpClient,
+    /// The instance that has answered last.
+    current: AtomicUsize,
+}
+
+impl Transport {
+    pub(crate) fn new(config: RegistryConfig) -> Transport {
+        Transport { http: HttpClient::new(config.tls.clone(), config.limits), config, current: AtomicUsize::new(0) }
+    }
+
+    pub(crate) fn url(&self) -> &RegistryUrl {
+        &self.config.instances[self.current.load(Ordering::Relaxed)].0
+    }
+
+    #[inline(never)]
+    pub(crate) fn call(&self, method: Method, path: String, body: Option<Value>) -> Boxed<'_, Result<Value>> {
+        Box::pin(async move {
+            let body = body.map(|body| Bytes::from(body.to_string()));
+            let limit = self.config.call_limit.unwrap_or(std::time::Duration::MAX);
+            tokio::time::timeout(limit, self.retried(&method, &path, body)).await.unwrap_or_else(|_| {
+                Err(SerdesError::Unavailable(format!(
+                    "the schema registry at {} gave no answer within {} ms",
+                    self.url(),
+                    limit.as_millis()
+                )))
+            })
+        })
+    }
+
+    async fn retried(&self, method: &Method, path: &str, body: Option<Bytes>) -> Result<Value> {
+        let RegistryConfig { instances, max_retries, first_wait, longest_wait, .. } = &self.config;
+        let (mut retries, mut wait) = (0, *first_wait.min(longest_wait));
+        loop {
+            let first = self.current.load(Ordering::Relaxed);
+            let mut failures = Vec::new();
+            for index in (first..instances.len()).chain(0..first) {
+                let (url, login) = &instances[index];
+                let (error, may_have_arrived) = match self.http.send(request(method, url, path, login, body.clone())?).await {
+                    Ok(response) => match read(&response, url, login) {
+                        Err(error) if error.is_retriable() => (error, response.status() != 429),
+                        answer => {
+                            self.current.store(index, Ordering::Relaxed);
+                            return answer;
+                        }
+                    },
+                    Err(error) => (unanswered(&error, url), !matches!(error.kind, HttpErrorKind::Unreachable | HttpErrorKind::Tls)),
+                };
+                if may_have_arrived && method == Method::DELETE {
+                    return Err(error.about("the deletion may have happened"));
+                }
+                failures.push(error);
+            }
+            if retries == *max_retries || !failures.iter().any(SerdesError::is_retriable) {
+                return Err(summary(failures));
+            }
+            // Clients that have failed together should not return together.
+            tokio::time::sleep(wait / 2 + wait / 200 * Random::from_entropy().below(101) as u32).await;
+            (retries, wait) = (retries + 1, wait.saturating_mul(2).min(*longest_wait));
+        }
+    }
+}
+
+fn request(method: &Method, url: &RegistryUrl, path: &str, login: &HeaderMap, body: Option<Bytes>) -> Result<Request<Bytes>> {
+    let mut request = Request::builder()
+        .method(method)
+        .uri(format!("{url}{path}"))
+        .header(USER_AGENT, "ottla")
+        .header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json")
+        // Without this, Confluent's registry leaves out newer fields such as the GUID.
+        .header("confluent-accept-unknown-properties", "true");
+    if body.is_some() {
+        request = request.header(CONTENT_TYPE, MEDIA_TYPE);
+    }
+    let request = login.iter().fold(request, |request, (name, value)| request.header(name, value));
+    request.body(body.unwrap_or_default()).map_err(|error| SerdesError::Config(format!("cannot ask {url}: {error}")))
+}
+
+fn unanswered(error: &HttpError, url: &RegistryUrl) -> SerdesError {
+    let message = format!("cannot reach the schema registry at {url}: {}", with_prefixed_names(&error.message));
+    match error.kind {
+        HttpErrorKind::Unreachable | HttpErrorKind::TimedOut | HttpErrorKind::Lost => SerdesError::Unavailable(message),
+        HttpErrorKind::InvalidUrl | HttpErrorKind::Tls | HttpErrorKind::InvalidResponse => SerdesError::Protocol(message),
+    }
+}
+
+/// Returns one error for the failures of all instances.
+fn summary(mut failures: Vec<SerdesError>) -> SerdesError {
+    if failures.len() == 1 {
+        return failures.remove(0);
+    }
+    let message = failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    if failures.iter().any(SerdesError::is_retriable) { SerdesError::Unavailable(message) } else { SerdesError::Protocol(message) }
+}
+
+fn read(response: &Response<Bytes>, url: &RegistryUrl, login: &HeaderMap) -> Result<Value> {
+    let status = response.status();
+    let json = serde_json::from_slice::<Value>(response.body());
+    if status.is_success() {
+        let foreign =
+            |_| SerdesError::Protocol(format!("{url} does not answer with JSON; check that this is the URL of a schema registry"));
+        return if response.body().is_empty() { Ok(Value::Null) } else { json.map_err(foreign) };
+    }
+    if status.is_redirection() {
+        // The query of a page for logging in may contain a token.
+        let target = response.headers().get(LOCATION).and_then(|target| target.to_str().ok()?.split('?').next()).unwrap_or("elsewhere");
+        return Err(SerdesError::Protocol(format!("{url} redirects to {}; give the URL of the registry itself", excerpt(target))));
+    }
+    let json = json.unwrap_or_default();
+    let error_code = json["error_code"].as_i64().and_then(|code| i32::try_from(code).ok());
+    let message = match (status.as_u16(), json["message"].as_str()) {
+        (401, _) if login.contains_key(AUTHORIZATION) => {
+            format!("the schema registry at {url} refuses the login; check the password or token")
+        }
+        (401, _) => format!("the schema registry at {url} asks for a login; set basic.auth.user.info=USER:PASSWORD or bearer.auth.token"),
+        (404, _) if error_code.is_none() => {
+            return Err(SerdesError::Protocol(format!("{url} answers {status}; check that this is the URL of a schema registry")));
+        }
+        (_, Some(message)) => excerpt(message),
+        (_, None) => format!("the schema registry at {url} answers {status}"),
+    };
+    Err(SerdesError::Registry { status: status.as_u16(), error_code: error_code.unwrap_or(status.as_u16().into()), message })
+}

@@ -1,0 +1,105 @@
+//! The URLs in `schema.registry.url`.
+//!
+//! Invariant: no message repeats a URL as it was given, because it may contain a password.
+
+use std::fmt;
+
+use hyper::Uri;
+use ottla_security::secret::Secret;
+use percent_encoding::percent_decode_str;
+
+/// The address of one instance of a registry. It is displayed without its login.
+#[derive(Clone, Debug)]
+pub struct RegistryUrl {
+    pub(crate) is_secure: bool,
+    /// `HOST:PORT`, even if the URL has no port.
+    pub address: String,
+    /// The path without a slash at its end.
+    path: String,
+    /// `USER:PASSWORD`.
+    pub user_info: Option<Secret>,
+    shown: String,
+}
+
+impl RegistryUrl {
+    /// Reads URLs that are separated by commas. There is at least one.
+    pub fn parse_list(text: &str) -> Result<Vec<RegistryUrl>, &'static str> {
+        let urls = text.split(',').map(str::trim).filter(|url| !url.is_empty()).map(RegistryUrl::parse);
+        Some(urls.collect::<Result<Vec<_>, _>>()?).filter(|urls| !urls.is_empty()).ok_or(EXPECTED)
+    }
+
+    fn parse(text: &str) -> Result<RegistryUrl, &'static str> {
+        let (scheme, rest) = match text.split_once("://") {
+            Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
+            // For another host, a guess could send the password without encryption.
+            None if ["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| text.starts_with(host)) && !text.contains('@') => {
+                ("http".to_owned(), text)
+            }
+            None => return Err(EXPECTED),
+        };
+        let (user_info, rest) = rest.rsplit_once('@').map_or((None, rest), |(user_info, rest)| (Some(user_info), rest));
+        if user_info.is_some_and(|user_info| user_info.contains('/')) {
+            return Err("write a slash in the password as %2F, and an @ in the path as %40");
+        }
+        let shown = format!("{scheme}://{}", rest.trim_end_matches('/'));
+        let url: Uri = shown.parse().map_err(|_| EXPECTED)?;
+        let authority = url.authority().filter(|authority| !authority.host().is_empty()).ok_or(EXPECTED)?;
+        let is_secure = scheme == "https";
+        let default_port = (authority.as_str() == authority.host()).then_some(if is_secure { 443 } else { 80 });
+        let port = authority.port_u16().or(default_port).ok_or(EXPECTED)?;
+        if !(is_secure || scheme == "http") || rest.contains(['?', '#']) {
+            return Err(EXPECTED);
+        }
+        Ok(RegistryUrl {
+            is_secure,
+            address: format!("{}:{port}", authority.host().to_ascii_lowercase()),
+            path: url.path().trim_end_matches('/').to_owned(),
+            user_info: user_info.map(|user_info| Secret::new(percent_decode_str(user_info).decode_utf8_lossy())),
+            shown,
+        })
+    }
+
+    /// Returns whether `other` is this URL or lies below it, so that it may get this one's login.
+    pub fn covers(&self, other: &RegistryUrl) -> bool {
+        let is_below = other.path.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with("/contexts/"));
+        self.is_secure == other.is_secure && self.address == other.address && is_below && !other.path.contains("..")
+    }
+}
+
+const EXPECTED: &str = "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH], or several with commas between them";
+
+impl fmt::Display for RegistryUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_is_shown_without_its_login() {
+        let urls = RegistryUrl::parse_list("HTTPS://ann:p%2F@ss@Host/apis/ccompat/v7/ , localhost:8081,").unwrap();
+        assert_eq!(urls.iter().map(ToString::to_string).collect::<Vec<_>>(), ["https://Host/apis/ccompat/v7", "http://localhost:8081"]);
+        assert_eq!((urls[0].address.as_str(), urls[0].user_info.as_ref().unwrap().expose()), ("host:443", "ann:p/@ss"));
+    }
+
+    #[test]
+    fn what_could_send_a_password_astray_is_refused() {
+        for text in
+            ["", "registry:8081", "ftp://h", "http://", "http://h:x", "http://h:99999", "http://h/?a", "http://u:1/2@h", "http://u:1,2@h"]
+        {
+            assert!(RegistryUrl::parse_list(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_url_covers_only_itself_and_its_contexts() {
+        let covers = |other| RegistryUrl::parse("https://h/a").unwrap().covers(&RegistryUrl::parse(other).unwrap());
+        assert!(covers("https://H:443/a/") && covers("https://h/a/contexts/.x"));
+        assert!(
+            !["http://h:443/a", "https://h:444/a", "https://h/ab", "https://h", "https://h/a/contexts/../../b"].into_iter().any(covers)
+        );
+    }
+}

@@ -1,0 +1,188 @@
+//! How a record names its schema.
+//!
+//! | Where | Bytes |
+//! |---|---|
+//! | In front of the data | 0, and the id as 4 bytes |
+//! | In the header `__key_schema_id` or `__value_schema_id` | 1, and the GUID as 16 bytes |
+//!
+//! A reader takes both forms in both places. For Protobuf the path of the message in its file
+//! follows: a count and that many indexes as zigzag varints, or one zero for the first message.
+
+use std::fmt;
+
+use bytes::Bytes;
+use ottla_schema::identity::Guid;
+use ottla_schema::limits;
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::error::{Result, SerdesError, invalid_record};
+
+/// The key or the value of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Part {
+    Key,
+    Value,
+}
+
+impl Part {
+    pub fn name(self) -> &'static str {
+        match self {
+            Part::Key => "key",
+            Part::Value => "value",
+        }
+    }
+
+    /// Returns the name of the header that may name the schema.
+    pub fn header(self) -> &'static str {
+        match self {
+            Part::Key => "__key_schema_id",
+            Part::Value => "__value_schema_id",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SchemaId {
+    Id(i32),
+    Guid(Guid),
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SchemaId::Id(id) => id.fmt(f),
+            SchemaId::Guid(guid) => guid.fmt(f),
+        }
+    }
+}
+
+/// A key or a value that names its schema.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Framed<'a> {
+    pub(crate) id: SchemaId,
+    after_id: &'a [u8],
+    /// The whole key or value, if the id is in a header.
+    apart: Option<&'a [u8]>,
+}
+
+/// Room for the path of a message.
+pub(crate) type PathBuffer = [i32; limits::DEPTH];
+
+impl<'a> Framed<'a> {
+    /// Returns `None` if neither a header nor the bytes have the form of an id.
+    pub(crate) fn read(part: Part, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
+        let header = headers.iter().rfind(|header| header.key == part.header().as_bytes()).and_then(|header| header.value.as_deref());
+        let (id, after_id) = match header.unwrap_or(bytes) {
+            [0, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (SchemaId::Id(i32::from_be_bytes(*id)), rest))?,
+            [1, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (SchemaId::Guid(Guid(*guid)), rest))?,
+            _ => return None,
+        };
+        (!matches!(id, SchemaId::Id(..0))).then_some(Framed { id, after_id, apart: header.map(|_| bytes) })
+    }
+
+    /// Returns the data of an Avro or JSON record.
+    pub(crate) fn data(&self) -> &'a [u8] {
+        self.apart.unwrap_or(self.after_id)
+    }
+
+    /// Returns the path and the data of a Protobuf message.
+    pub(crate) fn message<'b>(&self, buffer: &'b mut PathBuffer) -> Result<(&'b [i32], &'a [u8])> {
+        let invalid = || invalid_record("the schema id is not followed by the path of a Protobuf message");
+        let mut rest = self.after_id;
+        let mut next = || read_long(&mut rest).and_then(|number| i32::try_from(number).ok()).filter(|number| *number >= 0);
+        let count = next().ok_or_else(invalid)? as usize;
+        let path = buffer.get_mut(..count.max(1)).ok_or_else(invalid)?;
+        path[0] = 0;
+        for index in &mut path[..count] {
+            *index = next().ok_or_else(invalid)?;
+        }
+        Ok((path, self.apart.unwrap_or(rest)))
+    }
+}
+
+/// Takes a zigzag varint from the front of `bytes`.
+pub(crate) fn read_long(bytes: &mut &[u8]) -> Option<i64> {
+    let length = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)? + 1;
+    let zigzag = bytes[..length].iter().rev().fold(0, |number: u64, byte| (number << 7) | u64::from(byte & 0x7f));
+    *bytes = &bytes[length..];
+    Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
+}
+
+/// What a writer adds to each record.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Frame {
+    pub(crate) prefix: Vec<u8>,
+    pub(crate) header: Option<RecordHeader>,
+}
+
+impl Frame {
+    /// `path` is empty unless the record is a Protobuf message.
+    pub(crate) fn in_front(id: i32, path: &[i32]) -> Frame {
+        Frame { prefix: with_path([&[0][..], &id.to_be_bytes()].concat(), path), header: None }
+    }
+
+    pub(crate) fn in_header(part: Part, guid: Option<Guid>, path: &[i32]) -> Result<Frame> {
+        let guid =
+            guid.ok_or_else(|| SerdesError::Config("this registry has no GUIDs, so the id must stand in front of the data".to_owned()))?;
+        let value = with_path([&[1][..], &guid.0].concat(), path);
+        let header = RecordHeader { key: Bytes::from_static(part.header().as_bytes()), value: Some(value.into()) };
+        Ok(Frame { prefix: Vec::new(), header: Some(header) })
+    }
+}
+
+fn with_path(mut bytes: Vec<u8>, path: &[i32]) -> Vec<u8> {
+    match path {
+        [] => {}
+        [0] => bytes.push(0),
+        _ => {
+            for number in std::iter::once(path.len() as u64).chain(path.iter().map(|index| *index as u64)) {
+                prost::encoding::encode_varint(number << 1, &mut bytes);
+            }
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_bytes_are_those_that_other_clients_write() {
+        assert_eq!(Frame::in_front(258, &[]).prefix, [0, 0, 0, 1, 2]);
+        assert_eq!(Frame::in_front(1, &[0]).prefix, [0, 0, 0, 0, 1, 0]);
+        assert_eq!(Frame::in_front(1, &[1, 64]).prefix, [0, 0, 0, 0, 1, 4, 2, 0x80, 1]);
+        let header = Frame::in_header(Part::Key, Some(Guid([7; 16])), &[0]).unwrap().header.unwrap();
+        assert_eq!((&header.key[..], &header.value.unwrap()[..]), (&b"__key_schema_id"[..], &[&[1][..], &[7; 16], &[0]].concat()[..]));
+    }
+
+    #[test]
+    fn text_and_short_numbers_name_no_schema() {
+        for bytes in [&b""[..], b"{\"a\": 1}", &[0, 0, 0, 7], &[0, 0xff, 0, 0, 0, 0], &[1; 16]] {
+            assert!(Framed::read(Part::Value, &[], bytes).is_none(), "{bytes:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_frame_is_read_as_it_was_written(id in 0..i32::MAX, path in prop::collection::vec(0..i32::MAX, 1..5), data: Vec<u8>, in_header: bool) {
+            let guid = Guid([id as u8; 16]);
+            let frame = if in_header { Frame::in_header(Part::Value, Some(guid), &path).unwrap() } else { Frame::in_front(id, &path) };
+            let bytes = [&frame.prefix[..], &data].concat();
+            let framed = Framed::read(Part::Value, frame.header.as_slice(), &bytes).unwrap();
+            prop_assert_eq!(framed.id, if in_header { SchemaId::Guid(guid) } else { SchemaId::Id(id) });
+            let mut buffer = [9; limits::DEPTH];
+            prop_assert_eq!(framed.message(&mut buffer).unwrap(), (&path[..], &data[..]));
+        }
+
+        #[test]
+        fn any_bytes_after_an_id_give_a_path_or_an_error(rest: Vec<u8>) {
+            let bytes = [&[0; 5][..], &rest].concat();
+            if let Ok((path, data)) = Framed::read(Part::Key, &[], &bytes).unwrap().message(&mut [0; limits::DEPTH]) {
+                prop_assert!(!path.is_empty() && data.len() < rest.len());
+            }
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Remembers the schemas with which records were written, and the ids that lead to none.
+//!
+//! Invariant: the number of requests does not grow with the number of bad records. A failure is
+//! remembered for its id, a registry that is down is left alone for a while, and ids that keep
+//! changing use up an allowance.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::cache::Cache;
+use crate::entities::ResolvedSchema;
+use crate::error::{Boxed, Result, SerdesError};
+use crate::registry::Registry;
+use crate::wire::{Part, SchemaId};
+
+const KEEP_FAILURES_FOR: Duration = Duration::from_secs(30);
+const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(5);
+/// The look-ups of one [`class`] that may fail before the class is left alone.
+const ALLOWANCE: u32 = 32;
+
+/// Returns the number of an id's binary digits. Bytes that only look like an id are mostly large
+/// numbers, so they leave the allowance of the small, real ids untouched.
+fn class(id: SchemaId) -> usize {
+    match id {
+        SchemaId::Id(id) => (i32::BITS - id.leading_zeros()) as usize,
+        SchemaId::Guid(_) => CLASSES - 1,
+    }
+}
+
+const CLASSES: usize = 34;
+
+/// The hash of a topic, and an id. Topics in different contexts may use one id for two schemas.
+type Key = (u64, SchemaId);
+
+/// What a reader has made of each schema.
+pub(crate) struct Writers<T> {
+    hasher: RandomState,
+    found: Cache<Key, T>,
+    /// Failures have their own cache, so that they never displace a schema.
+    failed: Cache<Key, SerdesError>,
+    /// The failures of each class, and when they are forgotten.
+    failures: [Option<(u32, Instant)>; CLASSES],
+    outage: Option<(SerdesError, Instant)>,
+}
+
+impl<T> Default for Writers<T> {
+    fn default() -> Self {
+        Writers { hasher: RandomState::new(), found: Cache::default(), failed: Cache::default(), failures: [None; CLASSES], outage: None }
+    }
+}
+
+impl<T> Writers<T> {
+    /// Returns `None` if the registry has to be asked.
+    pub(crate) fn get(&self, topic: &str, id: SchemaId) -> Option<Result<&T>> {
+        let key = self.key(topic, id);
+        if let Some(found) = self.found.get(&key) {
+            return Some(Ok(found));
+        }
+        let outage = || self.outage.as_ref().filter(|(_, until)| Instant::now() < *until).map(|(error, _)| error);
+        if let Some(error) = self.failed.get(&key).or_else(outage) {
+            return Some(Err(error.clone()));
+        }
+        let spent = || SerdesError::Unavailable(format!("schema {id} was not looked up, because {ALLOWANCE} ids like it have just failed"));
+        (self.recent_failures(id) >= ALLOWANCE).then(|| Err(spent()))
+    }
+
+    /// Stores what was made of the result of [`fetch`], and the size of its schema.
+    pub(crate) fn put(&mut self, topic: &str, id: SchemaId, result: Result<(T, usize)>) {
+        let key = self.key(topic, id);
+        match result {
+            Ok((found, size)) => self.found.insert(key, found, size, None),
+            Err(error) if error.is_retriable() => self.outage = Some((error, Instant::now() + PAUSE_AFTER_OUTAGE)),
+            Err(error) => {
+                self.failures[class(id)] = Some((self.recent_failures(id) + 1, Instant::now() + KEEP_FAILURES_FOR));
+                let size = error.to_string().len();
+                self.failed.insert(key, error, size, Some(KEEP_FAILURES_FOR));
+            }
+        }
+    }
+
+    fn recent_failures(&self, id: SchemaId) -> u32 {
+        self.failures[class(id)].filter(|(_, until)| Instant::now() < *until).map_or(0, |(count, _)| count)
+    }
+
+    fn key(&self, topic: &str, id: SchemaId) -> Key {
+        (self.hasher.hash_one(topic), id)
+    }
+}
+
+/// Fetches the schema that a record of `topic` names.
+pub(crate) fn fetch<'a>(registry: &'a Registry, topic: &'a str, part: Part, id: SchemaId) -> Boxed<'a, Result<ResolvedSchema>> {
+    Box::pin(async move {
+        let registered = registry.schema(id, Some(&format!("{topic}-{}", part.name()))).await.map_err(|mut error| {
+            if let SerdesError::Registry { status: 404, message, .. } = &mut error {
+                *message = format!("the schema registry at {} has no schema {id}", registry.url());
+            }
+            error
+        })?;
+        registry.resolve(registered).await
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads records with these ids, and returns how often the registry is asked.
+    fn requests(writers: &mut Writers<()>, ids: impl Iterator<Item = i32>, answer: &SerdesError) -> usize {
+        let asks = |id: &SchemaId| {
+            let is_asked = writers.get("t", *id).is_none();
+            if is_asked {
+                writers.put("t", *id, Err(answer.clone()));
+            }
+            is_asked
+        };
+        ids.map(SchemaId::Id).filter(asks).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bad_records_cause_few_requests_and_are_tried_again_later() {
+        let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: String::new() };
+        let mut writers = Writers::default();
+        assert_eq!(requests(&mut writers, std::iter::repeat_n(7, 1_000), &unknown), 1);
+        assert_eq!(requests(&mut writers, 1 << 20..(1 << 20) + 10_000, &unknown), ALLOWANCE as usize);
+        assert!(writers.get("t", SchemaId::Id(100_001)).is_none(), "an id of another size is still looked up");
+        tokio::time::advance(KEEP_FAILURES_FOR).await;
+        assert_eq!(requests(&mut writers, [7, 1 << 20].into_iter(), &unknown), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_registry_that_is_down_is_left_alone_and_known_schemas_still_work() {
+        let down = SerdesError::Unavailable("down".to_owned());
+        let mut writers = Writers::default();
+        writers.put("t", SchemaId::Id(0), Ok(((), 1)));
+        assert_eq!(requests(&mut writers, 1..1_000, &down), 1);
+        assert_eq!(writers.get("t", SchemaId::Id(0)), Some(Ok(&())));
+        tokio::time::advance(PAUSE_AFTER_OUTAGE).await;
+        assert_eq!(requests(&mut writers, 1..1_000, &down), 1);
+    }
+}
