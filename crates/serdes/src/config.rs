@@ -98,7 +98,7 @@ impl RegistryConfig {
         RegistryConfig::read(&Properties(properties)).map_err(|error| SerdesError::Config(error.0))
     }
 
-    fn read(properties: &Properties<'_>) -> std::result::Result<RegistryConfig, SettingError> {
+    fn read(properties: &Properties<'_>) -> Result<RegistryConfig, SettingError> {
         let urls = properties.0.get(URL).ok_or_else(|| SettingError(format!("{URL} is missing")))?;
         let urls = RegistryUrl::parse_list(urls).map_err(|problem| SettingError(format!("{URL}: {problem}")))?;
         if properties.text("proxy.host").is_some() {
@@ -149,7 +149,7 @@ impl Properties<'_> {
         SettingError(format!("{}: {problem}", self.name(key)))
     }
 
-    fn number(&self, key: &str, default: u32) -> std::result::Result<u32, SettingError> {
+    fn number(&self, key: &str, default: u32) -> Result<u32, SettingError> {
         self.text(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.error(key, &format!("{text} is not a valid number"))))
     }
 
@@ -163,12 +163,12 @@ impl Properties<'_> {
         (!unknown.is_empty()).then(|| format!("these properties of the schema registry have no effect: {}", unknown.join(", ")))
     }
 
-    fn tls(&self) -> std::result::Result<ClientTls, SettingError> {
+    fn tls(&self) -> Result<ClientTls, SettingError> {
         let own = self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str())));
         ClientTls::new(&own.collect::<Settings>()).map_err(|error| SettingError(with_prefixed_names(&error.0)))
     }
 
-    fn login(&self, url: &RegistryUrl) -> std::result::Result<HeaderMap, SettingError> {
+    fn login(&self, url: &RegistryUrl) -> Result<HeaderMap, SettingError> {
         let required = |key, source| self.text(key).ok_or_else(|| self.error(source, &format!("this source needs {key}")));
         let unsupported = |key, source: &str, known| self.error(key, &format!("{source} is not supported; use {known}"));
         let token = match self.text(BEARER_SOURCE) {

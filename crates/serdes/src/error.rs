@@ -64,7 +64,7 @@ impl SerdesError {
     }
 }
 
-pub(crate) type Result<T> = std::result::Result<T, SerdesError>;
+pub(crate) type Result<T, E = SerdesError> = std::result::Result<T, E>;
 
 /// A future that is compiled in this crate, and not in each one that awaits it.
 pub type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

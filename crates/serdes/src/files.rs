@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ottla_schema::{SchemaType, json, limits, protobuf};
 use ottla_wire::common::text;
 
-use crate::avro_names::{self, Names};
+use crate::avro::names::{self, Names};
 use crate::entities::References;
 use crate::error::{Result, SerdesError, excerpt, invalid_schema};
 use crate::local::{Import, LocalSchema};
@@ -148,7 +148,7 @@ impl Loader {
     }
 
     /// Returns the name of the import that provides `wanted`, and its file.
-    fn find(&mut self, wanted: &str, referrer: &Path) -> std::result::Result<(String, PathBuf), String> {
+    fn find(&mut self, wanted: &str, referrer: &Path) -> Result<(String, PathBuf), String> {
         let found = match self.schema_type {
             SchemaType::Avro => self.find_type(wanted)?,
             SchemaType::Protobuf => {
@@ -172,7 +172,7 @@ impl Loader {
         fs::canonicalize(path).ok().filter(|path| self.folders.iter().any(|folder| path.starts_with(folder)) && path.is_file())
     }
 
-    fn find_type(&mut self, wanted: &str) -> std::result::Result<Option<(String, PathBuf)>, String> {
+    fn find_type(&mut self, wanted: &str) -> Result<Option<(String, PathBuf)>, String> {
         if self.avro_files.is_none() {
             self.avro_files = Some(self.read_avro_files()?);
         }
@@ -180,7 +180,7 @@ impl Loader {
             self.avro_files.iter().flatten().filter(|file| file.defined.iter().any(|name| name == wanted)).collect();
         let is_named_so = |file: &AvroFile| {
             let stem = file.path.file_stem().unwrap_or_default();
-            stem.eq_ignore_ascii_case(wanted) || stem.eq_ignore_ascii_case(avro_names::simple(wanted))
+            stem.eq_ignore_ascii_case(wanted) || stem.eq_ignore_ascii_case(names::simple(wanted))
         };
         let rank = |file: &AvroFile| (self.opened.get(&file.defined[0]) == Some(&file.path), file.defined[0] == wanted, is_named_so(file));
         let best = files.iter().map(|file| rank(file)).max();
@@ -192,13 +192,13 @@ impl Loader {
                 "which both {} and {} define; call the right file {}.avsc",
                 first.path.display(),
                 second.path.display(),
-                avro_names::simple(wanted)
+                names::simple(wanted)
             )),
         }
     }
 
     /// Reads the `.avsc` files in the folders, but not in the folders below them.
-    fn read_avro_files(&self) -> std::result::Result<Vec<AvroFile>, String> {
+    fn read_avro_files(&self) -> Result<Vec<AvroFile>, String> {
         let entries = self.folders.iter().filter_map(|folder| fs::read_dir(folder).ok()).flatten().flatten().map(|entry| entry.path());
         let mut paths: Vec<PathBuf> = entries.filter(|path| extension(path) == "avsc").filter_map(|path| self.confined(&path)).collect();
         paths.sort();
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     /// Writes the files, loads the first one, and returns the names of its imports.
-    fn imports(files: &[(&str, &str)], includes: &[&str]) -> std::result::Result<Vec<String>, String> {
+    fn imports(files: &[(&str, &str)], includes: &[&str]) -> Result<Vec<String>, String> {
         let folder = tempfile::tempdir().unwrap();
         for (name, text) in files {
             let path = folder.path().join(name);

@@ -1,15 +1,32 @@
-//! A client of the Schema Registry, and serializers for Avro, Protobuf and JSON Schema.
+//! Serializers for Avro, Protobuf and JSON Schema, with a client of the Schema Registry.
+//!
+//! A [`Serializer`] turns a program's values into the bytes of a record, which name their [`Schema`]
+//! by its id in a registry. A [`Deserializer`] turns them back. Both reach the registry through a
+//! [`RegistryClient`], and write and read what Confluent's clients do. Programs use this crate as
+//! `ottla::serdes`; `docs/serializers.md` has examples.
+//!
+//! Invariant: records and their schemas come from strangers. Neither can make a deserializer use
+//! more memory, stack or requests than the limits on that page allow.
 
-mod avro_names;
-mod cache;
-mod config;
+// What programs use.
+mod client;
+mod deserializer;
+mod schema;
+mod serializer;
+
+// What the tools use.
 mod decoder;
 mod encoder;
+#[doc(hidden)]
+pub mod internal;
+
+// What both share.
+mod avro;
+mod cache;
+mod config;
 mod entities;
 mod error;
 mod files;
-#[doc(hidden)]
-pub mod internal;
 mod local;
 mod registry;
 mod subject;
@@ -18,5 +35,12 @@ mod url;
 mod wire;
 mod writers;
 
+/// The version of prost that [`Serializer::protobuf`] and [`Schema::from_descriptor`] take.
+pub use {prost, prost_reflect};
+
+pub use self::client::RegistryClient;
+pub use self::deserializer::Deserializer;
 pub use self::error::SerdesError;
+pub use self::schema::Schema;
+pub use self::serializer::{SchemaChoice, Serialized, Serializer};
 pub use self::subject::SubjectNameStrategy;

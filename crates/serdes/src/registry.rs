@@ -24,7 +24,7 @@ use crate::wire::SchemaId;
 const KEEP_REFERENCES_FOR: Duration = Duration::from_secs(60);
 
 /// A function that is called before each change. An error is the reason not to send the request.
-pub type ChangeGuard = Arc<dyn Fn() -> std::result::Result<(), String> + Send + Sync>;
+pub type ChangeGuard = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The client of one registry. Clones share their connections.
 #[derive(Clone)]

@@ -108,6 +108,15 @@ pub(crate) fn read_long(bytes: &mut &[u8]) -> Option<i64> {
     Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
+pub(crate) fn write_long(number: i64, out: &mut Vec<u8>) {
+    let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
+    while zigzag >= 0x80 {
+        out.push(zigzag as u8 | 0x80);
+        zigzag >>= 7;
+    }
+    out.push(zigzag as u8);
+}
+
 /// What a writer adds to each record.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Frame {
@@ -135,9 +144,8 @@ fn with_path(mut bytes: Vec<u8>, path: &[i32]) -> Vec<u8> {
         [] => {}
         [0] => bytes.push(0),
         _ => {
-            for number in std::iter::once(path.len() as u64).chain(path.iter().map(|index| *index as u64)) {
-                prost::encoding::encode_varint(number << 1, &mut bytes);
-            }
+            write_long(path.len() as i64, &mut bytes);
+            path.iter().for_each(|index| write_long((*index).into(), &mut bytes));
         }
     }
     bytes

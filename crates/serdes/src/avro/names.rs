@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
+pub(super) const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
 /// Full names, in the order of the text.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Names {
     }
 }
 
-fn full(name: &str, namespace: &str) -> String {
+pub(super) fn full(name: &str, namespace: &str) -> String {
     if name.contains('.') || namespace.is_empty() { name.trim_start_matches('.').to_owned() } else { format!("{namespace}.{name}") }
 }
 

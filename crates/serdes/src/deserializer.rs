@@ -1,0 +1,172 @@
+//! Turns keys or values that name their schema into a program's values.
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use ottla_schema::{Codec, CodecOptions, SchemaType, limits};
+use ottla_wire::protocol::batch::RecordHeader;
+use serde::de::DeserializeOwned;
+
+use crate::avro::resolution::{self, Surplus};
+use crate::avro::{self, OwnSchema, Types};
+use crate::cache::lock;
+use crate::client::RegistryClient;
+use crate::entities::ResolvedSchema;
+use crate::error::{Boxed, Result, SerdesError, invalid_record, invalid_schema};
+use crate::registry::Registry;
+use crate::schema::{Schema, expect_type, message_path};
+use crate::wire::{Framed, Part, SchemaId};
+use crate::writers::{self, Writers};
+
+/// Deserializes values of one type. It asks the registry once for each topic and schema, and tasks
+/// can share it.
+pub struct Deserializer<T> {
+    core: Core,
+    /// Reads what [`Writer::own_bytes`] returns.
+    read: Box<Read<T>>,
+}
+
+type Read<T> = dyn Fn(&[u8]) -> Result<T> + Send + Sync;
+
+/// The part of a deserializer that does not depend on its type, so that it is compiled once.
+struct Core {
+    registry: Registry,
+    part: Part,
+    format: Format,
+    writers: Mutex<Writers<Arc<Writer>>>,
+}
+
+enum Format {
+    Avro(Arc<OwnSchema>),
+    /// The full name of the message.
+    Protobuf(Option<String>),
+    Json {
+        validates: bool,
+    },
+}
+
+/// What reading needs of the schema with which a record was written.
+enum Writer {
+    Avro(Types, Arc<OwnSchema>),
+    /// The place of the program's message in that schema.
+    Protobuf(Vec<i32>),
+    Json(Option<Box<dyn Codec>>),
+}
+
+impl<T> Deserializer<T> {
+    /// Reads Avro into a serde type that `schema` describes. A record of another version is resolved
+    /// against it: unknown fields are dropped, and missing ones get their defaults.
+    pub fn avro(registry: &RegistryClient, schema: &Schema) -> Result<Deserializer<T>, SerdesError>
+    where
+        T: DeserializeOwned,
+    {
+        let own = Arc::new(OwnSchema::new(schema.of_type(SchemaType::Avro)?)?);
+        Ok(Deserializer { core: Core::new(registry, Format::Avro(Arc::clone(&own))), read: Box::new(move |data| own.read(data)) })
+    }
+
+    /// Reads the prost message that `schema` describes. A record of another message is an error.
+    pub fn protobuf(registry: &RegistryClient, schema: &Schema) -> Result<Deserializer<T>, SerdesError>
+    where
+        T: prost::Message + Default,
+    {
+        schema.of_type(SchemaType::Protobuf)?;
+        let core = Core::new(registry, Format::Protobuf(schema.name()));
+        Ok(Deserializer { core, read: Box::new(|data| T::decode(data).map_err(invalid_record)) })
+    }
+
+    /// Reads JSON into a serde type.
+    pub fn json(registry: &RegistryClient) -> Deserializer<T>
+    where
+        T: DeserializeOwned,
+    {
+        let core = Core::new(registry, Format::Json { validates: false });
+        Deserializer { core, read: Box::new(|data| serde_json::from_slice(data).map_err(invalid_record)) }
+    }
+
+    /// As [`Deserializer::json`], but refuses a record that its own schema does not allow.
+    pub fn validated_json(registry: &RegistryClient) -> Deserializer<T>
+    where
+        T: DeserializeOwned,
+    {
+        Deserializer { core: Core::new(registry, Format::Json { validates: true }), ..Deserializer::json(registry) }
+    }
+
+    /// Deserializes keys instead of values, which have another header.
+    pub fn for_keys(mut self) -> Deserializer<T> {
+        self.core.part = Part::Key;
+        self
+    }
+
+    /// Deserializes the value, or the key, of a record. Returns `None` for `None`, as in a tombstone.
+    pub async fn deserialize(&self, topic: &str, headers: &[RecordHeader], bytes: Option<&[u8]>) -> Result<Option<T>, SerdesError> {
+        let Some(bytes) = bytes else { return Ok(None) };
+        let part = self.core.part;
+        let unnamed = || SerdesError::Record(format!("the {} has no schema id in front or in the header {}", part.name(), part.header()));
+        let framed = Framed::read(part, headers, bytes).ok_or_else(unnamed)?;
+        let writer = match self.core.cached(topic, framed.id) {
+            Some(writer) => writer?,
+            None => self.core.fetch(topic, framed.id).await?,
+        };
+        let value = writer.own_bytes(&framed, &mut Vec::new()).and_then(&self.read);
+        value.map(Some).map_err(|error| error.about(format_args!("schema {}", framed.id)))
+    }
+}
+
+impl<T> fmt::Debug for Deserializer<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Deserializer").field("registry", &self.core.registry).finish_non_exhaustive()
+    }
+}
+
+impl Core {
+    fn new(registry: &RegistryClient, format: Format) -> Core {
+        Core { registry: registry.0.clone(), part: Part::Value, format, writers: Mutex::default() }
+    }
+
+    fn cached(&self, topic: &str, id: SchemaId) -> Option<Result<Arc<Writer>>> {
+        lock(&self.writers).get(topic, id).map(|writer| writer.cloned())
+    }
+
+    fn fetch<'a>(&'a self, topic: &'a str, id: SchemaId) -> Boxed<'a, Result<Arc<Writer>>> {
+        Box::pin(async move {
+            let writer = writers::fetch(&self.registry, topic, self.part, id).await.and_then(|schema| {
+                let writer = self.writer(&schema).map_err(|error| error.about(format_args!("schema {id}")))?;
+                Ok((Arc::new(writer), schema.size()))
+            });
+            lock(&self.writers).put(topic, id, writer.clone());
+            writer.map(|(writer, _)| writer)
+        })
+    }
+
+    fn writer(&self, schema: &ResolvedSchema) -> Result<Writer> {
+        let parse = |expected| expect_type(schema.registered.schema.schema_type, expected).and_then(|()| schema.parse());
+        Ok(match &self.format {
+            Format::Avro(own) => Writer::Avro(avro::types(&*parse(SchemaType::Avro)?)?, Arc::clone(own)),
+            Format::Protobuf(name) => Writer::Protobuf(message_path(&*parse(SchemaType::Protobuf)?, name.as_deref())?),
+            Format::Json { validates } => {
+                let (schema, options) = (parse(SchemaType::Json)?, CodecOptions { validate: true, ..CodecOptions::default() });
+                Writer::Json(validates.then(|| schema.codec(&options)).transpose().map_err(invalid_schema)?)
+            }
+        })
+    }
+}
+
+impl Writer {
+    /// Returns the data of a record as the program's own schema has it.
+    fn own_bytes<'a>(&self, framed: &Framed<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
+        match self {
+            Writer::Avro(types, own) => {
+                resolution::resolve(types, &own.types, Surplus::Drop, framed.data(), buffer)?;
+                Ok(buffer)
+            }
+            Writer::Protobuf(expected) => match framed.message(&mut [0; limits::DEPTH])? {
+                (path, data) if path == expected => Ok(data),
+                _ => Err(invalid_record("the record is another message of that schema")),
+            },
+            Writer::Json(validator) => {
+                validator.as_ref().map_or(Ok(()), |codec| codec.decode(&[], framed.data(), buffer)).map_err(invalid_record)?;
+                Ok(framed.data())
+            }
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Turns a program's values into keys or values that name their schema.
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ottla_schema::compatibility::Policy;
+use ottla_schema::{Codec, CodecOptions, SchemaType};
+use ottla_wire::protocol::batch::RecordHeader;
+use serde::Serialize;
+
+use crate::avro::resolution::{self, Surplus};
+use crate::avro::{self, OwnSchema, Types};
+use crate::cache::{Cache, lock};
+use crate::client::RegistryClient;
+use crate::encoder::{self, IdPlace};
+use crate::entities::Version;
+use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_record, invalid_schema};
+use crate::local::Publication;
+use crate::registry::Registry;
+use crate::schema::{Schema, expect_type, message_path};
+use crate::subject::{SubjectNameStrategy, subject_name};
+use crate::wire::{Frame, Part};
+
+const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
+const KEEP_FAILURES_FOR: Duration = Duration::from_secs(5);
+
+/// Which version of its subject a serializer writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SchemaChoice {
+    /// Its own schema, which it registers if the subject lacks it (`auto.register.schemas=true`).
+    #[default]
+    Register,
+    /// Its own schema, which must be registered already (`auto.register.schemas=false`).
+    LookUp,
+    /// The latest version, which must be able to hold its values (`use.latest.version=true`). It
+    /// asks again every minute.
+    Latest,
+}
+
+/// A key or a value for a `ProducerRecord`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Serialized {
+    pub bytes: Vec<u8>,
+    /// The headers that the record needs. There is one after [`Serializer::id_in_header`].
+    pub headers: Vec<RecordHeader>,
+}
+
+/// Serializes values of one type. It asks the registry once for each topic, and tasks can share it.
+pub struct Serializer<T> {
+    core: Core,
+    write: Box<Write<T>>,
+}
+
+type Write<T> = dyn Fn(&T, &mut Vec<u8>) -> Result<()> + Send + Sync;
+
+/// The part of a serializer that does not depend on its type, so that it is compiled once.
+struct Core {
+    registry: Registry,
+    schema: Schema,
+    avro: Option<Arc<OwnSchema>>,
+    part: Part,
+    strategy: SubjectNameStrategy,
+    choice: SchemaChoice,
+    normalize: bool,
+    is_id_in_header: bool,
+    targets: Mutex<Cache<String, Result<Arc<Target>>>>,
+}
+
+/// How the records of one topic are written.
+struct Target {
+    frame: Frame,
+    finish: Finish,
+}
+
+/// What happens to the bytes that the program's type has written.
+enum Finish {
+    Keep,
+    Resolve(Arc<OwnSchema>, Types),
+    Validate(Box<dyn Codec>),
+}
+
+impl<T> Serializer<T> {
+    /// Writes a serde type as Avro.
+    pub fn avro(registry: &RegistryClient, schema: &Schema) -> Result<Serializer<T>, SerdesError>
+    where
+        T: Serialize,
+    {
+        let own = Arc::new(OwnSchema::new(schema.of_type(SchemaType::Avro)?)?);
+        let core = Core::new(registry, schema, Some(Arc::clone(&own)));
+        Ok(Serializer { core, write: Box::new(move |value, out| own.write(value, out)) })
+    }
+
+    /// Writes a prost message, which must be the one that `schema` describes.
+    pub fn protobuf(registry: &RegistryClient, schema: &Schema) -> Result<Serializer<T>, SerdesError>
+    where
+        T: prost::Message,
+    {
+        schema.of_type(SchemaType::Protobuf)?;
+        Ok(Serializer { core: Core::new(registry, schema, None), write: Box::new(|value, out| value.encode(out).map_err(invalid_record)) })
+    }
+
+    /// Writes a serde type as JSON, and refuses a value that the schema does not allow.
+    pub fn json(registry: &RegistryClient, schema: &Schema) -> Result<Serializer<T>, SerdesError>
+    where
+        T: Serialize,
+    {
+        schema.of_type(SchemaType::Json)?;
+        let write = Box::new(|value: &T, out: &mut Vec<u8>| serde_json::to_writer(out, value).map_err(invalid_record));
+        Ok(Serializer { core: Core::new(registry, schema, None), write })
+    }
+
+    /// Serializes keys instead of values, which have another subject and another header.
+    pub fn for_keys(self) -> Serializer<T> {
+        self.with(|core| core.part = Part::Key)
+    }
+
+    pub fn subject_name_strategy(self, strategy: SubjectNameStrategy) -> Serializer<T> {
+        self.with(|core| core.strategy = strategy)
+    }
+
+    pub fn schema_choice(self, choice: SchemaChoice) -> Serializer<T> {
+        self.with(|core| core.choice = choice)
+    }
+
+    /// Lets the registry normalize the schema, so that differences in spelling make no new version.
+    pub fn normalize(self) -> Serializer<T> {
+        self.with(|core| core.normalize = true)
+    }
+
+    /// Names the schema by its GUID in [`Serialized::headers`], and not in front of the bytes.
+    pub fn id_in_header(self) -> Serializer<T> {
+        self.with(|core| core.is_id_in_header = true)
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Core)) -> Serializer<T> {
+        change(&mut self.core);
+        self.core.targets = Mutex::default();
+        self
+    }
+
+    /// Serializes a value for a record of `topic`. A tombstone needs no serializer: its value is
+    /// `None`.
+    pub async fn serialize(&self, topic: &str, value: &T) -> Result<Serialized, SerdesError> {
+        let target = match self.core.cached(topic) {
+            Some(target) => target?,
+            None => self.core.fetch(topic).await?,
+        };
+        let mut bytes = Vec::with_capacity(128);
+        bytes.extend_from_slice(&target.frame.prefix);
+        (self.write)(value, &mut bytes)?;
+        target.finish(bytes)
+    }
+}
+
+impl<T> fmt::Debug for Serializer<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Serializer")
+            .field("registry", &self.core.registry)
+            .field("schema", &self.core.schema.name())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Core {
+    fn new(registry: &RegistryClient, schema: &Schema, avro: Option<Arc<OwnSchema>>) -> Core {
+        Core {
+            registry: registry.0.clone(),
+            schema: schema.clone(),
+            avro,
+            part: Part::Value,
+            strategy: SubjectNameStrategy::default(),
+            choice: SchemaChoice::default(),
+            normalize: false,
+            is_id_in_header: false,
+            targets: Mutex::default(),
+        }
+    }
+
+    fn cached(&self, topic: &str) -> Option<Result<Arc<Target>>> {
+        lock(&self.targets).get(topic).cloned()
+    }
+
+    fn fetch<'a>(&'a self, topic: &'a str) -> Boxed<'a, Result<Arc<Target>>> {
+        Box::pin(async move {
+            let target = self.target(topic).await.map(Arc::new);
+            let lifetime =
+                if target.is_err() { Some(KEEP_FAILURES_FOR) } else { (self.choice == SchemaChoice::Latest).then_some(KEEP_LATEST_FOR) };
+            lock(&self.targets).insert(topic.to_owned(), target.clone(), self.schema.local.text.len(), lifetime);
+            target
+        })
+    }
+
+    async fn target(&self, topic: &str) -> Result<Target> {
+        let (own, name) = (&self.schema.local, self.schema.name());
+        let subject = subject_name(self.strategy, topic, self.part, name.as_deref())?;
+        let (registered, schema) = match self.choice {
+            SchemaChoice::Latest => {
+                let latest = self.registry.resolve(self.registry.version(&subject, Version::Latest, false).await?).await?;
+                let parsed = latest.parse().and_then(|parsed| self.check_latest(&*parsed).map(|()| parsed));
+                (latest.registered, parsed.map_err(|error| error.about(format_args!("the latest version of {subject}")))?)
+            }
+            choice => {
+                let publication = if choice == SchemaChoice::Register { Publication::Register } else { Publication::LookUp };
+                (own.publish(&self.registry, &subject, publication, self.normalize).await?, Arc::clone(&own.parsed))
+            }
+        };
+        let (path, finish) = match (schema.schema_type(), &self.avro) {
+            // The registry's text counts, because normalizing can move a message.
+            (SchemaType::Protobuf, _) if self.normalize && self.choice != SchemaChoice::Latest => {
+                (message_path(&*self.registry.resolve(registered.clone()).await?.parse()?, name.as_deref())?, Finish::Keep)
+            }
+            (SchemaType::Protobuf, _) => (message_path(&*schema, name.as_deref())?, Finish::Keep),
+            (SchemaType::Json, _) => {
+                let options = CodecOptions { validate: true, ..CodecOptions::default() };
+                (Vec::new(), Finish::Validate(schema.codec(&options).map_err(invalid_schema)?))
+            }
+            (SchemaType::Avro, Some(own)) if self.choice == SchemaChoice::Latest => {
+                (Vec::new(), Finish::Resolve(Arc::clone(own), avro::types(&*schema)?))
+            }
+            (SchemaType::Avro, _) => (Vec::new(), Finish::Keep),
+        };
+        let place = if self.is_id_in_header { IdPlace::Header(self.part) } else { IdPlace::Prefix };
+        Ok(Target { frame: encoder::frame(&registered, place, &path)?, finish })
+    }
+
+    /// Avro and JSON records are held against the latest version one by one. Protobuf's bytes are
+    /// kept, so the two schemas must agree about them.
+    fn check_latest(&self, latest: &dyn ottla_schema::Schema) -> Result<()> {
+        let own = &*self.schema.local.parsed;
+        expect_type(latest.schema_type(), own.schema_type())?;
+        if own.schema_type() == SchemaType::Protobuf
+            && let Some(first) = latest.incompatibilities(own, Policy::Strict).map_err(invalid_schema)?.first()
+        {
+            return Err(SerdesError::Schema(excerpt(&format!(
+                "it cannot read this serializer's schema: {}: {}",
+                first.field, first.reason
+            ))));
+        }
+        Ok(())
+    }
+}
+
+impl Target {
+    fn finish(&self, mut bytes: Vec<u8>) -> Result<Serialized> {
+        let data = &bytes[self.frame.prefix.len()..];
+        match &self.finish {
+            Finish::Keep => {}
+            Finish::Resolve(own, latest) => {
+                let mut resolved = self.frame.prefix.clone();
+                resolution::resolve(&own.types, latest, Surplus::Refuse, data, &mut resolved)
+                    .map_err(|it| it.about("the latest version"))?;
+                bytes = resolved;
+            }
+            Finish::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,
+        }
+        Ok(Serialized { bytes, headers: self.frame.header.iter().cloned().collect() })
+    }
+}
