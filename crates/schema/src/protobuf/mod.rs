@@ -1,9 +1,169 @@
-//! Schemas of the format protobuf.
+//! Protobuf schemas, as `.proto` text or as a `FileDescriptorProto` in base64.
+//!
+//! Both become a `tree`, from which `printer` makes the canonical text. `normalize`, `compare` and
+//! `descriptor` work on the tree too, and `codec` hands it to `prost-reflect` for the records.
 
+mod built_in;
+mod codec;
+mod compare;
+mod descriptor;
+mod names;
+mod normalize;
+mod number;
+mod parser;
+mod printer;
+mod scanner;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use std::any::Any;
+use std::collections::HashSet;
+use std::fmt;
 use std::sync::Arc;
 
-use crate::model::{Dependency, Schema, SchemaError, Strictness};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT};
+use prost_reflect::FileDescriptor;
 
-pub(crate) fn parse(_text: &str, _dependencies: &[Dependency], _strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
-    Err(SchemaError::Invalid("protobuf is not supported".to_owned()))
+pub use self::built_in::is_built_in;
+use self::compare::Side;
+use self::names::Names;
+use self::printer::Show;
+use self::tree::{Budget, File};
+use crate::compatibility::Policy;
+use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
+
+pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
+    let mut budget = Budget::default();
+    let file = read(text, &mut budget)?;
+    let mut imported = Vec::new();
+    for Dependency { name, text } in dependencies {
+        imported.push((name.clone(), read(text, &mut budget).map_err(|error| within(&format!("the reference {name:?}"), error))?));
+    }
+    let schema = ProtobufSchema { canonical: printer::print(&file, Show::Everything)?, file, dependencies: imported };
+    if strictness == Strictness::New {
+        schema.normalized()?;
+        // A registry stores this text and must be able to read it again.
+        parser::parse(&schema.canonical, &mut Budget::default()).map_err(|error| within("the canonical text", error))?;
+    }
+    Ok(Arc::new(schema))
+}
+
+/// Returns the text to register for a compiled file. It is the text that a registry makes of the
+/// descriptor which Python's serializer sends for the same file.
+pub fn descriptor_text(file: &FileDescriptor) -> Result<String, SchemaError> {
+    let mut file = descriptor::read(&file.encode_to_vec(), &mut Budget::default())?;
+    descriptor::drop_default_json_names(&mut file.messages, &mut file.extends);
+    printer::print(&file, Show::Everything)
+}
+
+/// Returns the paths that a schema imports, each once. The built-in ones are among them.
+pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
+    let file = read(text, &mut Budget::default())?;
+    let mut seen = HashSet::new();
+    Ok([file.imports, file.public_imports, file.weak_imports].into_iter().flatten().filter(|path| seen.insert(path.clone())).collect())
+}
+
+fn read(text: &str, budget: &mut Budget) -> Result<File, SchemaError> {
+    // Every declaration has a `;` or a `{`, so no text is taken for a descriptor.
+    match STANDARD_PAD_INDIFFERENT.decode(text) {
+        Ok(bytes) if !text.starts_with("//") => descriptor::read(&bytes, budget),
+        _ => parser::parse(text, budget),
+    }
+}
+
+fn within(what: &str, error: SchemaError) -> SchemaError {
+    match error {
+        SchemaError::Invalid(reason) => SchemaError::Invalid(format!("in {what}: {reason}")),
+        SchemaError::TooLarge(reason) => SchemaError::TooLarge(format!("in {what}: {reason}")),
+    }
+}
+
+struct ProtobufSchema {
+    file: File,
+    dependencies: Vec<(String, File)>,
+    canonical: String,
+}
+
+impl ProtobufSchema {
+    /// Returns all that the schema can import. A dependency replaces the built-in file of its path.
+    fn importable(&self) -> Vec<(&str, &File)> {
+        let replaced = |path: &String| self.dependencies.iter().any(|dependency| dependency.0 == *path);
+        let built_in = built_in::files().iter().filter(|(path, _)| !replaced(path));
+        built_in.chain(&self.dependencies).map(|(path, file)| (path.as_str(), file)).collect()
+    }
+
+    fn names(&self) -> Names<'_> {
+        Names::new(&self.importable().into_iter().map(|(_, file)| file).chain([&self.file]).collect::<Vec<_>>())
+    }
+
+    /// Returns the file whose messages the records hold. A schema that consists of one public
+    /// import stands for the imported file.
+    fn record_file(&self) -> &File {
+        let File { messages, enums, imports, services, extends, public_imports, .. } = &self.file;
+        let is_empty = messages.is_empty() && enums.is_empty() && imports.is_empty() && services.is_empty() && extends.is_empty();
+        match &public_imports[..] {
+            [only] if is_empty => self.importable().into_iter().find(|(path, _)| path == only).map_or(&self.file, |(_, file)| file),
+            _ => &self.file,
+        }
+    }
+}
+
+impl fmt::Debug for ProtobufSchema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ProtobufSchema").field(&self.canonical).finish()
+    }
+}
+
+impl Schema for ProtobufSchema {
+    fn schema_type(&self) -> SchemaType {
+        SchemaType::Protobuf
+    }
+
+    fn canonical(&self) -> &str {
+        &self.canonical
+    }
+
+    fn normalized(&self) -> Result<String, SchemaError> {
+        let text = printer::print(&normalize::normalize(&self.file, &self.names())?, Show::Everything)?;
+        parser::parse(&text, &mut Budget::default()).map_err(|error| within("the normalized text", error))?;
+        Ok(text)
+    }
+
+    fn formatted(&self, format: &str) -> Result<String, SchemaError> {
+        match format.to_ascii_lowercase().as_str() {
+            "ignore_extensions" => printer::print(&self.file, Show::NoExtensions),
+            "serialized" => {
+                let known = self.importable().into_iter().map(|(path, _)| path).collect();
+                Ok(STANDARD.encode(descriptor::write(&self.file, &self.names(), &known)))
+            }
+            _ => Ok(self.canonical.clone()),
+        }
+    }
+
+    fn pretty(&self) -> String {
+        self.canonical.trim().lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
+    }
+
+    fn name(&self) -> Option<String> {
+        let file = self.record_file();
+        let first = file.messages.first().map(|message| &message.name).or(file.enums.first().map(|enumeration| &enumeration.name));
+        first.map(|name| file.qualify(name))
+    }
+
+    fn has_top_level_field(&self, name: &str) -> bool {
+        self.record_file().messages.iter().flat_map(|message| &message.fields).any(|field| field.name == name)
+    }
+
+    fn incompatibilities(&self, writer: &dyn Schema, _: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
+        let other_format =
+            || SchemaError::Invalid(format!("a Protobuf schema cannot be compared with one of type {}", writer.schema_type()));
+        let writer: &ProtobufSchema = (writer as &dyn Any).downcast_ref().ok_or_else(other_format)?;
+        Ok(compare::compare(Side { file: &self.file, names: &self.names() }, Side { file: &writer.file, names: &writer.names() }))
+    }
+
+    fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {
+        Ok(Box::new(codec::ProtobufCodec::new(self.record_file(), &self.names(), options)?))
+    }
 }

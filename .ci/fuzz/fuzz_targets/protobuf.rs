@@ -1,0 +1,18 @@
+//! A Protobuf schema, as text or as a descriptor in base64, with a record and its JSON.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla_schema::compatibility::Policy;
+use ottla_schema::{CodecOptions, SchemaType, Strictness, parse};
+
+fuzz_target!(|input: (&str, &[u8], &str)| {
+    let (text, record, json) = input;
+    let _ = parse(SchemaType::Protobuf, text, &[], Strictness::New);
+    let Ok(schema) = parse(SchemaType::Protobuf, text, &[], Strictness::Stored) else { return };
+    let _ = schema.formatted("serialized");
+    assert_eq!(schema.incompatibilities(&*schema, Policy::Strict), Ok(Vec::new()));
+    if let Ok(codec) = schema.codec(&CodecOptions::default()) {
+        let _ = codec.decode(&[], record, &mut Vec::new());
+        let _ = codec.encode(json, &mut Vec::new());
+    }
+});

@@ -1,0 +1,49 @@
+//! Why a value does not fit its type. The place is put together while the error travels outwards,
+//! so that a record that fits pays nothing for it.
+
+use prost_reflect::MessageDescriptor;
+
+use crate::limits::DEPTH;
+use crate::model::CodecError;
+
+pub(super) type Fit<T = ()> = Result<T, Misfit>;
+
+pub(super) struct Misfit {
+    /// The steps to the place, the innermost first.
+    steps: Vec<String>,
+    reason: String,
+}
+
+impl Misfit {
+    pub(super) fn new(reason: impl Into<String>) -> Misfit {
+        Misfit { steps: Vec::new(), reason: reason.into() }
+    }
+
+    pub(super) fn missing(field: &str) -> Misfit {
+        Misfit::new("the required field is missing").in_field(field)
+    }
+
+    pub(super) fn in_field(mut self, name: &str) -> Misfit {
+        self.steps.push(format!(".{name}"));
+        self
+    }
+
+    pub(super) fn in_item(mut self, index: usize) -> Misfit {
+        self.steps.push(format!("[{index}]"));
+        self
+    }
+
+    pub(super) fn into_error(self, message: &MessageDescriptor) -> CodecError {
+        let place: String = self.steps.into_iter().rev().collect();
+        CodecError(format!("{}{place}: {}", message.name(), self.reason).replace(char::is_control, "\u{fffd}"))
+    }
+}
+
+pub(super) fn check_depth(depth: usize) -> Fit {
+    if depth > DEPTH { Err(Misfit::new(format!("the record nests more than {DEPTH} messages deep"))) } else { Ok(()) }
+}
+
+/// Returns the start of a text from a record, for an error.
+pub(super) fn excerpt(text: &str) -> String {
+    format!("{text:.80}{}", if text.chars().nth(80).is_some() { "…" } else { "" })
+}

@@ -1,0 +1,352 @@
+//! Finds what keeps a reader's schema from reading a writer's records.
+//!
+//! Messages are paired by name and fields by number. Enums, names of fields, options, services and
+//! the order of declarations never matter.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use indexmap::IndexMap;
+use ottla_wire::internal::java::hash::sort_as_map;
+
+use super::names::{Definition, Names, Scope};
+use super::tree::{Field, File, Label, Message, Oneof, Type, scalar_number};
+use crate::limits::DEPTH;
+use crate::model::Incompatibility;
+
+/// The incompatibilities that one comparison reports.
+const REPORTED: usize = 1_000;
+/// An imported message is reported once for each field that leads to it, which can be exponential.
+/// After this many fields and messages, each pair of imported messages is compared only once more.
+const THOROUGH_STEPS: usize = 20_000;
+
+/// A schema and the names that it sees.
+pub(super) struct Side<'a> {
+    pub(super) file: &'a File,
+    pub(super) names: &'a Names<'a>,
+}
+
+pub(super) fn compare<'a>(reader: Side<'a>, writer: Side<'a>) -> Vec<Incompatibility> {
+    let (new, old) = (reader.file, writer.file);
+    let root = Place { reader: reader.names.package(new), writer: writer.names.package(old), path: Vec::new(), depth: 0 };
+    let mut comparison =
+        Comparison { reader, writer, found: Vec::new(), steps: 0, open: Vec::new(), seen: HashSet::new(), postponed: Vec::new() };
+    if new.package != old.package {
+        let [new, old] = [new, old].map(|file| file.package.as_deref().unwrap_or("none"));
+        comparison.report(Change::Package, &root, "package", format!("the package is {new} for the reader and {old} for the writer"));
+    }
+    comparison.messages(&root, &new.messages, &old.messages);
+    while let Some((place, new, old)) = comparison.postponed.pop() {
+        comparison.message(&place, new, old);
+    }
+    comparison.found
+}
+
+#[derive(Clone, Copy)]
+enum Change {
+    Package,
+    MessageRemoved,
+    Kind,
+    ScalarKind,
+    NamedType,
+    NumericLabel,
+    RequiredAdded,
+    RequiredRemoved,
+    OneofFieldRemoved,
+    SeveralMovedToOneof,
+    MovedToOneof,
+}
+
+impl Change {
+    /// Returns the registry's `errorType` and description.
+    fn texts(self, path: &str) -> (&'static str, String) {
+        let [reader, writer] = [Incompatibility::READER, Incompatibility::WRITER].map(|which| format!("{which} schema"));
+        let at = format!("at path '{path}' in the");
+        match self {
+            Change::Package => {
+                ("PACKAGE_CHANGED", format!("The package at '{path}' in the {reader} does not match the package in the {writer}"))
+            }
+            Change::MessageRemoved => ("MESSAGE_REMOVED", format!("The {reader} is missing a MESSAGE type {at} {writer}")),
+            Change::Kind => ("FIELD_KIND_CHANGED", format!("The type of a field {at} {reader} does not match the {writer}")),
+            Change::ScalarKind => {
+                ("FIELD_SCALAR_KIND_CHANGED", format!("The kind of a SCALAR field {at} {reader} does not match its kind in the {writer}"))
+            }
+            Change::NamedType => {
+                ("FIELD_NAMED_TYPE_CHANGED", format!("The type of a MESSAGE field {at} {reader} does not match its type in the {writer}"))
+            }
+            Change::NumericLabel => (
+                "FIELD_NUMERIC_LABEL_CHANGED",
+                format!("The label for a NUMERIC field {at} {reader} does not match its label in the {writer}"),
+            ),
+            Change::RequiredAdded => ("REQUIRED_FIELD_ADDED", format!("A required field  {at} {reader} is missing in the {writer}")),
+            Change::RequiredRemoved => {
+                ("REQUIRED_FIELD_REMOVED", format!("The {reader} is missing a required field at path: '{path}' in the {writer}"))
+            }
+            Change::OneofFieldRemoved => ("ONEOF_FIELD_REMOVED", format!("The {reader} is missing a oneof field {at} {writer}")),
+            Change::SeveralMovedToOneof => (
+                "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
+                format!("Multiple fields in the oneof {at} {reader} are outside a oneof in the {writer}"),
+            ),
+            Change::MovedToOneof => (
+                "FIELD_MOVED_TO_EXISTING_ONEOF",
+                format!("A field in the oneof {at} {reader} is outside an existing oneof in the {writer}"),
+            ),
+        }
+    }
+}
+
+/// One segment of the registry's path.
+#[derive(Clone, Copy)]
+enum Step<'a> {
+    Message(&'a str),
+    Oneof(&'a str),
+    Number(i32),
+}
+
+/// Where the comparison stands in both schemas.
+#[derive(Clone)]
+struct Place<'a> {
+    reader: Scope,
+    writer: Scope,
+    path: Vec<Step<'a>>,
+    /// The number of messages that the comparison has entered to get here.
+    depth: usize,
+}
+
+impl<'a> Place<'a> {
+    fn then(&self, step: Step<'a>) -> Place<'a> {
+        let mut place = self.clone();
+        place.path.push(step);
+        place
+    }
+
+    fn at_field(&self, (field, oneof): Member<'a>) -> Place<'a> {
+        let mut place = self.clone();
+        place.path.extend(oneof.map(|oneof| Step::Oneof(&oneof.name)).into_iter().chain([Step::Number(field.number)]));
+        place
+    }
+}
+
+type Member<'a> = (&'a Field, Option<&'a Oneof>);
+
+/// What a type is on the wire.
+enum Shape<'a> {
+    /// The types of one family can read each other.
+    Scalar(&'a str),
+    Map(&'a Type, &'a Type),
+    /// A message, or a name without a definition.
+    Message(&'a str, Option<Scope>),
+}
+
+impl<'a> Side<'a> {
+    fn shape(&self, scope: Scope, kind: &'a Type, in_map: bool) -> Shape<'a> {
+        let name = match kind {
+            Type::Map(key, value) => return Shape::Map(key, value),
+            Type::Named(name) => name.as_str(),
+        };
+        match name {
+            "int32" | "int64" | "uint32" | "uint64" | "bool" => Shape::Scalar("int64"),
+            "sint32" => Shape::Scalar("sint64"),
+            "sfixed32" | "sfixed64" => Shape::Scalar(&name[1..]),
+            "string" => Shape::Scalar("bytes"),
+            _ if scalar_number(name).is_some() => Shape::Scalar(name),
+            _ => match self.names.find_type(scope, name) {
+                Some(found) if self.names.message(found).is_none() => Shape::Scalar("int64"),
+                // An entry in a map counts as a message, or one that holds itself would never end.
+                found => match found.and_then(|found| self.names.node(found).map_entry).filter(|_| !in_map) {
+                    Some((key, value)) => Shape::Map(key, value),
+                    None => Shape::Message(name, found),
+                },
+            },
+        }
+    }
+
+    /// Returns a message, its name within its package, and whether it comes from an import.
+    fn definition(&self, scope: Option<Scope>) -> Option<(&'a Message, Vec<&'a str>, bool)> {
+        let Some((Definition::Message(message), file)) = self.names.node(scope?).definition else { return None };
+        Some((message, self.names.path(self.names.package(file), scope?), !std::ptr::eq(file, self.file)))
+    }
+}
+
+struct Comparison<'a> {
+    reader: Side<'a>,
+    writer: Side<'a>,
+    found: Vec<Incompatibility>,
+    steps: usize,
+    /// The writer's messages whose fields are being compared.
+    open: Vec<Scope>,
+    seen: HashSet<(Scope, Scope)>,
+    /// The imported messages at the end of a chain that is too long for the stack.
+    postponed: Vec<(Place<'a>, &'a Message, &'a Message)>,
+}
+
+impl<'a> Comparison<'a> {
+    /// Records a change. `name` is that of the field or the oneof, and empty for a message.
+    fn report(&mut self, change: Change, place: &Place<'_>, name: &str, reason: String) {
+        if self.found.len() == REPORTED {
+            return;
+        }
+        let mut path = Vec::new();
+        let mut field = Vec::new();
+        for step in &place.path {
+            path.push(match *step {
+                Step::Message(name) => {
+                    field.push(name);
+                    name.to_owned()
+                }
+                Step::Oneof(name) => name.to_owned(),
+                Step::Number(number) => number.to_string(),
+            });
+        }
+        field.extend(Some(name).filter(|name| !name.is_empty()));
+        let (kind, description) = change.texts(&format!("#/{}", path.join("/")));
+        let message = format!("{{errorType:\"{kind}\", description:\"{description}\"}}");
+        self.found.push(Incompatibility { kind, field: field.join("."), reason, message });
+    }
+
+    fn messages(&mut self, outer: &Place<'a>, new: &'a [Message], old: &'a [Message]) {
+        let mut pairs: IndexMap<&str, [Option<&Message>; 2]> = IndexMap::new();
+        old.iter().for_each(|message| pairs.entry(&message.name).or_default()[1] = Some(message));
+        new.iter().for_each(|message| pairs.entry(&message.name).or_default()[0] = Some(message));
+        let mut pairs: Vec<_> = pairs.into_iter().collect();
+        // The registry lists its findings in this order.
+        sort_as_map(&mut pairs, |pair| pair.0);
+        self.steps += pairs.len();
+        for (name, pair) in pairs {
+            let (reader, writer) = (self.reader.names.enter(outer.reader, name), self.writer.names.enter(outer.writer, name));
+            let place = Place { reader, writer, depth: outer.depth + 1, ..outer.then(Step::Message(name)) };
+            match pair {
+                [Some(new), Some(old)] => self.message(&place, new, old),
+                [None, Some(old)] if old.map_entry().is_none() => {
+                    self.report(Change::MessageRemoved, &place, "", "the writer has this message, and the reader does not".to_owned());
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn message(&mut self, place: &Place<'a>, new: &'a Message, old: &'a Message) {
+        if self.open.contains(&place.writer) {
+            return self.messages(place, &new.messages, &old.messages);
+        }
+        self.open.push(place.writer);
+        let [new_fields, old_fields] =
+            [new, old].map(|message| message.all_fields().map(|member| (member.0.number, member)).collect::<BTreeMap<_, _>>());
+        self.steps += new_fields.len() + old_fields.len();
+        new.oneofs.iter().for_each(|oneof| self.oneof(place, oneof, &old_fields));
+        let kept = kept_oneofs(new, &new_fields, &old_fields);
+        for number in new_fields.keys().chain(old_fields.keys()).collect::<BTreeSet<_>>() {
+            match (new_fields.get(number), old_fields.get(number)) {
+                (Some(&new), Some(&(old, _))) => self.types(&place.at_field(new), [new.0, old], [&new.0.kind, &old.kind], false),
+                (Some(&new), None) => self.added(place, new),
+                (None, Some(&old)) => self.removed(place, old, &kept),
+                (None, None) => {}
+            }
+        }
+        self.messages(place, &new.messages, &old.messages);
+        self.open.pop();
+    }
+
+    fn added(&mut self, place: &Place<'a>, member: Member<'a>) {
+        if member.0.label == Some(Label::Required) {
+            let reason = "the reader requires this field, and the writer does not have it".to_owned();
+            self.report(Change::RequiredAdded, &place.at_field(member), &member.0.name, reason);
+        }
+    }
+
+    fn removed(&mut self, place: &Place<'a>, member: Member<'a>, kept_oneofs: &HashSet<&str>) {
+        let (change, reason) = match member {
+            (_, Some(oneof)) if kept_oneofs.contains(oneof.name.as_str()) => (
+                Change::OneofFieldRemoved,
+                format!("the writer can set this field of the oneof {}, and the reader does not have it", oneof.name),
+            ),
+            (field, None) if field.label == Some(Label::Required) => {
+                (Change::RequiredRemoved, "the writer has this field as required, and the reader does not have it".to_owned())
+            }
+            _ => return,
+        };
+        self.report(change, &place.at_field(member), &member.0.name, reason);
+    }
+
+    /// Reports a oneof of the reader whose fields the writer can set together.
+    fn oneof(&mut self, place: &Place<'a>, oneof: &'a Oneof, old_fields: &BTreeMap<i32, Member<'a>>) {
+        let mut free = BTreeMap::new();
+        let mut exclusive = HashMap::new();
+        for field in &oneof.fields {
+            match old_fields.get(&field.number) {
+                Some((_, Some(former))) => drop(exclusive.entry(&former.name).or_insert(field)),
+                Some((_, None)) => drop(free.insert(field.number, field)),
+                None => {}
+            }
+        }
+        let mut independent: Vec<&Field> = free.values().chain(exclusive.values()).copied().collect();
+        independent.sort_by_key(|field| field.number);
+        if let [first, second, ..] = independent[..] {
+            let change = if free.len() > 1 { Change::SeveralMovedToOneof } else { Change::MovedToOneof };
+            let reason = format!("the writer can set both {} and {}, and the reader keeps only one of them", first.name, second.name);
+            self.report(change, &place.then(Step::Oneof(&oneof.name)), &oneof.name, reason);
+        }
+    }
+
+    /// Compares the types of two fields, or a part of them if they are maps.
+    fn types(&mut self, place: &Place<'a>, fields: [&'a Field; 2], [new, old]: [&'a Type; 2], in_map: bool) {
+        let change = match (self.reader.shape(place.reader, new, in_map), self.writer.shape(place.writer, old, in_map)) {
+            (Shape::Scalar(new), Shape::Scalar(old)) if new != old => Change::ScalarKind,
+            (Shape::Scalar(family), Shape::Scalar(_)) => {
+                if let [Some(new), Some(old)] = fields.map(|field| field.label)
+                    && (new != old && family != "bytes" && !in_map)
+                {
+                    let reason = format!("the field is {} for the reader and {} for the writer", new.name(), old.name());
+                    self.report(Change::NumericLabel, place, &fields[0].name, reason);
+                }
+                return;
+            }
+            (Shape::Map(new_key, new_value), Shape::Map(old_key, old_value)) => {
+                self.types(place, fields, [new_key, old_key], true);
+                return self.types(place, fields, [new_value, old_value], true);
+            }
+            (Shape::Message(new_name, reader), Shape::Message(old_name, writer)) => {
+                match (self.reader.definition(reader), self.writer.definition(writer), reader.zip(writer)) {
+                    (Some(new), Some(old), Some((reader, writer))) if new.1 == old.1 => {
+                        let inner = Place { reader, writer, path: new.1.into_iter().map(Step::Message).collect(), depth: place.depth + 1 };
+                        // Messages of the schemas themselves are compared where they are declared.
+                        if (new.2 || old.2) && !self.imported(inner, new.0, old.0) {
+                            let reason = format!("the reader's {} cannot read the writer's", new_name.trim_start_matches('.'));
+                            self.report(Change::NamedType, place, &fields[0].name, reason);
+                        }
+                        return;
+                    }
+                    (_, _, None) if new_name == old_name => return,
+                    _ => Change::NamedType,
+                }
+            }
+            _ => Change::Kind,
+        };
+        self.report_types(change, place, &fields[0].name, [new, old]);
+    }
+
+    fn report_types(&mut self, change: Change, place: &Place<'_>, name: &str, types: [&Type; 2]) {
+        let [new, old] = types.map(|kind| kind.to_string().trim_start_matches('.').to_owned());
+        self.report(change, place, name, format!("the reader expects {new}, and the writer writes {old}"));
+    }
+
+    /// Compares two messages of which one or both are imported, and returns whether nothing broke.
+    fn imported(&mut self, place: Place<'a>, new: &'a Message, old: &'a Message) -> bool {
+        let before = self.found.len();
+        let too_deep = place.depth > DEPTH;
+        if (too_deep || self.steps > THOROUGH_STEPS) && !self.seen.insert((place.reader, place.writer)) {
+            return true;
+        }
+        if too_deep {
+            self.postponed.push((Place { depth: 0, ..place }, new, old));
+        } else {
+            self.message(&place, new, old);
+        }
+        self.found.len() == before
+    }
+}
+
+/// Returns the writer's oneofs of which the reader has the name or a field. The others may go.
+fn kept_oneofs<'a>(new: &'a Message, new_fields: &BTreeMap<i32, Member<'a>>, old_fields: &BTreeMap<i32, Member<'a>>) -> HashSet<&'a str> {
+    let by_field = old_fields.iter().filter(|(number, _)| new_fields.contains_key(number)).filter_map(|(_, member)| member.1);
+    new.oneofs.iter().chain(by_field).map(|oneof| oneof.name.as_str()).collect()
+}

@@ -1,0 +1,12 @@
+//! Converts between a tree and the bytes of a `FileDescriptorProto`.
+//!
+//! The numbers in this module are the fields of `google/protobuf/descriptor.proto`. Its generated
+//! types would not do: they drop `confluent.field_meta` and the other extensions of options.
+
+mod options;
+mod reader;
+mod wire;
+mod writer;
+
+pub(super) use self::reader::{drop_default_json_names, read};
+pub(super) use self::writer::write;

@@ -1,0 +1,291 @@
+//! The options that survive between a descriptor and a text. A registry drops all others, in both
+//! directions. Each table is in the order of the canonical text.
+
+use indexmap::IndexMap;
+
+use super::wire::{Encoded, Fields};
+use crate::model::SchemaError;
+use crate::protobuf::normalize::{by_key, distinct_items};
+use crate::protobuf::number;
+use crate::protobuf::tree::{Budget, Setting, Value};
+
+/// The name, the number and the type of an option or of a field in one.
+pub(super) struct Known(&'static str, u32, Kind);
+
+enum Kind {
+    Bool,
+    Integer,
+    Text,
+    Enum(&'static [(i32, &'static str)]),
+    Message(&'static [Known]),
+    Repeated(&'static Kind),
+    /// A `confluent.Meta`.
+    Meta,
+}
+
+use Kind::{Bool, Integer, Meta, Repeated, Text};
+
+pub(super) const FILE: &[Known] = &[
+    Known("java_package", 1, Text),
+    Known("java_outer_classname", 8, Text),
+    Known("java_multiple_files", 10, Bool),
+    Known("java_generate_equals_and_hash", 20, Bool),
+    Known("java_string_check_utf8", 27, Bool),
+    Known("optimize_for", 9, Kind::Enum(&[(1, "SPEED"), (2, "CODE_SIZE"), (3, "LITE_RUNTIME")])),
+    Known("go_package", 11, Text),
+    Known("cc_generic_services", 16, Bool),
+    Known("java_generic_services", 17, Bool),
+    Known("py_generic_services", 18, Bool),
+    Known("deprecated", 23, Bool),
+    Known("cc_enable_arenas", 31, Bool),
+    Known("objc_class_prefix", 36, Text),
+    Known("csharp_namespace", 37, Text),
+    Known("swift_prefix", 39, Text),
+    Known("php_class_prefix", 40, Text),
+    Known("php_namespace", 41, Text),
+    Known("php_metadata_namespace", 44, Text),
+    Known("ruby_package", 45, Text),
+    Known("features", 50, FEATURES),
+    Known("confluent.file_meta", 1088, Meta),
+];
+
+pub(super) const MESSAGE: &[Known] = &[
+    Known("no_standard_descriptor_accessor", 2, Bool),
+    Known("deprecated", 3, Bool),
+    Known("map_entry", 7, Bool),
+    Known("features", 12, FEATURES),
+    Known("confluent.message_meta", 1088, Meta),
+];
+
+pub(super) const FIELD: &[Known] = &[
+    Known("ctype", 1, Kind::Enum(&[(0, "STRING"), (1, "CORD"), (2, "STRING_PIECE")])),
+    Known("packed", 2, Bool),
+    Known("jstype", 6, Kind::Enum(&[(0, "JS_NORMAL"), (1, "JS_STRING"), (2, "JS_NUMBER")])),
+    Known("deprecated", 3, Bool),
+    Known("debug_redact", 16, Bool),
+    Known("retention", 17, Kind::Enum(&[(0, "RETENTION_UNKNOWN"), (1, "RETENTION_RUNTIME"), (2, "RETENTION_SOURCE")])),
+    Known("targets", 19, Repeated(&TARGET)),
+    Known("edition_defaults", 20, Repeated(&Kind::Message(&[Known("edition", 3, EDITION), Known("value", 2, Text)]))),
+    Known("features", 21, FEATURES),
+    Known("feature_support", 22, FEATURE_SUPPORT),
+    Known("confluent.field_meta", 1088, Meta),
+];
+
+pub(super) const ONEOF: &[Known] = &[Known("features", 1, FEATURES)];
+
+pub(super) const EXTENSIONS: &[Known] = &[
+    Known("declaration", 2, Repeated(&DECLARATION)),
+    Known("features", 50, FEATURES),
+    Known("verification", 3, Kind::Enum(&[(0, "DECLARATION"), (1, "UNVERIFIED")])),
+];
+
+pub(super) const ENUM: &[Known] = &[
+    Known("allow_alias", 2, Bool),
+    Known("deprecated", 3, Bool),
+    Known("features", 7, FEATURES),
+    Known("confluent.enum_meta", 1088, Meta),
+];
+
+pub(super) const CONSTANT: &[Known] = &[
+    Known("deprecated", 1, Bool),
+    Known("debug_redact", 3, Bool),
+    Known("features", 2, FEATURES),
+    Known("feature_support", 4, FEATURE_SUPPORT),
+    Known("confluent.enum_value_meta", 1088, Meta),
+];
+
+pub(super) const SERVICE: &[Known] = &[Known("deprecated", 33, Bool), Known("features", 34, FEATURES)];
+
+pub(super) const METHOD: &[Known] = &[
+    Known("deprecated", 33, Bool),
+    Known("idempotency_level", 34, Kind::Enum(&[(0, "IDEMPOTENCY_UNKNOWN"), (1, "NO_SIDE_EFFECTS"), (2, "IDEMPOTENT")])),
+    Known("features", 35, FEATURES),
+];
+
+const DECLARATION: Kind = Kind::Message(&[
+    Known("number", 1, Integer),
+    Known("full_name", 2, Text),
+    Known("type", 3, Text),
+    Known("reserved", 5, Bool),
+    Known("repeated", 6, Bool),
+]);
+
+const FEATURES: Kind = Kind::Message(&[
+    Known("field_presence", 1, Kind::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")])),
+    Known("enum_type", 2, Kind::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")])),
+    Known("repeated_field_encoding", 3, Kind::Enum(&[(0, "REPEATED_FIELD_ENCODING_UNKNOWN"), (1, "PACKED"), (2, "EXPANDED")])),
+    Known("utf8_validation", 4, Kind::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")])),
+    Known("message_encoding", 5, Kind::Enum(&[(0, "MESSAGE_ENCODING_UNKNOWN"), (1, "LENGTH_PREFIXED"), (2, "DELIMITED")])),
+    Known("json_format", 6, Kind::Enum(&[(0, "JSON_FORMAT_UNKNOWN"), (1, "ALLOW"), (2, "LEGACY_BEST_EFFORT")])),
+]);
+
+const FEATURE_SUPPORT: Kind = Kind::Message(&[
+    Known("edition_introduced", 1, EDITION),
+    Known("edition_deprecated", 2, EDITION),
+    Known("deprecation_warning", 3, Text),
+    Known("edition_removed", 4, EDITION),
+]);
+
+const EDITION: Kind = Kind::Enum(&[
+    (0, "EDITION_UNKNOWN"),
+    (900, "EDITION_LEGACY"),
+    (998, "EDITION_PROTO2"),
+    (999, "EDITION_PROTO3"),
+    (1000, "EDITION_2023"),
+    (1001, "EDITION_2024"),
+    (9999, "EDITION_UNSTABLE"),
+    (i32::MAX, "EDITION_MAX"),
+]);
+
+const TARGET: Kind = Kind::Enum(&[
+    (0, "TARGET_TYPE_UNKNOWN"),
+    (1, "TARGET_TYPE_FILE"),
+    (2, "TARGET_TYPE_EXTENSION_RANGE"),
+    (3, "TARGET_TYPE_MESSAGE"),
+    (4, "TARGET_TYPE_FIELD"),
+    (5, "TARGET_TYPE_ONEOF"),
+    (6, "TARGET_TYPE_ENUM"),
+    (7, "TARGET_TYPE_ENUM_ENTRY"),
+    (8, "TARGET_TYPE_SERVICE"),
+    (9, "TARGET_TYPE_METHOD"),
+]);
+
+/// The fields of a `confluent.Rule`, numbered from 1.
+const RULE: [&str; 4] = ["name", "doc", "expr", "sql"];
+
+/// Reads the options that `owner` has in the field with this number.
+pub(super) fn read(owner: &Fields<'_>, number: u32, table: &[Known], budget: &mut Budget) -> Result<Vec<Setting>, SchemaError> {
+    settings(&owner.child(number, budget)?, table, budget)
+}
+
+fn settings(fields: &Fields<'_>, table: &[Known], budget: &mut Budget) -> Result<Vec<Setting>, SchemaError> {
+    let mut settings = Vec::new();
+    for Known(name, number, kind) in table {
+        let mut values = values(fields, *number, kind, budget)?;
+        budget.spend(values.len())?;
+        if !matches!(kind, Repeated(_)) {
+            values = values.pop().into_iter().collect();
+        }
+        settings.extend(values.into_iter().map(|value| Setting { name: (*name).to_owned(), custom: matches!(kind, Meta), value }));
+    }
+    Ok(settings)
+}
+
+fn values(fields: &Fields<'_>, number: u32, kind: &Kind, budget: &mut Budget) -> Result<Vec<Value>, SchemaError> {
+    let integers = fields.integers(number).into_iter();
+    Ok(match kind {
+        Bool => integers.map(|value| Value::Word((value != 0).to_string())).collect(),
+        Integer => integers.map(|value| Value::Number(value.to_string())).collect(),
+        Text => fields.texts(number).into_iter().map(Value::Text).collect(),
+        Kind::Enum(constants) => {
+            let known = integers.filter_map(|value| constants.iter().find(|constant| constant.0 == value));
+            known.map(|constant| Value::Word(constant.1.to_owned())).collect()
+        }
+        Kind::Message(table) => {
+            let mut messages = Vec::new();
+            for child in fields.children(number, budget)? {
+                messages.push(Value::Map(settings(&child, table, budget)?.into_iter().map(|field| (field.name, field.value)).collect()));
+            }
+            messages
+        }
+        Repeated(item) => values(fields, number, item, budget)?,
+        Meta => read_meta(&fields.child(number, budget)?, budget)?.into_iter().collect(),
+    })
+}
+
+/// Returns a message of those entries that are not empty, if there are any.
+fn filled(entries: Vec<(&str, Value)>) -> Option<Value> {
+    let is_empty = |value: &Value| value.literal() == Some("") || matches!(value, Value::List(items) if items.is_empty());
+    let map: IndexMap<_, _> = entries.into_iter().filter(|entry| !is_empty(&entry.1)).map(|(key, value)| (key.to_owned(), value)).collect();
+    (!map.is_empty()).then_some(Value::Map(map))
+}
+
+fn read_meta(meta: &Fields<'_>, budget: &mut Budget) -> Result<Option<Value>, SchemaError> {
+    let text = |fields: &Fields<'_>, number| fields.text(number).unwrap_or_default();
+    let params: IndexMap<String, String> = meta.children(2, budget)?.iter().map(|entry| (text(entry, 1), text(entry, 2))).collect();
+    let params = params.into_iter().map(|(key, value)| {
+        let value_first = key == "precision" || key == "scale";
+        let mut entry = IndexMap::from([("key".to_owned(), Value::Text(key)), ("value".to_owned(), Value::Text(value))]);
+        if value_first {
+            entry.reverse();
+        }
+        Value::Map(entry)
+    });
+    let rules = meta.children(4, budget)?;
+    let rules =
+        rules.iter().filter_map(|rule| filled((1..).zip(RULE).map(|(number, key)| (key, Value::Text(text(rule, number)))).collect()));
+    Ok(filled(vec![
+        ("doc", Value::Text(text(meta, 1))),
+        ("params", Value::List(params.collect())),
+        ("tags", Value::List(meta.texts(3).into_iter().map(Value::Text).collect())),
+        ("rules", Value::List(rules.collect())),
+    ]))
+}
+
+/// Encodes the options that the table knows.
+pub(super) fn write(options: &[Setting], table: &[Known]) -> Encoded {
+    let mut by_name: IndexMap<String, Vec<Value>> = IndexMap::new();
+    for option in options {
+        by_name.entry(option.name.trim_start_matches('.').to_owned()).or_default().push(option.value.clone().into_aggregate());
+    }
+    write_message(by_name, table)
+}
+
+fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[Known]) -> Encoded {
+    let mut present: Vec<_> = table.iter().filter_map(|known| Some((known, by_name.swap_remove(known.0)?))).collect();
+    present.sort_by_key(|(known, _)| known.1);
+    let mut out = Encoded::default();
+    present.into_iter().for_each(|(known, values)| write_field(&mut out, known.1, &known.2, values));
+    out
+}
+
+fn write_field(out: &mut Encoded, number: u32, kind: &Kind, values: Vec<Value>) {
+    let last = values.last().and_then(Value::literal).unwrap_or_default();
+    match kind {
+        Bool => out.integer(number, values.last().is_some_and(Value::is_true).into()),
+        Integer => out.integer(number, number::integer(last).unwrap_or(0) as i32),
+        Text => out.text(number, last),
+        Kind::Enum(constants) => out.integer(number, constants.iter().find(|constant| constant.1 == last).unwrap_or(&constants[0]).0),
+        Kind::Message(table) => out.child(number, &write_message(by_key(values), table)),
+        Repeated(item) => values.into_iter().for_each(|value| write_field(out, number, item, vec![value])),
+        Meta => {
+            let meta = write_meta(by_key(values));
+            if !meta.0.is_empty() {
+                out.child(number, &meta);
+            }
+        }
+    }
+}
+
+fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> Encoded {
+    fn text<'a>(message: &'a Value, key: &str) -> &'a str {
+        match message {
+            Value::Map(map) => map.get(key).and_then(Value::literal).unwrap_or_default(),
+            _ => "",
+        }
+    }
+    let mut items = |name: &str| match by_name.swap_remove(name).unwrap_or_default() {
+        mut values if values.len() == 1 => values.remove(0).into_items(),
+        values => distinct_items(values),
+    };
+    let mut meta = Encoded::default();
+    if let Some(doc) = items("doc").last().and_then(Value::literal).filter(|doc| !doc.is_empty()) {
+        meta.text(1, doc);
+    }
+    for (key, value) in items("params").iter().map(|entry| (text(entry, "key"), text(entry, "value"))).collect::<IndexMap<_, _>>() {
+        let mut entry = Encoded::default();
+        entry.text(1, key);
+        entry.text(2, value);
+        meta.child(2, &entry);
+    }
+    items("tags").iter().filter_map(Value::literal).for_each(|tag| meta.text(3, tag));
+    for item in items("rules") {
+        let mut rule = Encoded::default();
+        let texts = (1..).zip(RULE.map(|key| text(&item, key)));
+        texts.filter(|(_, text)| !text.is_empty()).for_each(|(number, text)| rule.text(number, text));
+        if !rule.0.is_empty() {
+            meta.child(4, &rule);
+        }
+    }
+    meta
+}

@@ -1,0 +1,174 @@
+//! Reads a descriptor into a tree. A file of an edition becomes one without a syntax, and a group
+//! becomes a field whose type is a message.
+
+use std::collections::HashSet;
+
+use indexmap::IndexMap;
+
+use super::options;
+use super::wire::{Fields, malformed};
+use crate::limits::DEPTH;
+use crate::model::SchemaError;
+use crate::protobuf::tree::{
+    Budget, Constant, Enum, Extend, Extensions, Field, File, Label, Message, Method, Oneof, Payload, SCALARS, Service, Span, Syntax, Type,
+    camel_case,
+};
+
+type Read<T> = Result<T, SchemaError>;
+
+pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut Budget) -> Read<File> {
+    let proto = Fields::parse(bytes, budget)?;
+    let mut file = File {
+        syntax: proto.text(12).and_then(|name| Syntax::from_name(&name)),
+        package: Some(proto.name(2)?).filter(|name| !name.is_empty()),
+        options: options::read(&proto, 8, options::FILE, budget)?,
+        ..File::default()
+    };
+    let [public, weak] = [10, 11].map(|number| proto.integers(number).into_iter().collect::<HashSet<i32>>());
+    for (index, path) in (0..).zip(proto.texts(3)) {
+        match (public.contains(&index), weak.contains(&index)) {
+            (true, _) => file.public_imports.push(path),
+            (false, true) => file.weak_imports.push(path),
+            (false, false) => file.imports.push(path),
+        }
+    }
+    let mut reader = Reader { budget, proto3: file.is_proto3() };
+    file.messages = reader.messages(&proto, 4, 1)?;
+    file.enums = reader.each(&proto, 5, Reader::enumeration)?;
+    file.services = reader.each(&proto, 6, Reader::service)?;
+    file.extends = reader.extends(&proto, 7)?;
+    Ok(file)
+}
+
+/// Removes the JSON names that a compiler has filled in and that say nothing new.
+pub(in crate::protobuf) fn drop_default_json_names(messages: &mut [Message], extends: &mut [Extend]) {
+    let drop_default = |field: &mut Field| field.json_name = field.json_name.take().filter(|name| *name != camel_case(&field.name));
+    extends.iter_mut().flat_map(|extend| &mut extend.fields).for_each(drop_default);
+    for message in messages {
+        message.fields.iter_mut().chain(message.oneofs.iter_mut().flat_map(|oneof| &mut oneof.fields)).for_each(drop_default);
+        drop_default_json_names(&mut message.messages, &mut message.extends);
+    }
+}
+
+struct Reader<'a> {
+    budget: &'a mut Budget,
+    proto3: bool,
+}
+
+impl Reader<'_> {
+    fn each<T>(&mut self, owner: &Fields<'_>, number: u32, read: fn(&mut Self, &Fields<'_>) -> Read<T>) -> Read<Vec<T>> {
+        owner.children(number, self.budget)?.iter().map(|child| read(self, child)).collect()
+    }
+
+    fn messages(&mut self, owner: &Fields<'_>, number: u32, depth: usize) -> Read<Vec<Message>> {
+        let mut messages = Vec::new();
+        for proto in owner.children(number, self.budget)? {
+            let mut message = self.members(&proto)?;
+            if depth > DEPTH {
+                return Err(SchemaError::TooLarge(format!("the schema nests more than {DEPTH} levels deep at {:?}", message.name)));
+            }
+            message.messages = self.messages(&proto, 3, depth + 1)?;
+            messages.push(message);
+        }
+        Ok(messages)
+    }
+
+    fn members(&mut self, proto: &Fields<'_>) -> Read<Message> {
+        let mut message = Message {
+            name: proto.name(1)?,
+            reserved: self.reserved(proto, 9, 1)?,
+            options: options::read(proto, 7, options::MESSAGE, self.budget)?,
+            oneofs: self.each(proto, 8, |reader, oneof| {
+                Ok(Oneof { name: oneof.name(1)?, options: options::read(oneof, 2, options::ONEOF, reader.budget)?, ..Oneof::default() })
+            })?,
+            extensions: self.each(proto, 5, |reader, range| {
+                Ok(Extensions { spans: vec![span(range, 1)], options: options::read(range, 3, options::EXTENSIONS, reader.budget)? })
+            })?,
+            extends: self.extends(proto, 6)?,
+            enums: self.each(proto, 4, Reader::enumeration)?,
+            ..Message::default()
+        };
+        for proto in proto.children(2, self.budget)? {
+            let field = self.field(&proto)?;
+            // An optional field of proto3 has a oneof of its own, which the text does not show.
+            match proto.integer(9).filter(|_| !proto.flag(17)) {
+                Some(index) => {
+                    let oneof = usize::try_from(index).ok().and_then(|index| message.oneofs.get_mut(index));
+                    let oneof = oneof.ok_or_else(|| malformed(&format!("the oneof of the field {:?} does not exist", field.name)))?;
+                    oneof.fields.push(Field { label: None, ..field });
+                }
+                None => message.fields.push(field),
+            }
+        }
+        message.oneofs.retain(|oneof| !oneof.fields.is_empty());
+        Ok(message)
+    }
+
+    fn field(&mut self, proto: &Fields<'_>) -> Read<Field> {
+        let label = match Label::ALL.into_iter().find(|&label| Some(label as i32) == proto.integer(4)) {
+            _ if proto.flag(17) => Some(Label::Optional),
+            Some(Label::Repeated) => Some(Label::Repeated),
+            _ if self.proto3 => None,
+            label => label.or(Some(Label::Optional)),
+        };
+        let name = proto.name(1)?;
+        let mut kind = proto.name(6)?;
+        if kind.is_empty() {
+            let scalar = SCALARS.iter().find(|scalar| scalar.1 == proto.integer(5).unwrap_or(1));
+            kind.push_str(scalar.ok_or_else(|| malformed(&format!("the field {name:?} has no type")))?.0);
+        }
+        Ok(Field {
+            default: proto.text(7).filter(|_| !self.proto3),
+            json_name: proto.text(10),
+            options: options::read(proto, 8, options::FIELD, self.budget)?,
+            ..Field::new(label, Type::Named(kind), name, proto.integer(3).unwrap_or(0))
+        })
+    }
+
+    fn extends(&mut self, owner: &Fields<'_>, number: u32) -> Read<Vec<Extend>> {
+        let mut by_message: IndexMap<String, Vec<Field>> = IndexMap::new();
+        for proto in owner.children(number, self.budget)? {
+            by_message.entry(proto.name(2)?).or_default().push(self.field(&proto)?);
+        }
+        Ok(by_message.into_iter().map(|(name, fields)| Extend { name, fields }).collect())
+    }
+
+    /// Reads the reserved ranges, and the reserved names, which have the next number.
+    fn reserved(&mut self, owner: &Fields<'_>, number: u32, overshoot: i32) -> Read<Vec<Vec<Span>>> {
+        let ranges = owner.children(number, self.budget)?;
+        let names = owner.texts(number + 1).into_iter().map(Span::Name);
+        Ok(ranges.iter().map(|range| span(range, overshoot)).chain(names).map(|span| vec![span]).collect())
+    }
+
+    fn enumeration(&mut self, proto: &Fields<'_>) -> Read<Enum> {
+        Ok(Enum {
+            name: proto.name(1)?,
+            reserved: self.reserved(proto, 4, 0)?,
+            options: options::read(proto, 3, options::ENUM, self.budget)?,
+            constants: self.each(proto, 2, |reader, constant| {
+                let options = options::read(constant, 3, options::CONSTANT, reader.budget)?;
+                Ok(Constant { name: constant.name(1)?, number: constant.integer(2).unwrap_or(0), options })
+            })?,
+        })
+    }
+
+    fn service(&mut self, proto: &Fields<'_>) -> Read<Service> {
+        Ok(Service {
+            name: proto.name(1)?,
+            options: options::read(proto, 3, options::SERVICE, self.budget)?,
+            methods: self.each(proto, 2, |reader, method| {
+                Ok(Method {
+                    name: method.name(1)?,
+                    request: Payload { stream: method.flag(5), name: method.name(2)? },
+                    response: Payload { stream: method.flag(6), name: method.name(3)? },
+                    options: options::read(method, 4, options::METHOD, reader.budget)?,
+                })
+            })?,
+        })
+    }
+}
+
+/// Reads a range whose end lies `overshoot` past its last number: 1 in a message, 0 in an enum.
+fn span(range: &Fields<'_>, overshoot: i32) -> Span {
+    Span::between(range.integer(1).unwrap_or(0), range.integer(2).unwrap_or(0).wrapping_sub(overshoot))
+}

@@ -1,0 +1,111 @@
+//! The fields of an encoded message by their numbers, without a schema.
+
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field};
+
+use crate::model::SchemaError;
+use crate::protobuf::tree::{Budget, NAME_BYTES};
+
+pub(super) fn malformed(reason: &str) -> SchemaError {
+    SchemaError::Invalid(format!("the base64 text is no FileDescriptorProto: {reason}"))
+}
+
+#[derive(Default)]
+pub(super) struct Fields<'a> {
+    integers: Vec<(u32, u64)>,
+    delimited: Vec<(u32, &'a [u8])>,
+}
+
+impl<'a> Fields<'a> {
+    pub(super) fn parse(bytes: &'a [u8], budget: &mut Budget) -> Result<Fields<'a>, SchemaError> {
+        let mut fields = Fields::default();
+        fields.merge(bytes, budget)?;
+        Ok(fields)
+    }
+
+    fn merge(&mut self, mut bytes: &'a [u8], budget: &mut Budget) -> Result<(), SchemaError> {
+        let broken = |error: prost::DecodeError| malformed(&error.to_string());
+        while !bytes.is_empty() {
+            match decode_key(&mut bytes).map_err(broken)? {
+                (number, WireType::Varint) => self.integers.push((number, decode_varint(&mut bytes).map_err(broken)?)),
+                (number, WireType::LengthDelimited) => {
+                    budget.spend(1)?;
+                    let len = usize::try_from(decode_varint(&mut bytes).map_err(broken)?).unwrap_or(usize::MAX);
+                    self.delimited.push((number, bytes.split_off(..len).ok_or_else(|| malformed("it ends within a field"))?));
+                }
+                (number, other) => skip_field(other, number, &mut bytes, DecodeContext::default()).map_err(broken)?,
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn integers(&self, number: u32) -> Vec<i32> {
+        self.integers.iter().filter(|field| field.0 == number).map(|field| field.1 as i32).collect()
+    }
+
+    pub(super) fn integer(&self, number: u32) -> Option<i32> {
+        self.integers.iter().rfind(|field| field.0 == number).map(|field| field.1 as i32)
+    }
+
+    pub(super) fn flag(&self, number: u32) -> bool {
+        self.integer(number).is_some_and(|value| value != 0)
+    }
+
+    pub(super) fn all(&self, number: u32) -> Vec<&'a [u8]> {
+        self.delimited.iter().filter(|field| field.0 == number).map(|field| field.1).collect()
+    }
+
+    pub(super) fn texts(&self, number: u32) -> Vec<String> {
+        self.all(number).into_iter().map(|bytes| String::from_utf8_lossy(bytes).into_owned()).collect()
+    }
+
+    pub(super) fn text(&self, number: u32) -> Option<String> {
+        self.texts(number).pop()
+    }
+
+    /// Returns a text that is a name, which is empty if it is missing.
+    pub(super) fn name(&self, number: u32) -> Result<String, SchemaError> {
+        match self.text(number).unwrap_or_default() {
+            name if name.len() > NAME_BYTES => Err(SchemaError::TooLarge(format!(
+                "the name that starts with {:?} has more than {NAME_BYTES} bytes",
+                format!("{name:.40}")
+            ))),
+            name => Ok(name),
+        }
+    }
+
+    pub(super) fn children(&self, number: u32, budget: &mut Budget) -> Result<Vec<Fields<'a>>, SchemaError> {
+        self.all(number).into_iter().map(|bytes| Fields::parse(bytes, budget)).collect()
+    }
+
+    /// Returns a singular message, whose occurrences add up.
+    pub(super) fn child(&self, number: u32, budget: &mut Budget) -> Result<Fields<'a>, SchemaError> {
+        let mut child = Fields::default();
+        self.all(number).into_iter().try_for_each(|bytes| child.merge(bytes, budget))?;
+        Ok(child)
+    }
+}
+
+/// An encoded message. The caller adds the fields in the order of their numbers.
+#[derive(Default)]
+pub(super) struct Encoded(pub(super) Vec<u8>);
+
+impl Encoded {
+    pub(super) fn integer(&mut self, number: u32, value: i32) {
+        encode_key(number, WireType::Varint, &mut self.0);
+        encode_varint(i64::from(value) as u64, &mut self.0);
+    }
+
+    pub(super) fn text(&mut self, number: u32, text: &str) {
+        self.bytes(number, text.as_bytes());
+    }
+
+    pub(super) fn child(&mut self, number: u32, child: &Encoded) {
+        self.bytes(number, &child.0);
+    }
+
+    fn bytes(&mut self, number: u32, bytes: &[u8]) {
+        encode_key(number, WireType::LengthDelimited, &mut self.0);
+        encode_varint(bytes.len() as u64, &mut self.0);
+        self.0.extend_from_slice(bytes);
+    }
+}

@@ -1,0 +1,201 @@
+//! Writes a tree as the descriptor of `format=serialized`, from which the clients of most languages
+//! build their messages. Types keep their names as written, and groups are left out.
+
+use std::collections::HashSet;
+
+use indexmap::IndexSet;
+
+use super::options::{self, Known};
+use super::wire::Encoded;
+use crate::protobuf::names::{Names, Scope};
+use crate::protobuf::tree::{Enum, Extend, Field, File, Label, Message, Service, Setting, Span, Type, Value, camel_case, scalar_number};
+
+const TYPE_MESSAGE: i32 = 11;
+const TYPE_ENUM: i32 = 14;
+
+/// Returns the descriptor. It lists only those imports that are among the `known` paths.
+pub(in crate::protobuf) fn write(file: &File, names: &Names<'_>, known: &HashSet<&str>) -> Vec<u8> {
+    let writer = Writer { names, proto3: file.is_proto3() };
+    let scope = names.package(file);
+    let imports: IndexSet<&String> = file.imports.iter().chain(&file.public_imports).filter(|path| known.contains(path.as_str())).collect();
+    let mut out = named("default");
+    file.package.iter().for_each(|package| out.text(2, package));
+    imports.iter().for_each(|path| out.text(3, path));
+    file.messages.iter().for_each(|message| out.child(4, &writer.message(scope, message)));
+    file.enums.iter().for_each(|item| out.child(5, &enumeration(item)));
+    file.services.iter().for_each(|item| out.child(6, &service(item)));
+    writer.extends(&mut out, 7, scope, &file.extends);
+    add_options(&mut out, 8, &file.options, options::FILE);
+    file.public_imports.iter().filter_map(|path| imports.get_index_of(path)).for_each(|index| out.integer(10, index as i32));
+    file.syntax.iter().for_each(|syntax| out.text(12, syntax.name()));
+    out.0
+}
+
+/// Where a field stands.
+#[derive(Clone, Copy)]
+enum Place<'a> {
+    Message,
+    Oneof(i32),
+    /// In the oneof that an optional field of proto3 has for itself.
+    OwnOneof(i32),
+    Extend(&'a str),
+}
+
+struct Writer<'a> {
+    names: &'a Names<'a>,
+    proto3: bool,
+}
+
+impl Writer<'_> {
+    fn message(&self, outer: Scope, message: &Message) -> Encoded {
+        let scope = self.names.enter(outer, &message.name);
+        let mut out = named(&message.name);
+        let mut oneofs = Vec::new();
+        let mut entries = Vec::new();
+        for oneof in &message.oneofs {
+            oneof.fields.iter().for_each(|field| out.child(2, &self.field(scope, field, Place::Oneof(oneofs.len() as i32))));
+            oneofs.push((oneof.name.clone(), options::write(&oneof.options, options::ONEOF)));
+        }
+        for field in &message.fields {
+            if let Type::Map(key, value) = &field.kind {
+                let entry = map_entry(&field.name, key, value);
+                let field = Field { label: Some(Label::Repeated), kind: Type::Named(entry.name.clone()), ..field.clone() };
+                out.child(2, &self.field(scope, &field, Place::Message));
+                entries.push(entry);
+            } else if self.proto3 && field.label == Some(Label::Optional) {
+                out.child(2, &self.field(scope, field, Place::OwnOneof(oneofs.len() as i32)));
+                oneofs.push((format!("_{}", field.name), Encoded::default()));
+            } else {
+                out.child(2, &self.field(scope, field, Place::Message));
+            }
+        }
+        // The entries come last, so that the messages keep the indexes by which records name them.
+        for nested in message.messages.iter().chain(&entries) {
+            out.child(3, &self.message(scope, nested));
+        }
+        message.enums.iter().for_each(|item| out.child(4, &enumeration(item)));
+        for extensions in &message.extensions {
+            for bounds in extensions.spans.iter().filter_map(Span::bounds) {
+                let mut range = range(bounds, 1);
+                range.child(3, &options::write(&extensions.options, options::EXTENSIONS));
+                out.child(5, &range);
+            }
+        }
+        self.extends(&mut out, 6, scope, &message.extends);
+        add_options(&mut out, 7, &message.options, options::MESSAGE);
+        for (name, options) in oneofs {
+            let mut oneof = named(&name);
+            oneof.child(2, &options);
+            out.child(8, &oneof);
+        }
+        add_reserved(&mut out, 9, &message.reserved, 1);
+        out
+    }
+
+    fn extends(&self, out: &mut Encoded, number: u32, scope: Scope, extends: &[Extend]) {
+        for extend in extends {
+            extend.fields.iter().for_each(|field| out.child(number, &self.field(scope, field, Place::Extend(&extend.name))));
+        }
+    }
+
+    fn field(&self, scope: Scope, field: &Field, place: Place<'_>) -> Encoded {
+        let mut out = named(&field.name);
+        if let Place::Extend(message) = place {
+            out.text(2, message);
+        }
+        out.integer(3, field.number);
+        if let Some(label) = if matches!(place, Place::Oneof(_)) { Some(Label::Optional) } else { field.label } {
+            out.integer(4, label as i32);
+        }
+        let kind = field.kind.to_string();
+        if let Some(scalar) = scalar_number(&kind) {
+            out.integer(5, scalar);
+        } else {
+            if let Some(found) = self.names.find_type(scope, &kind) {
+                out.integer(5, if self.names.message(found).is_some() { TYPE_MESSAGE } else { TYPE_ENUM });
+            }
+            out.text(6, &kind);
+        }
+        field.default.iter().for_each(|default| out.text(7, default));
+        add_options(&mut out, 8, &field.options, options::FIELD);
+        if let Place::Oneof(index) | Place::OwnOneof(index) = place {
+            out.integer(9, index);
+        }
+        field.json_name.iter().for_each(|name| out.text(10, name));
+        if matches!(place, Place::OwnOneof(_)) {
+            out.integer(17, 1);
+        }
+        out
+    }
+}
+
+/// Returns the message for a map. Unlike `protoc`, a registry gives its name a capital only if the
+/// field's name has an underscore.
+fn map_entry(field: &str, key: &Type, value: &Type) -> Message {
+    let stem = if field.contains('_') { camel_case(&format!("_{}", field.to_ascii_lowercase())) } else { field.to_owned() };
+    Message {
+        name: format!("{stem}Entry"),
+        options: vec![Setting::standard("map_entry", Value::Word("true".to_owned()))],
+        fields: vec![Field::new(None, key.clone(), "key".to_owned(), 1), Field::new(None, value.clone(), "value".to_owned(), 2)],
+        ..Message::default()
+    }
+}
+
+fn enumeration(enumeration: &Enum) -> Encoded {
+    let mut out = named(&enumeration.name);
+    for constant in &enumeration.constants {
+        let mut value = named(&constant.name);
+        value.integer(2, constant.number);
+        add_options(&mut value, 3, &constant.options, options::CONSTANT);
+        out.child(2, &value);
+    }
+    add_options(&mut out, 3, &enumeration.options, options::ENUM);
+    add_reserved(&mut out, 4, &enumeration.reserved, 0);
+    out
+}
+
+fn service(service: &Service) -> Encoded {
+    let mut out = named(&service.name);
+    for method in &service.methods {
+        let mut proto = named(&method.name);
+        proto.text(2, &method.request.name);
+        proto.text(3, &method.response.name);
+        add_options(&mut proto, 4, &method.options, options::METHOD);
+        proto.integer(5, method.request.stream.into());
+        proto.integer(6, method.response.stream.into());
+        out.child(2, &proto);
+    }
+    add_options(&mut out, 3, &service.options, options::SERVICE);
+    out
+}
+
+fn named(name: &str) -> Encoded {
+    let mut out = Encoded::default();
+    out.text(1, name);
+    out
+}
+
+fn add_options(out: &mut Encoded, number: u32, settings: &[Setting], table: &[Known]) {
+    let options = options::write(settings, table);
+    if !options.0.is_empty() {
+        out.child(number, &options);
+    }
+}
+
+/// Adds the reserved ranges, and the reserved names, which have the next number.
+fn add_reserved(out: &mut Encoded, number: u32, statements: &[Vec<Span>], overshoot: i32) {
+    statements.iter().flatten().filter_map(Span::bounds).for_each(|bounds| out.child(number, &range(bounds, overshoot)));
+    for span in statements.iter().flatten() {
+        if let Span::Name(name) = span {
+            out.text(number + 1, name);
+        }
+    }
+}
+
+/// Encodes a range whose end lies `overshoot` past its last number: 1 in a message, 0 in an enum.
+fn range((first, last): (i32, i32), overshoot: i32) -> Encoded {
+    let mut out = Encoded::default();
+    out.integer(1, first);
+    out.integer(2, last.saturating_add(overshoot));
+    out
+}

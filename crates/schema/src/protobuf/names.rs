@@ -1,0 +1,140 @@
+//! Finds what a name means in a scope.
+//!
+//! A registry is more generous than a compiler. Every type of every dependency and of every
+//! built-in file is visible, imported or not, and a name is tried as a whole in each outer scope.
+
+use std::collections::HashMap;
+
+use super::tree::{Enum, Extend, Field, File, Message, Type};
+
+/// A package, a type or an extension.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Scope(usize);
+
+impl Scope {
+    pub(super) const ROOT: Scope = Scope(0);
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Definition<'a> {
+    Message(&'a Message),
+    Enum(&'a Enum),
+}
+
+pub(super) struct Node<'a> {
+    pub(super) name: &'a str,
+    pub(super) children: Vec<Scope>,
+    /// The type of this name, and the file that declares it.
+    pub(super) definition: Option<(Definition<'a>, &'a File)>,
+    /// The types of key and value if the type is the entry of a map.
+    pub(super) map_entry: Option<(&'a Type, &'a Type)>,
+    pub(super) extension: Option<&'a Field>,
+    parent: Option<Scope>,
+}
+
+pub(super) struct Names<'a> {
+    nodes: Vec<Node<'a>>,
+    children: HashMap<(Scope, &'a str), Scope>,
+}
+
+impl<'a> Names<'a> {
+    /// Collects the names of the files. Of two definitions of one name the later one counts.
+    pub(super) fn new(files: &[&'a File]) -> Names<'a> {
+        let root = Node { name: "", children: Vec::new(), definition: None, map_entry: None, extension: None, parent: None };
+        let mut names = Names { nodes: vec![root], children: HashMap::new() };
+        for file in files {
+            let package = file.package.as_ref().map_or(Scope::ROOT, |package| names.declare(Scope::ROOT, package));
+            names.collect(file, package, &file.messages, &file.enums, &file.extends);
+        }
+        names
+    }
+
+    fn collect(&mut self, file: &'a File, scope: Scope, messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend]) {
+        for field in extends.iter().flat_map(|extend| &extend.fields) {
+            let own = self.declare(scope, &field.name);
+            self.nodes[own.0].extension = Some(field);
+        }
+        for message in messages {
+            let own = self.declare(scope, &message.name);
+            self.nodes[own.0].definition = Some((Definition::Message(message), file));
+            self.nodes[own.0].map_entry = message.map_entry();
+            self.collect(file, own, &message.messages, &message.enums, &message.extends);
+        }
+        for enumeration in enums {
+            let own = self.declare(scope, &enumeration.name);
+            self.nodes[own.0].definition = Some((Definition::Enum(enumeration), file));
+        }
+    }
+
+    fn declare(&mut self, scope: Scope, path: &'a str) -> Scope {
+        path.split('.').fold(scope, |parent, name| {
+            *self.children.entry((parent, name)).or_insert_with(|| {
+                let child = Scope(self.nodes.len());
+                self.nodes[parent.0].children.push(child);
+                self.nodes.push(Node {
+                    name,
+                    children: Vec::new(),
+                    definition: None,
+                    map_entry: None,
+                    extension: None,
+                    parent: Some(parent),
+                });
+                child
+            })
+        })
+    }
+
+    pub(super) fn node(&self, scope: Scope) -> &Node<'a> {
+        &self.nodes[scope.0]
+    }
+
+    /// Returns what lies at this path below `scope`.
+    pub(super) fn below(&self, scope: Scope, path: &str) -> Option<Scope> {
+        path.split('.').try_fold(scope, |parent, name| self.children.get(&(parent, name)).copied())
+    }
+
+    /// Returns the scope of a declaration of one of the files.
+    pub(super) fn enter(&self, scope: Scope, name: &str) -> Scope {
+        self.below(scope, name).unwrap_or(scope)
+    }
+
+    pub(super) fn package(&self, file: &File) -> Scope {
+        file.package.as_ref().map_or(Scope::ROOT, |package| self.enter(Scope::ROOT, package))
+    }
+
+    pub(super) fn find_type(&self, scope: Scope, name: &str) -> Option<Scope> {
+        self.find(scope, name, |node| node.definition.is_some())
+    }
+
+    pub(super) fn find_extension(&self, scope: Scope, name: &str) -> Option<Scope> {
+        self.find(scope, name, |node| node.extension.is_some())
+    }
+
+    fn find(&self, scope: Scope, name: &str, fits: fn(&Node<'_>) -> bool) -> Option<Scope> {
+        let (scope, name) = name.strip_prefix('.').map_or((scope, name), |absolute| (Scope::ROOT, absolute));
+        self.outwards(scope).filter_map(|outer| self.below(outer, name)).find(|&found| fits(self.node(found)))
+    }
+
+    fn outwards(&self, scope: Scope) -> impl Iterator<Item = Scope> {
+        std::iter::successors(Some(scope), |&inner| self.node(inner).parent)
+    }
+
+    pub(super) fn message(&self, scope: Scope) -> Option<&'a Message> {
+        match self.node(scope).definition {
+            Some((Definition::Message(message), _)) => Some(message),
+            _ => None,
+        }
+    }
+
+    /// Returns the names that lead from `outer` to `scope`.
+    pub(super) fn path(&self, outer: Scope, scope: Scope) -> Vec<&'a str> {
+        let mut path: Vec<&str> = self.outwards(scope).take_while(|&inner| inner != outer).map(|inner| self.node(inner).name).collect();
+        path.reverse();
+        path
+    }
+
+    /// Returns the full name, without a dot in front.
+    pub(super) fn full_name(&self, scope: Scope) -> String {
+        self.path(Scope::ROOT, scope).join(".")
+    }
+}

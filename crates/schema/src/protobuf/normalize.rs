@@ -1,0 +1,266 @@
+//! Brings a tree into the normal form: full names, maps as `map<…>`, and a fixed order for all that
+//! may be ordered. Messages keep their order, because records name them by their index.
+//!
+//! This is also how a registry validates a schema: every type must have a definition.
+
+use std::collections::{HashMap, HashSet};
+use std::mem::take;
+
+use indexmap::IndexMap;
+
+use super::names::{Names, Scope};
+use super::number;
+use super::tree::{Enum, Extend, Extensions, Field, File, Group, Label, Message, Setting, Span, Syntax, Type, Value, scalar_number};
+use crate::limits::TEXT_BYTES;
+use crate::model::SchemaError;
+
+type Outcome<T = ()> = Result<T, SchemaError>;
+
+pub(super) fn normalize(file: &File, names: &Names<'_>) -> Outcome<File> {
+    let mut normalizer = Normalizer { names, name_bytes: 0, fields_by_name: HashMap::new() };
+    let scope = names.package(file);
+    let mut file = file.clone();
+    file.syntax = file.syntax.filter(|&syntax| syntax == Syntax::Proto3);
+    for imports in [&mut file.imports, &mut file.public_imports] {
+        imports.sort();
+        imports.dedup();
+    }
+    normalizer.options(scope, &mut file.options)?;
+    normalizer.types(scope, &mut file.messages, &mut file.enums)?;
+    normalizer.extends(scope, &mut file.extends)?;
+    for service in &mut file.services {
+        normalizer.options(scope, &mut service.options)?;
+        for method in &mut service.methods {
+            for payload in [&mut method.request, &mut method.response] {
+                let found = normalizer.resolve(scope, &payload.name, &method.name)?;
+                payload.name = normalizer.absolute(found)?;
+            }
+            normalizer.options(scope, &mut method.options)?;
+        }
+    }
+    Ok(file)
+}
+
+struct Normalizer<'a> {
+    names: &'a Names<'a>,
+    /// The bytes of all full names so far. A short name can stand for a very long one.
+    name_bytes: usize,
+    /// The fields of the messages that are the types of options.
+    fields_by_name: HashMap<Scope, HashMap<&'a str, &'a Field>>,
+}
+
+impl<'a> Normalizer<'a> {
+    fn resolve(&self, scope: Scope, name: &str, user: &str) -> Outcome<Scope> {
+        self.names.find_type(scope, name).ok_or_else(|| {
+            let place = format!("{}.{user}", self.names.full_name(scope));
+            let (name, place) = (name.escape_debug(), place.trim_start_matches('.').escape_debug());
+            SchemaError::Invalid(format!("Could not resolve type: {name} (in {place}); define it, or add a reference to its file"))
+        })
+    }
+
+    fn full_name(&mut self, scope: Scope) -> Outcome<String> {
+        let name = self.names.full_name(scope);
+        self.name_bytes += name.len();
+        if self.name_bytes > TEXT_BYTES {
+            return Err(SchemaError::TooLarge(format!("with full names the schema has more than {TEXT_BYTES} bytes")));
+        }
+        Ok(name)
+    }
+
+    fn absolute(&mut self, scope: Scope) -> Outcome<String> {
+        Ok(format!(".{}", self.full_name(scope)?))
+    }
+
+    fn types(&mut self, scope: Scope, messages: &mut Vec<Message>, enums: &mut [Enum]) -> Outcome {
+        messages.retain(|message| message.map_entry().is_none());
+        for message in messages {
+            let scope = self.names.enter(scope, &message.name);
+            self.members(scope, message)?;
+            self.types(scope, &mut message.messages, &mut message.enums)?;
+        }
+        for enumeration in enums {
+            sort_reserved(&mut enumeration.reserved);
+            self.options(scope, &mut enumeration.options)?;
+            enumeration.constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+            enumeration.constants.iter_mut().try_for_each(|constant| self.options(scope, &mut constant.options))?;
+        }
+        Ok(())
+    }
+
+    fn members(&mut self, scope: Scope, message: &mut Message) -> Outcome {
+        sort_reserved(&mut message.reserved);
+        self.options(scope, &mut message.options)?;
+        self.fields(scope, &mut message.fields)?;
+        self.groups(scope, &mut message.groups)?;
+        message.oneofs.retain(|oneof| !oneof.fields.is_empty());
+        for oneof in &mut message.oneofs {
+            self.options(scope, &mut oneof.options)?;
+            self.fields(scope, &mut oneof.fields)?;
+            self.groups(scope, &mut oneof.groups)?;
+        }
+        message.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
+        for Extensions { spans, mut options } in take(&mut message.extensions) {
+            self.options(scope, &mut options)?;
+            let ranges = spans.iter().filter_map(Span::bounds).map(|(first, last)| Span::between(first, last));
+            message.extensions.extend(ranges.map(|span| Extensions { spans: vec![span], options: options.clone() }));
+        }
+        message.extensions.sort_by_key(|extensions| extensions.spans[0].bounds().map(|bounds| bounds.0));
+        self.extends(scope, &mut message.extends)
+    }
+
+    fn groups(&mut self, scope: Scope, groups: &mut [Group]) -> Outcome {
+        groups.sort_by_key(|group| group.number);
+        groups.iter_mut().try_for_each(|group| self.fields(scope, &mut group.fields))
+    }
+
+    /// Joins the blocks that extend the same message.
+    fn extends(&mut self, scope: Scope, extends: &mut Vec<Extend>) -> Outcome {
+        let mut by_message: IndexMap<Scope, Vec<Field>> = IndexMap::new();
+        for extend in take(extends).into_iter().filter(|extend| !extend.fields.is_empty()) {
+            by_message.entry(self.resolve(scope, &extend.name, &extend.fields[0].name)?).or_default().extend(extend.fields);
+        }
+        for (message, mut fields) in by_message {
+            self.fields(scope, &mut fields)?;
+            extends.push(Extend { name: self.absolute(message)?, fields });
+        }
+        Ok(())
+    }
+
+    fn fields(&mut self, scope: Scope, fields: &mut [Field]) -> Outcome {
+        fields.sort_by_key(|field| field.number);
+        for field in fields {
+            if let Some(name) = field.kind.name().filter(|name| scalar_number(name).is_none()) {
+                let found = self.resolve(scope, name, &field.name)?;
+                field.kind = match self.names.node(found).map_entry {
+                    Some((key, value)) => Type::Map(Box::new(key.clone()), Box::new(value.clone())),
+                    None => Type::Named(self.absolute(found)?),
+                };
+            }
+            if let Type::Map(_, value) = &mut field.kind {
+                field.label = None;
+                // The registry lets the value of a map pass without a definition.
+                if let Some(found) = value.name().and_then(|name| self.names.find_type(scope, name)) {
+                    **value = Type::Named(self.absolute(found)?);
+                }
+            }
+            field.options.extend(field.pseudo_options());
+            (field.default, field.json_name) = (None, None);
+            self.options(scope, &mut field.options)?;
+        }
+        Ok(())
+    }
+
+    fn options(&mut self, scope: Scope, options: &mut Vec<Setting>) -> Outcome {
+        let mut by_name: IndexMap<String, Vec<Setting>> = IndexMap::new();
+        for mut option in take(options) {
+            if let Some(found) = self.names.find_extension(scope, &option.name).filter(|_| option.custom) {
+                option = Setting { name: self.full_name(found)?, custom: true, value: option.value.into_aggregate() };
+            }
+            by_name.entry(option.name.clone()).or_default().push(option);
+        }
+        by_name.sort_keys();
+        for (name, same) in by_name {
+            let extension = self.names.find_extension(Scope::ROOT, &name).and_then(|found| self.names.node(found).extension);
+            match extension.filter(|field| same.len() > 1 && field.label != Some(Label::Repeated)) {
+                Some(field) => {
+                    let values = same.into_iter().map(|option| option.value).collect();
+                    options.push(Setting { name, custom: true, value: self.merge(scope, field, values) });
+                }
+                None => options.extend(same),
+            }
+        }
+        options.iter_mut().try_for_each(|option| self.option_value(scope, &mut option.value))
+    }
+
+    /// Returns the value of a singular field that is set several times. A later value replaces an
+    /// earlier one, except that messages add up.
+    fn merge(&mut self, scope: Scope, field: &'a Field, mut values: Vec<Value>) -> Value {
+        let replaced = values.iter().rposition(|value| !matches!(value, Value::Map(_)));
+        if let Some(last) = replaced.filter(|last| last + 1 == values.len()) {
+            return values.swap_remove(last);
+        }
+        let mut merged = IndexMap::new();
+        for (key, mut values) in by_key(values.split_off(replaced.map_or(0, |last| last + 1))) {
+            let value = match self.field_of(scope, field, &key) {
+                _ if values.len() == 1 => values.remove(0),
+                Some(inner) if inner.label != Some(Label::Repeated) => self.merge(scope, inner, values),
+                _ => Value::List(distinct_items(values)),
+            };
+            merged.insert(key, value);
+        }
+        Value::Map(merged)
+    }
+
+    /// Returns the field with this name in the message that is the type of `outer`.
+    fn field_of(&mut self, scope: Scope, outer: &Field, name: &str) -> Option<&'a Field> {
+        let found = self.names.find_type(scope, outer.kind.name()?)?;
+        let message = self.names.message(found)?;
+        let index = || message.all_fields().map(|(field, _)| (field.name.as_str(), field)).collect();
+        self.fields_by_name.entry(found).or_insert_with(index).get(name).copied()
+    }
+
+    /// Normalizes what follows an option's `=`, where a list of one stays a list.
+    fn option_value(&mut self, scope: Scope, value: &mut Value) -> Outcome {
+        match value {
+            Value::List(items) => items.iter_mut().try_for_each(|item| self.value(scope, item)),
+            other => self.value(scope, other),
+        }
+    }
+
+    fn value(&mut self, scope: Scope, value: &mut Value) -> Outcome {
+        match value {
+            Value::Text(_) | Value::Word(_) => {}
+            Value::Number(text) => *text = number::normal(text).unwrap_or_else(|| take(text)),
+            Value::Member(member) => self.option_value(scope, &mut member.value)?,
+            Value::List(items) => {
+                items.iter_mut().try_for_each(|item| self.value(scope, item))?;
+                if items.len() == 1 {
+                    *value = items.remove(0);
+                }
+            }
+            Value::Map(map) => {
+                for (mut key, mut value) in take(map) {
+                    if matches!(&value, Value::List(items) if items.is_empty()) {
+                        continue;
+                    }
+                    let extension = key.strip_prefix('[').and_then(|key| key.strip_suffix(']'));
+                    if let Some(found) = extension.and_then(|name| self.names.find_extension(scope, name)) {
+                        key = format!("[{}]", self.full_name(found)?);
+                    }
+                    self.value(scope, &mut value)?;
+                    map.entry(key).or_insert(value);
+                }
+                map.sort_keys();
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the values that some messages have for each key.
+pub(super) fn by_key(messages: Vec<Value>) -> IndexMap<String, Vec<Value>> {
+    let mut by_key: IndexMap<String, Vec<Value>> = IndexMap::new();
+    for message in messages {
+        if let Value::Map(map) = message {
+            map.into_iter().for_each(|(key, value)| by_key.entry(key).or_default().push(value));
+        }
+    }
+    by_key
+}
+
+/// Returns the items of a repeated field that is set several times, each of them once.
+pub(super) fn distinct_items(values: Vec<Value>) -> Vec<Value> {
+    let mut seen = HashSet::new();
+    values.into_iter().flat_map(Value::into_items).filter(|item| seen.insert(format!("{item:?}"))).collect()
+}
+
+/// Gives each item a statement of its own: first the numbers, then the names.
+fn sort_reserved(statements: &mut Vec<Vec<Span>>) {
+    let mut spans: Vec<Span> = take(statements).into_iter().flatten().collect();
+    spans.sort_by_cached_key(|span| match span {
+        Span::Number(number) => (*number, number.to_string()),
+        Span::Range(first, last) => (*first, format!("{first}..{last}")),
+        Span::Name(name) => (i32::MAX, name.clone()),
+    });
+    statements.extend(spans.into_iter().map(|span| vec![span.bounds().map_or(span, |(first, last)| Span::between(first, last))]));
+}

@@ -1,0 +1,452 @@
+//! Reads a `.proto` text into its tree.
+//!
+//! A registry accepts texts that a compiler refuses, and must go on reading them. Java's clients,
+//! for one, register every map as a message with `option map_entry = true`.
+
+use std::collections::HashSet;
+
+use indexmap::IndexMap;
+use indexmap::map::Entry;
+
+use super::scanner::Scanner;
+use super::tree::{
+    Budget, Constant, Enum, Extend, Extensions, Field, File, Group, Label, MAX_NUMBER, Message, Method, Oneof, Payload, Service, Setting,
+    Span, Syntax, Type, Value,
+};
+use crate::limits::DEPTH;
+use crate::model::SchemaError;
+
+type Parsed<T> = Result<T, SchemaError>;
+
+pub(super) fn parse(text: &str, budget: &mut Budget) -> Parsed<File> {
+    Parser { input: Scanner::new(text), budget, proto3: false }.file()
+}
+
+struct Parser<'a> {
+    input: Scanner<'a>,
+    budget: &'a mut Budget,
+    proto3: bool,
+}
+
+impl<'a> Parser<'a> {
+    fn file(&mut self) -> Parsed<File> {
+        let mut file = File::default();
+        let mut declared = HashSet::new();
+        self.input.peek()?;
+        let start = self.input.offset();
+        while self.input.peek()?.is_some() {
+            let is_first = self.input.offset() == start;
+            if self.input.take(';')? {
+                continue;
+            }
+            self.budget.spend(1)?;
+            match self.input.word()? {
+                "syntax" if is_first => {
+                    self.input.expect('=')?;
+                    let syntax = Syntax::from_name(&self.input.string()?);
+                    file.syntax = Some(syntax.ok_or_else(|| self.input.error("the syntax must be \"proto2\" or \"proto3\""))?);
+                    self.proto3 = file.is_proto3();
+                    self.input.expect(';')?;
+                }
+                "syntax" => return Err(self.input.error("'syntax' must be the first declaration")),
+                "edition" => return Err(self.input.error("edition is not currently supported; use syntax = \"proto3\" or \"proto2\"")),
+                "package" => {
+                    file.package = Some(self.input.word()?.to_owned());
+                    self.input.expect(';')?;
+                }
+                "import" => self.import(&mut file)?,
+                "option" => file.options.push(self.option_statement()?),
+                "extend" => file.extends.push(self.extend()?),
+                keyword @ ("message" | "enum" | "service") => {
+                    let name = self.input.word()?;
+                    if !declared.insert((keyword == "service", name)) {
+                        return Err(self.input.error(&format!("{name} is already defined")));
+                    }
+                    match keyword {
+                        "message" => file.messages.push(self.message(name, 1)?),
+                        "enum" => file.enums.push(self.enumeration(name)?),
+                        _ => file.services.push(self.service(name)?),
+                    }
+                }
+                other => return Err(self.input.error(&format!("expected a declaration such as 'message' but found {other}"))),
+            }
+        }
+        Ok(file)
+    }
+
+    fn import(&mut self, file: &mut File) -> Parsed<()> {
+        let modifier = if self.input.at_string()? { "" } else { self.input.word()? };
+        let imports = match modifier {
+            "" => &mut file.imports,
+            "public" => &mut file.public_imports,
+            "weak" => &mut file.weak_imports,
+            other => return Err(self.input.error(&format!("expected a path in quotes but found {other}"))),
+        };
+        imports.push(clean_path(&self.input.string()?));
+        self.input.expect(';')
+    }
+
+    /// Returns the first word of the next statement of a block, or nothing at the block's end.
+    fn statement(&mut self) -> Parsed<Option<&'a str>> {
+        while self.input.take(';')? {}
+        if self.input.take('}')? {
+            return Ok(None);
+        }
+        if self.input.peek()?.is_none() {
+            self.input.expect('}')?;
+        }
+        self.budget.spend(1)?;
+        self.input.word().map(Some)
+    }
+
+    fn check_depth(&self, depth: usize) -> Parsed<()> {
+        if depth > DEPTH {
+            return Err(SchemaError::TooLarge(format!("the schema nests more than {DEPTH} levels deep at {}", self.input.place())));
+        }
+        Ok(())
+    }
+
+    fn message(&mut self, name: &str, depth: usize) -> Parsed<Message> {
+        self.check_depth(depth)?;
+        let mut message = Message { name: name.to_owned(), ..Message::default() };
+        self.input.expect('{')?;
+        while let Some(word) = self.statement()? {
+            if word == "message" {
+                let name = self.input.word()?;
+                message.messages.push(self.message(name, depth + 1)?);
+            } else {
+                self.member(word, &mut message)?;
+            }
+        }
+        Ok(message)
+    }
+
+    fn member(&mut self, word: &'a str, message: &mut Message) -> Parsed<()> {
+        match word {
+            "enum" => {
+                let name = self.input.word()?;
+                message.enums.push(self.enumeration(name)?);
+            }
+            "option" => message.options.push(self.option_statement()?),
+            "reserved" => message.reserved.push(self.reserved()?),
+            "extensions" => message.extensions.push(self.extensions()?),
+            "extend" => message.extends.push(self.extend()?),
+            "oneof" => message.oneofs.push(self.oneof()?),
+            _ => match self.label(word)? {
+                (label, "group") => message.groups.push(self.group(label)?),
+                (label, word) => message.fields.push(self.field(label, word)?),
+            },
+        }
+        Ok(())
+    }
+
+    /// Returns the label of a field that starts with `word`, and the first word of its type.
+    fn label(&mut self, word: &'a str) -> Parsed<(Option<Label>, &'a str)> {
+        match Label::ALL.into_iter().find(|label| label.name() == word) {
+            Some(Label::Required) if self.proto3 => Err(self.input.error("proto3 has no required fields")),
+            Some(label) => Ok((Some(label), self.input.word()?)),
+            None if self.proto3 || word == "map" => Ok((None, word)),
+            None => Err(self.input.error(&format!(
+                "expected 'optional', 'required' or 'repeated' but found {word}; a proto3 file starts with syntax = \"proto3\";"
+            ))),
+        }
+    }
+
+    fn field(&mut self, label: Option<Label>, word: &str) -> Parsed<Field> {
+        if label.is_some() && word == "map" {
+            return Err(self.input.error("a map has no label"));
+        }
+        let kind = self.field_type(word, 1)?;
+        let name = self.input.word()?;
+        let mut field = Field::new(label, kind, name.to_owned(), self.number_of(name)?);
+        for option in self.bracketed_options()? {
+            let slot = match option.name.as_str() {
+                "default" => &mut field.default,
+                "json_name" => &mut field.json_name,
+                _ => {
+                    field.options.push(option);
+                    continue;
+                }
+            };
+            let literal = option.value.literal().ok_or_else(|| self.input.error(&format!("{} takes a single value", option.name)))?;
+            *slot = Some(literal.to_owned());
+        }
+        self.input.expect(';')?;
+        Ok(field)
+    }
+
+    /// Reads the `= 1` after the name of a field or a constant.
+    fn number_of(&mut self, name: &str) -> Parsed<i32> {
+        if name.starts_with(|first: char| first.is_ascii_digit()) {
+            return Err(self.input.error(&format!("the name {name} starts with a digit")));
+        }
+        self.input.expect('=')?;
+        self.input.integer()
+    }
+
+    fn field_type(&mut self, word: &str, depth: usize) -> Parsed<Type> {
+        if word != "map" {
+            return Ok(Type::Named(word.to_owned()));
+        }
+        self.check_depth(depth)?;
+        self.input.expect('<')?;
+        let key = Type::Named(self.input.word()?.to_owned());
+        if !key.is_map_key() {
+            return Err(self.input.error(&format!("the key of a map is an integer, a bool or a string, and not {key}")));
+        }
+        self.input.expect(',')?;
+        let word = self.input.word()?;
+        let value = self.field_type(word, depth + 1)?;
+        self.input.expect('>')?;
+        Ok(Type::Map(Box::new(key), Box::new(value)))
+    }
+
+    fn group(&mut self, label: Option<Label>) -> Parsed<Group> {
+        let name = self.input.word()?;
+        let mut group = Group { label, name: name.to_owned(), number: self.number_of(name)?, fields: Vec::new() };
+        self.input.expect('{')?;
+        while let Some(word) = self.statement()? {
+            match self.label(word)? {
+                (_, "group") => return Err(self.input.error("a group cannot hold another group")),
+                (label, word) => group.fields.push(self.field(label, word)?),
+            }
+        }
+        Ok(group)
+    }
+
+    fn oneof(&mut self) -> Parsed<Oneof> {
+        let mut oneof = Oneof { name: self.input.word()?.to_owned(), ..Oneof::default() };
+        self.input.expect('{')?;
+        while let Some(word) = self.statement()? {
+            match word {
+                "option" => oneof.options.push(self.option_statement()?),
+                "group" => oneof.groups.push(self.group(None)?),
+                _ => oneof.fields.push(self.field(None, word)?),
+            }
+        }
+        Ok(oneof)
+    }
+
+    fn extend(&mut self) -> Parsed<Extend> {
+        let mut extend = Extend { name: self.input.word()?.to_owned(), fields: Vec::new() };
+        self.input.expect('{')?;
+        while let Some(word) = self.statement()? {
+            match self.label(word)? {
+                // The canonical text has no groups in an extension.
+                (label, "group") => drop(self.group(label)?),
+                (label, word) => extend.fields.push(self.field(label, word)?),
+            }
+        }
+        Ok(extend)
+    }
+
+    fn reserved(&mut self) -> Parsed<Vec<Span>> {
+        let spans = self.spans(true)?;
+        self.input.expect(';')?;
+        Ok(spans)
+    }
+
+    fn extensions(&mut self) -> Parsed<Extensions> {
+        let spans = self.spans(false)?;
+        let start = self.input.offset();
+        let options = self.bracketed_options()?;
+        // The normal form and the descriptor repeat the options for each range.
+        self.budget.spend((spans.len() - 1).saturating_mul(self.input.offset() - start))?;
+        self.input.expect(';')?;
+        Ok(Extensions { spans, options })
+    }
+
+    fn spans(&mut self, takes_names: bool) -> Parsed<Vec<Span>> {
+        let mut spans = Vec::new();
+        while spans.is_empty() || self.input.take(',')? {
+            self.budget.spend(1)?;
+            spans.push(if takes_names && self.input.at_string()? { Span::Name(self.input.string()?) } else { self.range()? });
+        }
+        Ok(spans)
+    }
+
+    fn range(&mut self) -> Parsed<Span> {
+        let first = self.input.integer()?;
+        if matches!(self.input.peek()?, Some(',' | ';' | '[')) {
+            return Ok(Span::Number(first));
+        }
+        if self.input.word()? != "to" {
+            return Err(self.input.error("expected ',', ';' or 'to'"));
+        }
+        match self.input.word()? {
+            "max" => Ok(Span::Range(first, MAX_NUMBER)),
+            last => last.parse().map(|last| Span::Range(first, last)).map_err(|_| self.input.error("expected a decimal number or 'max'")),
+        }
+    }
+
+    fn enumeration(&mut self, name: &str) -> Parsed<Enum> {
+        let mut enumeration = Enum { name: name.to_owned(), ..Enum::default() };
+        self.input.expect('{')?;
+        while let Some(word) = self.statement()? {
+            match word {
+                "option" => enumeration.options.push(self.option_statement()?),
+                "reserved" => enumeration.reserved.push(self.reserved()?),
+                name => {
+                    let number = self.number_of(name)?;
+                    enumeration.constants.push(Constant { name: name.to_owned(), number, options: self.bracketed_options()? });
+                    self.input.expect(';')?;
+                }
+            }
+        }
+        Ok(enumeration)
+    }
+
+    fn service(&mut self, name: &str) -> Parsed<Service> {
+        let mut service = Service { name: name.to_owned(), ..Service::default() };
+        self.input.expect('{')?;
+        while let Some(word) = self.statement()? {
+            match word {
+                "option" => service.options.push(self.option_statement()?),
+                "rpc" => service.methods.push(self.method()?),
+                other => return Err(self.input.error(&format!("expected 'rpc' or 'option' but found {other}"))),
+            }
+        }
+        Ok(service)
+    }
+
+    fn method(&mut self) -> Parsed<Method> {
+        let name = self.input.word()?.to_owned();
+        let request = self.payload()?;
+        if self.input.word()? != "returns" {
+            return Err(self.input.error("expected 'returns'"));
+        }
+        let mut method = Method { name, request, response: self.payload()?, options: Vec::new() };
+        if !self.input.take('{')? {
+            self.input.expect(';')?;
+            return Ok(method);
+        }
+        while let Some(word) = self.statement()? {
+            if word != "option" {
+                return Err(self.input.error(&format!("expected 'option' but found {word}")));
+            }
+            method.options.push(self.option_statement()?);
+        }
+        Ok(method)
+    }
+
+    fn payload(&mut self) -> Parsed<Payload> {
+        self.input.expect('(')?;
+        let word = self.input.word()?;
+        let stream = word == "stream";
+        let name = if stream { self.input.word()? } else { word }.to_owned();
+        self.input.expect(')')?;
+        Ok(Payload { stream, name })
+    }
+
+    fn option_statement(&mut self) -> Parsed<Setting> {
+        let option = self.option('=', 1)?;
+        self.input.expect(';')?;
+        Ok(option)
+    }
+
+    fn bracketed_options(&mut self) -> Parsed<Vec<Setting>> {
+        let mut options = Vec::new();
+        if self.input.take('[')? {
+            while options.is_empty() || self.input.take(',')? {
+                options.push(self.option('=', 1)?);
+            }
+            self.input.expect(']')?;
+        }
+        Ok(options)
+    }
+
+    fn option(&mut self, separator: char, depth: usize) -> Parsed<Setting> {
+        let (name, custom) = self.option_name()?;
+        let mut members = Vec::new();
+        while self.input.take('.')? {
+            match self.option_name()? {
+                (name, true) => members.push((name, true)),
+                (path, false) => members.extend(path.split('.').map(|name| (name.to_owned(), false))),
+            }
+            self.check_depth(depth + members.len())?;
+        }
+        self.budget.spend(members.len())?;
+        // In the text format the colon before a message is optional.
+        if separator == '=' || self.input.peek()? != Some('{') {
+            self.input.expect(separator)?;
+        }
+        let mut value = self.value(depth + members.len())?;
+        for (name, custom) in members.into_iter().rev() {
+            value = Value::Member(Box::new(Setting { name, custom, value }));
+        }
+        Ok(Setting { name, custom, value })
+    }
+
+    /// Returns a name, and whether it stands in parentheses.
+    fn option_name(&mut self) -> Parsed<(String, bool)> {
+        if self.input.take('(')? {
+            let name = self.input.word()?.to_owned();
+            self.input.expect(')').map(|()| (name, true))
+        } else if self.input.take('[')? {
+            let name = format!("[{}]", self.input.word()?);
+            self.input.expect(']').map(|()| (name, false))
+        } else {
+            Ok((self.input.word()?.to_owned(), false))
+        }
+    }
+
+    fn value(&mut self, depth: usize) -> Parsed<Value> {
+        self.check_depth(depth)?;
+        self.budget.spend(1)?;
+        if self.input.take('{')? {
+            self.map(depth)
+        } else if self.input.take('[')? {
+            self.list(depth)
+        } else if self.input.at_string()? {
+            self.input.string().map(Value::Text)
+        } else {
+            let word = self.input.word()?.to_owned();
+            Ok(if word.starts_with(|first: char| first == '-' || first.is_ascii_digit()) { Value::Number(word) } else { Value::Word(word) })
+        }
+    }
+
+    fn map(&mut self, depth: usize) -> Parsed<Value> {
+        let mut map = IndexMap::new();
+        while !self.input.take('}')? {
+            add_entry(&mut map, self.option(':', depth + 1)?);
+            if !self.input.take(',')? {
+                self.input.take(';')?;
+            }
+        }
+        Ok(Value::Map(map))
+    }
+
+    fn list(&mut self, depth: usize) -> Parsed<Value> {
+        let mut items = Vec::new();
+        while !self.input.take(']')? {
+            items.push(self.value(depth + 1)?);
+            if self.input.peek()? != Some(']') {
+                self.input.expect(',')?;
+            }
+        }
+        Ok(Value::List(items))
+    }
+}
+
+/// Adds an entry to an option's message. The values of a key that comes again make a list.
+fn add_entry(map: &mut IndexMap<String, Value>, entry: Setting) {
+    let value = entry.value.into_aggregate();
+    match map.entry(entry.name) {
+        Entry::Vacant(vacant) => drop(vacant.insert(value)),
+        Entry::Occupied(mut occupied) => {
+            let mut items = occupied.insert(Value::List(Vec::new())).into_items();
+            items.extend(value.into_items());
+            occupied.insert(Value::List(items));
+        }
+    }
+}
+
+/// Returns the path of an import with single forward slashes and without `.` as a segment.
+fn clean_path(path: &str) -> String {
+    let segments: Vec<&str> = path.split(['/', '\\']).filter(|segment| !matches!(*segment, "" | ".")).collect();
+    match (path.starts_with(['/', '\\']), segments.join("/")) {
+        (true, path) => format!("/{path}"),
+        (false, path) if path.is_empty() => ".".to_owned(),
+        (false, path) => path,
+    }
+}

@@ -1,0 +1,272 @@
+//! Prints a tree as the canonical text. A schema's id depends on every byte of it, also on the
+//! blanks with which the empty lines of a nested message are indented.
+
+use super::scanner::ESCAPES;
+use super::tree::{Enum, Extend, Field, File, Group, Label, MAX_NUMBER, Message, Oneof, Payload, Service, Setting, Span, Value};
+use crate::limits::TEXT_BYTES;
+use crate::model::SchemaError;
+
+/// What the text shows.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Show {
+    Everything,
+    /// No extensions, no ranges for them, and of the custom options only Confluent's.
+    NoExtensions,
+}
+
+pub(super) fn print(file: &File, show: Show) -> Result<String, SchemaError> {
+    let mut printer = Printer { text: String::new(), indent: 0, show };
+    printer.file(file);
+    if printer.is_full() {
+        return Err(SchemaError::TooLarge(format!("the canonical text has more than {TEXT_BYTES} bytes")));
+    }
+    Ok(printer.text)
+}
+
+struct Printer {
+    text: String,
+    indent: usize,
+    show: Show,
+}
+
+impl Printer {
+    fn is_full(&self) -> bool {
+        self.text.len() > TEXT_BYTES
+    }
+
+    fn put(&mut self, parts: &[&str]) {
+        if self.is_full() {
+            return;
+        }
+        if self.text.ends_with('\n') {
+            self.text.extend(std::iter::repeat_n("  ", self.indent));
+        }
+        self.text.extend(parts.iter().copied());
+    }
+
+    /// Starts a part of a block. That ends the line of the opening brace, or leaves a line empty.
+    fn section(&mut self, has_content: bool) {
+        if has_content {
+            self.put(&["\n"]);
+        }
+    }
+
+    /// Prints a part of a block, one level deeper.
+    fn indented<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
+        self.section(!items.is_empty());
+        self.indent += 1;
+        items.iter().for_each(|item| print(self, item));
+        self.indent -= 1;
+    }
+
+    fn shown<'a>(&self, options: &'a [Setting]) -> Vec<&'a Setting> {
+        options.iter().filter(|option| self.show == Show::Everything || !option.custom || option.name.starts_with("confluent.")).collect()
+    }
+
+    fn file(&mut self, file: &File) {
+        if let Some(syntax) = file.syntax {
+            self.put(&["syntax = \"", syntax.name(), "\";\n"]);
+        }
+        if let Some(package) = &file.package {
+            self.put(&["package ", package, ";\n"]);
+        }
+        self.section(!file.imports.is_empty() || !file.public_imports.is_empty());
+        file.imports.iter().for_each(|path| self.put(&["import \"", path, "\";\n"]));
+        file.public_imports.iter().for_each(|path| self.put(&["import public \"", path, "\";\n"]));
+        let options = self.shown(&file.options);
+        self.section(!options.is_empty());
+        options.iter().for_each(|option| self.option_statement(option));
+        self.section(!file.messages.is_empty() || !file.enums.is_empty());
+        self.types(&file.messages, &file.enums);
+        if self.show == Show::Everything {
+            self.section(!file.extends.is_empty());
+            file.extends.iter().for_each(|extend| self.extend(extend));
+        }
+        self.section(!file.services.is_empty());
+        file.services.iter().for_each(|service| self.service(service));
+    }
+
+    fn types(&mut self, messages: &[Message], enums: &[Enum]) {
+        messages.iter().for_each(|message| self.message(message));
+        enums.iter().for_each(|enumeration| self.enumeration(enumeration));
+    }
+
+    fn message(&mut self, message: &Message) {
+        self.put(&["message ", &message.name, " {"]);
+        self.indented(&message.reserved, |printer, spans| printer.reserved(spans));
+        self.option_statements(&message.options);
+        self.indented(&message.fields, Printer::field);
+        self.indented(&message.oneofs, Printer::oneof);
+        self.indented(&message.groups, Printer::group);
+        if self.show == Show::Everything {
+            self.indented(&message.extensions, |printer, extensions| {
+                printer.spans("extensions ", &extensions.spans);
+                printer.end_with_options(printer.shown(&extensions.options));
+            });
+            self.indented(&message.extends, Printer::extend);
+        }
+        self.section(!message.messages.is_empty() || !message.enums.is_empty());
+        self.indent += 1;
+        self.types(&message.messages, &message.enums);
+        self.indent -= 1;
+        self.put(&["}\n"]);
+    }
+
+    fn label(&mut self, label: Option<Label>) {
+        if let Some(label) = label {
+            self.put(&[label.name(), " "]);
+        }
+    }
+
+    fn field(&mut self, field: &Field) {
+        self.label(field.label);
+        self.put(&[&format!("{} {} = {}", field.kind, field.name, field.number)]);
+        let pseudo_options = field.pseudo_options();
+        let mut options = self.shown(&field.options);
+        options.extend(&pseudo_options);
+        self.end_with_options(options);
+    }
+
+    fn oneof(&mut self, oneof: &Oneof) {
+        self.put(&["oneof ", &oneof.name, " {"]);
+        self.option_statements(&oneof.options);
+        self.indented(&oneof.fields, Printer::field);
+        self.indented(&oneof.groups, Printer::group);
+        self.put(&["}\n"]);
+    }
+
+    fn group(&mut self, group: &Group) {
+        self.label(group.label);
+        self.put(&["group ", &group.name, " = ", &group.number.to_string(), " {"]);
+        self.indented(&group.fields, Printer::field);
+        self.put(&["}\n"]);
+    }
+
+    fn extend(&mut self, extend: &Extend) {
+        self.put(&["extend ", &extend.name, " {"]);
+        self.indented(&extend.fields, Printer::field);
+        self.put(&["}\n"]);
+    }
+
+    fn reserved(&mut self, spans: &[Span]) {
+        self.spans("reserved ", spans);
+        self.put(&[";\n"]);
+    }
+
+    fn spans(&mut self, keyword: &str, spans: &[Span]) {
+        for (index, span) in spans.iter().enumerate() {
+            let text = match span {
+                Span::Number(number) => number.to_string(),
+                Span::Range(first, MAX_NUMBER..) => format!("{first} to max"),
+                Span::Range(first, last) => format!("{first} to {last}"),
+                Span::Name(name) => format!("\"{name}\""),
+            };
+            self.put(&[if index == 0 { keyword } else { ", " }, &text]);
+        }
+    }
+
+    /// Unlike a message, an enum has no empty lines between its parts.
+    fn enumeration(&mut self, enumeration: &Enum) {
+        self.put(&["enum ", &enumeration.name, " {"]);
+        self.section(!enumeration.reserved.is_empty() || !enumeration.options.is_empty() || !enumeration.constants.is_empty());
+        self.indent += 1;
+        enumeration.reserved.iter().for_each(|spans| self.reserved(spans));
+        self.shown(&enumeration.options).iter().for_each(|option| self.option_statement(option));
+        for constant in &enumeration.constants {
+            self.put(&[&constant.name, " = ", &constant.number.to_string()]);
+            self.end_with_options(self.shown(&constant.options));
+        }
+        self.indent -= 1;
+        self.put(&["}\n"]);
+    }
+
+    fn service(&mut self, service: &Service) {
+        self.put(&["service ", &service.name, " {"]);
+        self.option_statements(&service.options);
+        self.indented(&service.methods, |printer, method| {
+            let payload = |payload: &Payload| format!("({}{})", if payload.stream { "stream " } else { "" }, payload.name);
+            printer.put(&["rpc ", &method.name, " ", &payload(&method.request), " returns ", &payload(&method.response)]);
+            if !printer.shown(&method.options).is_empty() {
+                printer.put(&[" {"]);
+                printer.option_statements(&method.options);
+                printer.put(&["}"]);
+            }
+            printer.put(&[";\n"]);
+        });
+        self.put(&["}\n"]);
+    }
+
+    fn option_statements(&mut self, options: &[Setting]) {
+        self.indented(&self.shown(options), |printer, option| printer.option_statement(option));
+    }
+
+    fn option_statement(&mut self, option: &Setting) {
+        self.put(&["option "]);
+        self.option(option);
+        self.put(&[";\n"]);
+    }
+
+    fn end_with_options(&mut self, options: Vec<&Setting>) {
+        if !options.is_empty() {
+            self.put(&[" "]);
+            self.bracketed(&options, |printer, option| printer.option(option));
+        }
+        self.put(&[";\n"]);
+    }
+
+    /// Prints a list in brackets, which a single item shares its line with.
+    fn bracketed<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
+        if let [only] = items {
+            self.put(&["["]);
+            print(self, only);
+            self.put(&["]"]);
+        } else {
+            self.lines(["[\n", "]"], items, print);
+        }
+    }
+
+    /// Prints each item on a line of its own, with commas between them.
+    fn lines<T>(&mut self, [open, close]: [&str; 2], items: &[T], print: fn(&mut Printer, &T)) {
+        self.put(&[open]);
+        self.indent += 1;
+        for (index, item) in items.iter().enumerate() {
+            print(self, item);
+            self.put(&[if index + 1 < items.len() { ",\n" } else { "\n" }]);
+        }
+        self.indent -= 1;
+        self.put(&[close]);
+    }
+
+    fn option(&mut self, option: &Setting) {
+        let (open, close) = if option.custom { ("(", ")") } else { ("", "") };
+        self.put(&[open, &option.name, close, if matches!(option.value, Value::Member(_)) { "." } else { " = " }]);
+        match &option.value {
+            Value::List(items) => self.bracketed(items, Printer::value),
+            value => self.value(value),
+        }
+    }
+
+    fn value(&mut self, value: &Value) {
+        match value {
+            Value::Text(text) => self.put(&["\"", &escaped(text), "\""]),
+            Value::Number(text) | Value::Word(text) => self.put(&[text]),
+            Value::Member(member) => self.option(member),
+            Value::List(items) => self.lines(["[\n", "]"], items, Printer::value),
+            Value::Map(map) => self.lines(["{\n", "}"], &map.iter().collect::<Vec<_>>(), |printer, (key, value)| {
+                printer.put(&[key, ": "]);
+                printer.value(value);
+            }),
+        }
+    }
+}
+
+fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match ESCAPES.iter().find(|escape| escape.1 == character) {
+            Some(escape) => escaped.extend(['\\', escape.0]),
+            None => escaped.push(character),
+        }
+    }
+    escaped
+}

@@ -1,0 +1,151 @@
+//! The words, numbers and strings of a `.proto` text.
+//!
+//! The rules are those of the registry and not of `protoc`. A word is any run of letters, digits,
+//! `_`, `-` and `.`, a leading zero does not make a field's number octal, and the escapes of a
+//! string stand for characters and not for bytes.
+
+use super::tree::NAME_BYTES;
+use crate::model::SchemaError;
+
+pub(super) struct Scanner<'a> {
+    text: &'a str,
+    rest: &'a str,
+}
+
+impl<'a> Scanner<'a> {
+    pub(super) fn new(text: &'a str) -> Scanner<'a> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        Scanner { text, rest: text }
+    }
+
+    pub(super) fn offset(&self) -> usize {
+        self.text.len() - self.rest.len()
+    }
+
+    /// Returns the line and the column of the next character.
+    pub(super) fn place(&self) -> String {
+        let before = &self.text[..self.offset()];
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        format!("line {}, column {}", before.matches('\n').count() + 1, line.chars().count() + 1)
+    }
+
+    pub(super) fn error(&self, reason: &str) -> SchemaError {
+        SchemaError::Invalid(format!("syntax error at {}: {reason}", self.place()))
+    }
+
+    fn expected(&self, what: &str) -> SchemaError {
+        match self.rest.chars().next() {
+            Some(found) => self.error(&format!("expected {what} but found {found:?}")),
+            None => self.error(&format!("expected {what} but the text ends")),
+        }
+    }
+
+    /// Skips blanks and comments, and returns the next character without taking it.
+    pub(super) fn peek(&mut self) -> Result<Option<char>, SchemaError> {
+        loop {
+            self.rest = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
+            if let Some(comment) = self.rest.strip_prefix("//") {
+                self.rest = comment.split_once('\n').map_or("", |parts| parts.1);
+            } else if let Some(comment) = self.rest.strip_prefix("/*") {
+                self.rest = comment.split_once("*/").ok_or_else(|| self.error("the comment has no end"))?.1;
+            } else {
+                return Ok(self.rest.chars().next());
+            }
+        }
+    }
+
+    /// Takes this ASCII character if it comes next.
+    pub(super) fn take(&mut self, symbol: char) -> Result<bool, SchemaError> {
+        let found = self.peek()? == Some(symbol);
+        if found {
+            self.rest = &self.rest[1..];
+        }
+        Ok(found)
+    }
+
+    pub(super) fn expect(&mut self, symbol: char) -> Result<(), SchemaError> {
+        if self.take(symbol)? { Ok(()) } else { Err(self.expected(&format!("'{symbol}'"))) }
+    }
+
+    pub(super) fn word(&mut self) -> Result<&'a str, SchemaError> {
+        self.peek()?;
+        let len = self.rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(byte)).count();
+        if len == 0 {
+            return Err(self.expected("a word"));
+        }
+        if len > NAME_BYTES {
+            return Err(SchemaError::TooLarge(format!("the word at {} has {len} bytes, and the limit is {NAME_BYTES}", self.place())));
+        }
+        let (word, rest) = self.rest.split_at(len);
+        self.rest = rest;
+        Ok(word)
+    }
+
+    pub(super) fn integer(&mut self) -> Result<i32, SchemaError> {
+        let word = self.word()?;
+        let number = match word.strip_prefix("0x").or_else(|| word.strip_prefix("0X")) {
+            Some(digits) => i32::from_str_radix(digits, 16),
+            None => word.parse(),
+        };
+        number.map_err(|_| self.error(&format!("expected an integer of 32 bits but found {word}")))
+    }
+
+    pub(super) fn at_string(&mut self) -> Result<bool, SchemaError> {
+        Ok(matches!(self.peek()?, Some('"' | '\'')))
+    }
+
+    /// Reads a string, and joins those that follow it directly.
+    pub(super) fn string(&mut self) -> Result<String, SchemaError> {
+        if !self.at_string()? {
+            return Err(self.expected("a string"));
+        }
+        let mut text = String::new();
+        while self.at_string()? {
+            let quote = self.next_in_string()?;
+            loop {
+                match self.next_in_string()? {
+                    '\\' => text.push(self.escape()?),
+                    found if found == quote => break,
+                    found => text.push(found),
+                }
+            }
+        }
+        Ok(text)
+    }
+
+    fn next_in_string(&mut self) -> Result<char, SchemaError> {
+        let next = self.rest.chars().next().ok_or_else(|| self.error("the string has no end"))?;
+        self.rest = &self.rest[next.len_utf8()..];
+        Ok(next)
+    }
+
+    fn escape(&mut self) -> Result<char, SchemaError> {
+        if self.rest.starts_with(|first: char| first.is_digit(8)) {
+            return self.code(8, 3);
+        }
+        Ok(match self.next_in_string()? {
+            'x' | 'X' => return self.code(16, 2),
+            letter => ESCAPES.iter().find(|escape| escape.0 == letter).map_or(letter, |escape| escape.1),
+        })
+    }
+
+    fn code(&mut self, radix: u32, most: usize) -> Result<char, SchemaError> {
+        let (digits, rest) = self.rest.split_at(self.rest.chars().take(most).take_while(|digit| digit.is_digit(radix)).count());
+        self.rest = rest;
+        u32::from_str_radix(digits, radix).ok().and_then(char::from_u32).ok_or_else(|| self.expected("a digit"))
+    }
+}
+
+/// What follows a backslash, and the character for which the two stand.
+pub(super) const ESCAPES: [(char, char); 10] = [
+    ('a', '\x07'),
+    ('b', '\x08'),
+    ('f', '\x0c'),
+    ('n', '\n'),
+    ('r', '\r'),
+    ('t', '\t'),
+    ('v', '\x0b'),
+    ('\\', '\\'),
+    ('\'', '\''),
+    ('"', '"'),
+];

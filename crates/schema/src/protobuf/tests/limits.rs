@@ -1,0 +1,67 @@
+//! Input at the limits fits the stack of a test's thread, and input beyond them is refused.
+
+use super::{parse, proto3, round_trip, try_parse};
+use crate::compatibility::Policy;
+use crate::limits::DEPTH;
+use crate::{CodecOptions, SchemaError};
+
+fn nested(open: &str, core: &str, close: &str, depth: usize) -> String {
+    format!("{}{core}{}", open.repeat(depth), close.repeat(depth))
+}
+
+/// Returns `inner` as the field with this number of another message.
+fn wrapped(number: u8, inner: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![number << 3 | 2];
+    prost::encode_length_delimiter(inner.len(), &mut bytes).unwrap();
+    [&bytes, inner].concat()
+}
+
+#[test]
+fn the_deepest_schema_works_everywhere() {
+    let option = format!("option (o) = {};", nested("{a:", "1", "}", DEPTH - 1));
+    let schema = parse(&nested("message M { optional M m = 1;", &option, "}", DEPTH));
+    let again = parse(&schema.formatted("serialized").unwrap());
+    assert_eq!(schema.incompatibilities(&*again, Policy::Strict).unwrap(), []);
+    assert_eq!(round_trip(&*schema, "{}").unwrap(), "{}");
+}
+
+#[test]
+fn what_is_too_deep_or_too_large_is_refused() {
+    let descriptor = wrapped(4, &(0..DEPTH).fold(Vec::new(), |inner, _| wrapped(3, &inner)));
+    for text in [
+        nested("message M {", "", "}", DEPTH + 1),
+        format!("option o = {};", "[".repeat(100_000)),
+        format!("option (o){} = 1;", ".a".repeat(2 * DEPTH)),
+        format!("message M {{ {} }}", "map<string,".repeat(100_000)),
+        format!("message {} {{}}", "M".repeat(2_000)),
+        format!("message M {{ extensions 1{} [o = '{}']; }}", ",1".repeat(1_000), "x".repeat(1_000)),
+        format!("option o = {};", nested("[", &"1,".repeat(50_000), "]", DEPTH - 1)),
+        base64::Engine::encode(&base64::engine::general_purpose::STANDARD, descriptor),
+    ] {
+        assert!(matches!(try_parse(&text, &[]), Err(SchemaError::TooLarge(_))), "{text:.60}");
+    }
+}
+
+#[test]
+fn records_nest_up_to_the_limit() {
+    let schema = proto3("message M { M m = 1; google.protobuf.Any a = 2; }");
+    let deepest = nested("{\"m\":", "{}", "}", DEPTH - 1);
+    assert_eq!(round_trip(&*schema, &deepest).unwrap(), deepest);
+    assert!(round_trip(&*schema, &nested("{\"m\":", "{}", "}", DEPTH)).unwrap_err().contains("nests more than"));
+
+    // The content of an `Any` is decoded by itself, on top of the frames that lead to it.
+    let chain = |core: Vec<u8>, depth| (0..depth).fold(core, |inner, _| wrapped(1, &inner));
+    let any = [wrapped(1, b"x/M"), wrapped(2, &chain(Vec::new(), 10 * DEPTH))].concat();
+    let codec = schema.codec(&CodecOptions::default()).unwrap();
+    assert!(codec.decode(&[], &chain(wrapped(2, &any), DEPTH - 2), &mut Vec::new()).unwrap_err().0.contains("recursion limit"));
+}
+
+#[test]
+fn a_change_is_found_behind_a_long_chain_of_shared_imports() {
+    let [reader, writer] = ["string", "int32"].map(|kind| {
+        let links: String = (0..500).map(|at| format!("message M{at} {{ M{0} a = 1; M{0} b = 2; }}", at + 1)).collect();
+        let chain = format!("syntax = 'proto3'; {links} message M500 {{ {kind} end = 1; }}");
+        try_parse("message Root { optional M0 first = 1; }", &[("chain.proto", &chain)]).unwrap()
+    });
+    assert_eq!(reader.incompatibilities(&*writer, Policy::Strict).unwrap()[0].field, "M500.end");
+}

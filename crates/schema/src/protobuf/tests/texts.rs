@@ -1,0 +1,125 @@
+//! The canonical text, the normal form, descriptors, and what is valid.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost_reflect::{DescriptorPool, FileDescriptor};
+
+use super::{parse, proto3, try_parse};
+use crate::protobuf::{built_in, descriptor_text, imports, is_built_in};
+use crate::{CodecOptions, SchemaType, Strictness};
+
+const ORDER: &str = r#"
+    syntax = "proto3"; package shop; // A comment.
+    option go_package = "shop/pb";
+    enum State { NEW = 0; }
+    message Order {
+      message Line { oneof price { int64 cents = 2; } string sku = 1; }
+      map<string, State> by_shop = 3;
+      optional Line first = 1 [json_name = "one", deprecated = true];
+      reserved 9 to 11, 7;
+    }"#;
+
+fn compile(text: &str) -> FileDescriptor {
+    let mut pool = DescriptorPool::new();
+    pool.add_file_descriptor_proto(protox::file::File::from_source("order.proto", text).unwrap().into()).unwrap();
+    pool.get_file_by_name("order.proto").unwrap()
+}
+
+#[test]
+fn the_canonical_text_has_a_fixed_layout() {
+    let expected = "syntax = \"proto3\";\npackage shop;\n\noption go_package = \"shop/pb\";\n\nmessage Order {\n  reserved 9 to 11, 7;\n\n  \
+        map<string, State> by_shop = 3;\n  optional Line first = 1 [\n    deprecated = true,\n    json_name = \"one\"\n  ];\n\n  \
+        message Line {\n    string sku = 1;\n  \n    oneof price {\n      int64 cents = 2;\n    }\n  }\n}\nenum State {\n  NEW = 0;\n}\n";
+    assert_eq!(parse(ORDER).canonical(), expected);
+    assert_eq!(parse(&format!("\u{feff}{}", ORDER.replace('\n', "\r\n"))).canonical(), expected);
+    assert_eq!(parse(ORDER).name().as_deref(), Some("shop.Order"));
+    assert!(parse(ORDER).has_top_level_field("first") && !parse(ORDER).has_top_level_field("sku"));
+}
+
+#[test]
+fn a_compiled_file_has_the_normal_form_of_its_source() {
+    let compiled = descriptor_text(&compile(ORDER)).unwrap();
+    assert!(compiled.contains("  repeated .shop.Order.ByShopEntry by_shop = 3;\n"), "{compiled}");
+    assert!(compiled.contains("option map_entry = true;"), "{compiled}");
+    let normal = parse(ORDER).normalized().unwrap();
+    assert!(normal.contains("  reserved 7;\n  reserved 9 to 11;\n\n  optional .shop.Order.Line first = 1 ["), "{normal}");
+    assert_eq!(parse(&compiled).normalized().unwrap(), normal);
+}
+
+#[test]
+fn a_descriptor_in_base64_keeps_its_json_names() {
+    let schema = parse(&STANDARD.encode(compile("syntax = 'proto3'; message A { int32 a_b = 1; }").encode_to_vec()));
+    assert_eq!(schema.canonical(), "syntax = \"proto3\";\n\nmessage A {\n  int32 a_b = 1 [json_name = \"aB\"];\n}\n");
+}
+
+#[test]
+fn the_serialized_format_is_a_descriptor_that_others_can_load() {
+    let mut pool = DescriptorPool::new();
+    pool.decode_file_descriptor_proto(&STANDARD.decode(parse(ORDER).formatted("SERIALIZED").unwrap()).unwrap()[..]).unwrap();
+    let order = pool.get_message_by_name("shop.Order").unwrap();
+    assert_eq!(order.parent_file().name(), "default");
+    assert!(order.get_field(3).unwrap().is_map());
+    assert_eq!(order.get_field(1).unwrap().json_name(), "one");
+    assert_eq!(order.reserved_ranges().collect::<Vec<_>>(), [9..12, 7..8]);
+}
+
+#[test]
+fn only_the_custom_options_of_confluent_survive_a_descriptor() {
+    let schema = proto3("message A { string a = 1 [(mine) = 1, (confluent.field_meta).tags = 'PII', (confluent.field_meta).doc = 'd']; }");
+    let again = parse(&schema.formatted("serialized").unwrap());
+    assert!(
+        again.canonical().contains("1 [(confluent.field_meta) = {\n    doc: \"d\",\n    tags: [\n      \"PII\"\n    ]\n  }];"),
+        "{again:?}"
+    );
+    let bare = schema.formatted("ignore_extensions").unwrap();
+    assert!(bare.contains("PII") && !bare.contains("mine"), "{bare}");
+}
+
+#[test]
+fn the_normal_form_merges_options_and_rounds_numbers() {
+    let schema = parse(
+        "syntax = 'proto2'; package p; option (o).n = 0x10; option (o).all = 1.23456; option (o).all = 010;
+         message O { optional int32 n = 1; repeated double all = 2; } extend google.protobuf.FileOptions { optional O o = 5000; }",
+    );
+    let normal = schema.normalized().unwrap();
+    assert!(normal.starts_with("package p;\n\noption (p.o) = {\n  all: [\n    1.235,\n    8\n  ],\n  n: 16\n};\n"), "{normal}");
+}
+
+#[test]
+fn a_refusal_names_the_place() {
+    for (text, expected) in [
+        ("message A {\n  string a = 1;\n}", "line 2, column 9: expected 'optional', 'required' or 'repeated' but found string"),
+        ("syntax = 'proto3'; message A { required int32 a = 1; }", "proto3 has no required fields"),
+        ("syntax = 'proto3'; message A { B b = 1; }", "Could not resolve type: B (in A.b)"),
+        ("message A { map<float, int32> a = 1; }", "and not float"),
+        ("message A {} enum A {}", "A is already defined"),
+        ("message A {", "expected '}' but the text ends"),
+        ("edition = '2023';", "edition is not currently supported"),
+        ("Cv8B", "no FileDescriptorProto"),
+    ] {
+        let error = try_parse(text, &[]).unwrap_err().to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn a_stored_schema_needs_no_definitions() {
+    assert!(crate::parse(SchemaType::Protobuf, "message A { optional B b = 1; }", &[], Strictness::Stored).is_ok());
+}
+
+#[test]
+fn an_import_is_a_dependency_or_built_in() {
+    let text = "import 'a/./b.proto'; import public 'google/type/money.proto'; message A { optional b.B b = 1; }";
+    assert_eq!(imports(text).unwrap(), ["a/b.proto", "google/type/money.proto"]);
+    assert!(try_parse(text, &[]).is_err());
+    assert!(try_parse(text, &[("a/b.proto", "package b; message B {}")]).is_ok());
+    assert!(built_in::files().iter().all(|(path, _)| is_built_in(path)));
+    assert!(!is_built_in("google/protobuf/compiler/plugin.proto") && !is_built_in("google/api/http.proto"));
+}
+
+#[test]
+fn a_lone_public_import_stands_for_its_file() {
+    let schema = proto3("import public 'google/type/money.proto';");
+    assert_eq!(schema.name().as_deref(), Some("google.type.Money"));
+    assert_eq!(schema.codec(&CodecOptions::default()).unwrap().message_path(), [0]);
+}
