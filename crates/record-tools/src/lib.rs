@@ -4,6 +4,7 @@
 //! They stand apart from `ottla-tools` because they are optimized for speed, and the other tools
 //! for size, which compiles faster. The invariants of that crate hold here too.
 
+pub mod confluent_tools;
 pub mod console_consumer;
 pub mod console_producer;
 pub mod console_share_consumer;
@@ -21,6 +22,7 @@ mod latencies;
 mod metrics;
 mod payload;
 mod record_json;
+mod schema_options;
 mod template;
 
 // The tools reach these modules of other crates as `crate::args`, `crate::client` and so on.

@@ -11,6 +11,9 @@
 //! write a line by hand, a key or value may also be any other JSON, whose text is then sent, the
 //! headers an object, and the timestamp a date. The lines of `kcat -J` are read too.
 //!
+//! A key or value that was decoded by its schema is any JSON, and `keySchemaId` or `valueSchemaId`
+//! says so. Such a line can only be read with a schema.
+//!
 //! Invariant: if [`read`] gets a line from [`write`], it returns the same record. A line with
 //! another structure is an error that names the field, so no data is dropped silently.
 
@@ -21,6 +24,7 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_serdes::internal::SchemaId;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -46,6 +50,8 @@ pub(crate) struct RecordToWrite<'a> {
     pub(crate) headers: &'a [RecordHeader],
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
+    /// For a key and a value that are decoded JSON, the schema that the record has named, if any.
+    pub(crate) decoded: [Option<Option<SchemaId>>; 2],
 }
 
 /// A record that was read, with the fields that a producer needs. The line may also contain the
@@ -153,10 +159,20 @@ pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
         out.push(b'}');
     }
     out.extend_from_slice(b"],\"key\":");
-    write_bytes(out, record.key);
+    write_part(out, "key", record.key, record.decoded[0]);
     out.extend_from_slice(b",\"value\":");
-    write_bytes(out, record.value);
+    write_part(out, "value", record.value, record.decoded[1]);
     out.extend_from_slice(b"}\n");
+}
+
+fn write_part(out: &mut Vec<u8>, name: &str, bytes: Option<&[u8]>, decoded: Option<Option<SchemaId>>) {
+    let (Some(json), Some(id)) = (bytes, decoded) else { return write_bytes(out, bytes) };
+    out.extend_from_slice(json);
+    match id {
+        Some(SchemaId::Id(id)) => append(out, format_args!(",\"{name}SchemaId\":{id}")),
+        Some(SchemaId::Guid(guid)) => append(out, format_args!(",\"{name}SchemaId\":\"{guid}\"")),
+        None => append(out, format_args!(",\"{name}SchemaId\":null")),
+    }
 }
 
 fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
@@ -176,7 +192,8 @@ fn write_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 }
 
 /// Parses a record from a line. `line` is the line's number for the errors, counted from 1.
-pub(crate) fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
+/// `by_schema` says whether the key and the value are JSON that a schema will encode.
+pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<RecordRead, RecordJsonError> {
     let at = At { line };
     let syntax = |error: serde_json::Error| RecordJsonError::Syntax { line, reason: reason(&error) };
     if !text.trim_ascii_start().starts_with(b"{") {
@@ -190,6 +207,7 @@ pub(crate) fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError
     };
     let mut record = RecordRead::default();
     let mut has_value = false;
+    let mut was_decoded = [false; 2];
     let mut seen = [false; FIELDS.len()];
     for (field, value) in fields {
         let name = KCATS.iter().find(|(kcats, _)| *kcats == field).map_or(field.as_str(), |(_, ours)| *ours);
@@ -201,11 +219,19 @@ pub(crate) fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError
             "partition" => record.partition = at.number(&field, value, 0)?,
             "timestamp" => record.timestamp = at.timestamp(&field, value)?,
             "headers" => record.headers = at.headers(value)?,
-            "key" if is_json(&value) => record.key = as_json(&field),
+            "key" if is_json(&value) || (by_schema[0] && !value.is_null()) => record.key = as_json(&field),
             "key" => record.key = at.bytes(&field, value)?,
             "value" => {
-                record.value = if is_json(&value) { as_json(&field) } else { at.bytes(&field, value)? };
+                let is_text = is_json(&value) || (by_schema[1] && !value.is_null());
+                record.value = if is_text { as_json(&field) } else { at.bytes(&field, value)? };
                 has_value = true;
+            }
+            "keySchemaId" if by_schema[0] => was_decoded[0] = true,
+            "valueSchemaId" if by_schema[1] => was_decoded[1] = true,
+            "keySchemaId" | "valueSchemaId" => {
+                let part = name.trim_end_matches("SchemaId");
+                let reason = format!("it was decoded; name its schema, as with --{part}-schema-id, or export it with --decode never");
+                return Err(RecordJsonError::Invalid { line, field: part.to_owned(), reason });
             }
             "offset" => _ = at.number::<i64>(&field, value, 0)?,
             "leaderEpoch" => _ = at.number::<i32>(&field, value, -1)?,
@@ -214,6 +240,10 @@ pub(crate) fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError
             "broker" => _ = at.number::<i32>(&field, value, -1)?,
             _ => return Err(RecordJsonError::Unknown { line, field: excerpt(&field) }),
         }
+    }
+    // A schema can have null as a value, which is not a deletion.
+    for (part, _) in [&mut record.key, &mut record.value].into_iter().zip(was_decoded).filter(|(_, was_decoded)| *was_decoded) {
+        part.get_or_insert(Bytes::from_static(b"null"));
     }
     // If the value could be missing, a mistake could look like a deletion.
     if has_value { Ok(record) } else { Err(RecordJsonError::Missing { line, field: "value".to_owned() }) }
@@ -368,6 +398,10 @@ const BYTES_NOT_NULL: &str = "a string or {\"base64\": \"…\"}";
 mod tests {
     use super::*;
 
+    fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
+        super::read(text, line, [false; 2])
+    }
+
     fn error(text: &str) -> String {
         read(text.as_bytes(), 7).unwrap_err().to_string()
     }
@@ -403,6 +437,7 @@ mod tests {
                 headers: &headers,
                 key,
                 value,
+                decoded: [None; 2],
             };
             write(&mut line, &record);
             assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1, "one line");
@@ -434,6 +469,7 @@ mod tests {
             headers: &headers,
             key: Some(b"\xff"),
             value: None,
+            decoded: [None; 2],
         };
         write(&mut line, &record);
         assert_eq!(

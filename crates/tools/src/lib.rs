@@ -80,8 +80,8 @@ use ottla_cli::{
 use ottla_client as client;
 use ottla_log::{metadata, raft};
 use ottla_record_tools::{
-    console_consumer, console_producer, console_share_consumer, consumer_perf_test, dump_log, e2e_latency, producer_perf_test,
-    replica_verification, share_consumer_perf_test, verifiable,
+    confluent_tools, console_consumer, console_producer, console_share_consumer, consumer_perf_test, dump_log, e2e_latency,
+    producer_perf_test, replica_verification, share_consumer_perf_test, verifiable,
 };
 use ottla_wire::common::suggest;
 use ottla_wire::internal::java::number as java_number;
@@ -98,6 +98,8 @@ const KAFKA_COMMIT: &str = "a9ce3221537b8653";
 /// All tools, sorted by name.
 pub(crate) const TOOLS: &[Tool] = &[
     acls::TOOL,
+    confluent_tools::AVRO_CONSUMER,
+    confluent_tools::AVRO_PRODUCER,
     broker_api_versions::TOOL,
     client_compatibility::TOOL,
     client_metrics::TOOL,
@@ -115,11 +117,15 @@ pub(crate) const TOOLS: &[Tool] = &[
     features::TOOL,
     get_offsets::TOOL,
     groups::TOOL,
+    confluent_tools::JSON_SCHEMA_CONSUMER,
+    confluent_tools::JSON_SCHEMA_PRODUCER,
     leader_election::TOOL,
     log_dirs::TOOL,
     metadata_quorum::TOOL,
     metadata_shell::TOOL,
     producer_perf_test::TOOL,
+    confluent_tools::PROTOBUF_CONSUMER,
+    confluent_tools::PROTOBUF_PRODUCER,
     reassign_partitions::TOOL,
     replica_verification::TOOL,
     run_class::TOOL,

@@ -49,6 +49,17 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Groups and transactions", &["groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
     ("The Schema Registry", &["schema-registry", "schema-registry-start", "schema-registry-stop"]),
+    (
+        "Confluent's console tools",
+        &[
+            "avro-console-consumer",
+            "avro-console-producer",
+            "json-schema-console-consumer",
+            "json-schema-console-producer",
+            "protobuf-console-consumer",
+            "protobuf-console-producer",
+        ],
+    ),
     ("Security", &["certificates", "acls", "delegation-tokens"]),
     ("Nodes and their files", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
     (

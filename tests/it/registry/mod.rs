@@ -1,5 +1,6 @@
 //! The Schema Registry and its tools, as real processes. This file has what the tests share.
 
+mod console;
 mod leaders;
 mod running;
 

@@ -109,6 +109,11 @@ impl Filter {
         })
     }
 
+    /// Returns whether a condition is about keys or values.
+    pub(crate) fn reads_data(&self) -> bool {
+        !self.keys.is_empty() || !self.values.is_empty()
+    }
+
     /// Returns whether the record should be printed.
     pub(crate) fn passes(&self, record: &ToPrint<'_>) -> Result<bool, FormatError> {
         Ok(all_hold(&self.keys, self.key_deserializer, record.key)?
@@ -177,6 +182,7 @@ mod tests {
             key,
             value: Some(b"{\"id\":17,\"state\":\"paid\"}"),
             delivery_count: None,
+            shown: super::super::formatter::AS_BYTES,
             headers: &[header("trace", Some("ab12")), header("trace", Some("cd34")), header("retry", None)],
         };
         Filter::read(&options, deserializers).unwrap().passes(&record).unwrap()

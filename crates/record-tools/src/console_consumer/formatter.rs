@@ -9,6 +9,7 @@ use std::fmt;
 use std::io::Write;
 
 use bytes::Bytes;
+use ottla_serdes::internal::SchemaId;
 
 use super::coordinator_records::Kind;
 use super::deserializer::{self, Deserializer};
@@ -31,6 +32,16 @@ impl FormatError {
     }
 }
 
+/// What stands in the place of a key or value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shown {
+    Bytes,
+    /// The decoded text, and the schema that the record has named.
+    Json(Option<SchemaId>),
+}
+
+pub(crate) const AS_BYTES: &[Shown; 2] = &[Shown::Bytes; 2];
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ToPrint<'a> {
     pub(crate) topic: &'a str,
@@ -45,6 +56,25 @@ pub(crate) struct ToPrint<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: &'a [RecordHeader],
+    /// What `key` and `value` hold.
+    pub(crate) shown: &'a [Shown; 2],
+}
+
+impl ToPrint<'_> {
+    /// Returns a copy that outlives the fetch.
+    pub(super) fn to_record(self) -> ConsumerRecord {
+        ConsumerRecord {
+            topic: self.topic.into(),
+            partition: self.partition,
+            offset: self.offset,
+            leader_epoch: self.leader_epoch,
+            timestamp: self.timestamp,
+            timestamp_type: self.timestamp_type,
+            key: self.key.map(Bytes::copy_from_slice),
+            value: self.value.map(Bytes::copy_from_slice),
+            headers: self.headers.to_vec(),
+        }
+    }
 }
 
 impl<'a> From<&'a ConsumerRecord> for ToPrint<'a> {
@@ -60,6 +90,7 @@ impl<'a> From<&'a ConsumerRecord> for ToPrint<'a> {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &record.headers,
+            shown: AS_BYTES,
         }
     }
 }
@@ -157,6 +188,31 @@ impl Formatter {
         columns.null_literal.is_empty() && has(Field::Value) && !has(Field::ValueLength) && !has(Field::ValueLengthBytes)
     }
 
+    /// Returns whether keys are printed, and whether values are.
+    pub(super) fn printed(&self) -> [bool; 2] {
+        match self {
+            Formatter::Default(columns) | Formatter::Logging(columns) => [columns.key, columns.value],
+            Formatter::Template(parts, _) => [Field::Key, Field::Value].map(|field| parts.contains(&Part::Field(field))),
+            Formatter::Json => [true; 2],
+            Formatter::NoOp | Formatter::Coordinator(..) => [false; 2],
+        }
+    }
+
+    /// Returns whether a program can get any bytes back from the output.
+    pub(super) fn keeps_bytes(&self) -> bool {
+        let Formatter::Template(parts, _) = self else { return matches!(self, Formatter::Json) };
+        [Field::KeyLength, Field::ValueLength, Field::ValueLengthBytes].iter().any(|field| parts.contains(&Part::Field(*field)))
+    }
+
+    /// Lets the columns print the ids of schemas after this separator. With `hides_header_values`
+    /// a header's value needs a deserializer, as in Confluent's formatters.
+    pub(super) fn show_schemas(&mut self, id_separator: Option<&str>, hides_header_values: bool) {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) = self {
+            columns.id_separator = id_separator.map(|separator| own_bytes(separator.as_bytes()));
+            columns.hides_header_values = hides_header_values && columns.headers_deserializer.is_none();
+        }
+    }
+
     /// Returns the deserializers of keys, values and headers.
     pub(crate) fn deserializers(&self) -> [Option<Deserializer>; 3] {
         match self {
@@ -208,6 +264,7 @@ impl Formatter {
                     headers: record.headers,
                     key: record.key,
                     value: record.value,
+                    decoded: record.shown.map(|shown| if let Shown::Json(id) = shown { Some(id) } else { None }),
                 };
                 record_json::write(out, &record);
                 Ok(())
@@ -237,6 +294,9 @@ pub(crate) struct Columns {
     value_deserializer: Option<Deserializer>,
     headers_deserializer: Option<Deserializer>,
     time_format: TimeFormat,
+    /// What stands before the id of a schema, if ids are printed.
+    id_separator: Option<Vec<u8>>,
+    hides_header_values: bool,
     /// With this, as in Kafka, there are never epochs, and a null is printed by deserializing the
     /// bytes of its literal.
     compat: bool,
@@ -301,6 +361,8 @@ impl Columns {
             value_deserializer,
             headers_deserializer,
             time_format,
+            id_separator: None,
+            hides_header_values: false,
             compat,
         })
     }
@@ -352,19 +414,32 @@ impl Columns {
                 }
                 Deserializer::String.write(&header.key, out)?;
                 out.push(b':');
-                self.bytes(self.headers_deserializer, header.value.as_deref(), out)?;
+                self.bytes(self.headers_deserializer, header.value.as_deref().filter(|_| !self.hides_header_values), out)?;
             }
             end_column(out);
         }
         if self.key {
             self.bytes(self.key_deserializer, record.key, out)?;
+            if self.key_deserializer.is_none() {
+                self.schema_id(record.shown[0], &self.null_literal, out);
+            }
             end_column(out);
         }
         if self.value {
             self.bytes(self.value_deserializer, record.value, out)?;
+            self.schema_id(record.shown[1], b"null", out);
             end_column(out);
         }
         Ok(())
+    }
+
+    fn schema_id(&self, shown: Shown, missing: &[u8], out: &mut Vec<u8>) {
+        let Some(separator) = &self.id_separator else { return };
+        out.extend_from_slice(separator);
+        match shown {
+            Shown::Json(Some(id)) => append(out, format_args!("{id}")),
+            Shown::Json(None) | Shown::Bytes => out.extend_from_slice(missing),
+        }
     }
 
     fn time(&self, ms: i64, out: &mut Vec<u8>) {

@@ -10,6 +10,7 @@
 //! group reads all other records again. Source: `ConsoleConsumer`.
 
 mod coordinator_records;
+pub(crate) mod decoding;
 pub mod deserializer;
 pub(crate) mod filter;
 pub mod formatter;
@@ -18,6 +19,7 @@ pub(crate) mod options;
 mod partitions;
 pub(crate) mod progress;
 pub(crate) mod reading;
+pub(crate) mod schemas;
 pub(crate) mod stop;
 mod tail;
 mod waiting;
@@ -27,7 +29,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Context;
+use ottla_schema::SchemaType;
 
+use decoding::Decoding;
 use options::{Request, Source, Start};
 use partitions::Finder;
 use reading::{End, Reading};
@@ -42,28 +46,34 @@ use super::{Parser, Tool};
 use crate::client::ClientConfig;
 use crate::client::consumer::Consumer;
 
-pub const TOOL: Tool = Tool { name: "kafka-console-consumer", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-console-consumer",
+    parser: Parser::Jopt,
+    command: options::command,
+    run: |session, options| run(session, options, None),
+};
 
 /// The time limit for committing offsets and leaving the group.
 pub(crate) const CLOSING: Duration = Duration::from_secs(30);
 /// The same limit after the user has pressed Ctrl-C.
 pub(crate) const CLOSING_SOON: Duration = Duration::from_millis(1500);
 
-fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let request = match Request::read(session, options) {
+/// Runs the tool. With `confluents`, the default formatter is Confluent's for that format.
+pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
+    let (request, decoding) = match Request::read(session, options, confluents) {
         Ok(request) => request,
         Err(error) if session.compat() => return Err(connect::in_kafkas_words(error)),
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(consume(session, &request));
+    let result = runtime.block_on(consume(session, &request, decoding));
     // This does not wait for names that are still being resolved.
     runtime.shutdown_background();
     result
 }
 
-async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>) -> anyhow::Result<Exit> {
     let stop = Stop::listen()?;
     // A call that is meant to end by itself must not wait for a broker without end.
     let patience = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
@@ -101,7 +111,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     }
     let _printing = session.tell_of_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading = Reading::new(session, request, start, (&consumer, &finder), &stop);
+    let mut reading = Reading::new(session, request, start, (&consumer, &finder), &stop, decoding);
     let mut end = reading.run(session, &mut writer).await;
     if matches!(end, End::Stopped(Ending::Signal(130))) && session.terminals.stderr {
         // The terminal has printed ^C at the cursor. The next message should start on a new line.

@@ -7,16 +7,20 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Command;
+use ottla_schema::SchemaType;
 use ottla_wire::internal::Collect;
 
+use super::decoding::Decoding;
 use super::filter::{self, Filter};
 use super::formatter::{self, Formatter};
+use super::schemas::{self, Settings};
 use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::clock::{Clock, SystemClock};
 use crate::connect::{self, ConnectError};
 use crate::exit::{Failure, Usage};
 use crate::output::Format;
+use crate::schema_options;
 use crate::session::Session;
 use crate::time;
 
@@ -84,15 +88,18 @@ pub(super) fn command() -> Command {
             file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
             value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
                 .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long or string"),
-            value("value-deserializer", "CLASS", "How to read values, such as long or string")
+            value("key-deserializer", "CLASS", "How to read keys, such as long or string").alias("key"),
+            value("value-deserializer", "CLASS", "How to read values, such as long or string").alias("value")
                 .long_help(format!("How to read values: {}", super::deserializer::names())),
             flag("skip-message-on-error", "Go on after a record that cannot be printed"),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
         ])
+        .next_help_heading("Schemas")
+        .args(schemas::args())
         .after_help(
             "Examples:\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning\n  \
+             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --schema-registry http://localhost:8081\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --tail 10 --exit-at-end --output json\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from -2h --formatter-property print.key=true\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning --filter-key '^eu-' --format '%k %s\\n'",
@@ -171,7 +178,11 @@ impl Request {
     }
 
     /// Reads and checks all arguments in the same order as Kafka's tool.
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+    pub(super) fn read(
+        session: &mut Session,
+        options: &Options,
+        confluents: Option<SchemaType>,
+    ) -> anyhow::Result<(Request, Option<Box<Decoding>>)> {
         let source = source(options, session.compat())?;
         let partition: Option<i32> = options.parsed("partition")?;
         if partition.is_some() {
@@ -228,9 +239,10 @@ impl Request {
         }
         let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
-        let formatter = read_formatter(session, options)?;
+        let skip_errors = options.has("skip-message-on-error");
+        let (formatter, decoding) = read_printing(session, options, confluents, skip_errors)?;
         let filter = Filter::read(options, formatter.deserializers())?;
-        Ok(Request {
+        let request = Request {
             source,
             partition,
             by_group,
@@ -239,12 +251,13 @@ impl Request {
             exit_at_end: options.has("exit-at-end"),
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
             timeout: timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
-            skip_errors: options.has("skip-message-on-error"),
+            skip_errors,
             systest_events: options.has("enable-systest-events"),
             filter,
             formatter,
             config,
-        })
+        };
+        Ok((request, decoding))
     }
 }
 
@@ -385,8 +398,14 @@ fn start(session: &Session, options: &Options) -> Result<Start, Usage> {
     })
 }
 
-/// Returns the formatter that the options select.
-pub(crate) fn read_formatter(session: &mut Session, options: &Options) -> anyhow::Result<Formatter> {
+/// Returns the formatter that the options select, and what decodes the records for it.
+/// `confluents` is the format of the default formatter, if that is one of Confluent's.
+pub(crate) fn read_printing(
+    session: &mut Session,
+    options: &Options,
+    confluents: Option<SchemaType>,
+    skips_errors: bool,
+) -> anyhow::Result<(Formatter, Option<Box<Decoding>>)> {
     let property_option = either(session, options, "property", "formatter-property")?;
     let mut properties: BTreeMap<String, String> = match options.value("formatter-config")? {
         Some(path) => connect::properties_file(session, path)?,
@@ -399,7 +418,26 @@ pub(crate) fn read_formatter(session: &mut Session, options: &Options) -> anyhow
     }
     properties.extend(pairs(&options.values(property_option)));
     let class = options.value("formatter")?;
-    let compat = session.compat();
+    let confluents = class.map_or(confluents, |class| schema_options::format_of_class(class, "Formatter"));
+    let settings = Settings::take(&mut properties, confluents, session.compat())?;
+    // Confluent's formatters have the columns of Kafka's default one, without its oddities.
+    let class = class.map(|class| if confluents.is_some() { "DefaultMessageFormatter" } else { class });
+    let compat = session.compat() && confluents.is_none();
+    let mut formatter = read_formatter(session, options, class, properties, compat)?;
+    let mut decoding = settings.decoding(session, options, &mut formatter)?;
+    if let Some(decoding) = decoding.as_mut().filter(|_| skips_errors) {
+        decoding.skip_errors();
+    }
+    Ok((formatter, decoding))
+}
+
+fn read_formatter(
+    session: &mut Session,
+    options: &Options,
+    class: Option<&str>,
+    properties: BTreeMap<String, String>,
+    compat: bool,
+) -> anyhow::Result<Formatter> {
     if let Some(template) = options.value("format")? {
         options.conflict("format", &["formatter", "output"])?;
         return Formatter::of_template(template, properties, compat, &mut |warning| session.warn(warning));

@@ -12,7 +12,8 @@ use bytes::Bytes;
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
-use super::formatter::{FormatError, ToPrint};
+use super::decoding::Decoding;
+use super::formatter::{AS_BYTES, FormatError, ToPrint};
 use super::in_pipe::InPipe;
 use super::options::{Request, Source, Start};
 use super::partitions::{self, Finder, Found};
@@ -79,6 +80,8 @@ impl From<ConsumerError> for End {
 struct Lent {
     /// Partitions that were read up to their end.
     reached: Vec<TopicPartition>,
+    /// The first record whose schema is not known yet, and all after it.
+    waiting: Vec<ConsumerRecord>,
     end: Option<End>,
 }
 
@@ -91,6 +94,7 @@ pub(super) struct Reading<'a> {
     consumer: &'a Consumer,
     finder: &'a Finder,
     stop: &'a Stop,
+    decoding: Option<Box<Decoding>>,
     progress: Progress,
     count: u64,
     /// Formatted records that the writer does not have yet.
@@ -123,6 +127,7 @@ impl<'a> Reading<'a> {
         start: Start,
         (consumer, finder): (&'a Consumer, &'a Finder),
         stop: &'a Stop,
+        decoding: Option<Box<Decoding>>,
     ) -> Reading<'a> {
         let now = Instant::now();
         let watches = request.by_group && session.terminals.stderr && !session.compat() && !session.quiet();
@@ -133,6 +138,7 @@ impl<'a> Reading<'a> {
             consumer,
             finder,
             stop,
+            decoding,
             progress: Progress::new(session),
             count: 0,
             buffer: Vec::with_capacity(2 * BUFFER),
@@ -156,6 +162,9 @@ impl<'a> Reading<'a> {
     pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
         let Err(end) = self.try_run(session, writer).await;
         self.progress.finish();
+        if let Some(decoding) = &self.decoding {
+            decoding.conclude(session);
+        }
         end
     }
 
@@ -181,11 +190,7 @@ impl<'a> Reading<'a> {
                     ending = stop.wait() => return Err(End::Stopped(ending)),
                 }
                 let wait = self.longest_wait()?;
-                let found = tokio::select! {
-                    found = self.poll(session, wait) => found?,
-                    ending = stop.wait() => return Err(End::Stopped(ending)),
-                };
-                if !found {
+                if !self.poll(session, wait).await? {
                     continue;
                 }
             }
@@ -298,15 +303,8 @@ impl<'a> Reading<'a> {
         };
         let extents = beginnings.known.into_iter().map(extent).collect_map();
         let count = usize::try_from(count).unwrap_or_default();
-        // If the filter cannot read a record, the record is kept here, and printing it reports the
-        // error.
-        let is_wanted = |record: &ConsumerRecord| self.request.filter.passes(&ToPrint::from(record)).unwrap_or(true);
-        for record in &tail::last_records(self.consumer, &extents, count, &is_wanted).await? {
-            if self.is_enough() {
-                return Err(End::Done);
-            }
-            self.print_one(session, &ToPrint::from(record))?;
-        }
+        let last = tail::last_records(self.consumer, &extents, count, &self.request.filter, self.decoding.as_deref_mut()).await?;
+        self.print_all(session, &last).await?;
         let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
         if self.request.ends_now() {
             return Err(if missing.is_empty() { End::Done } else { End::Failed(not_read(&missing)) });
@@ -408,19 +406,31 @@ impl<'a> Reading<'a> {
         Ok(wait)
     }
 
-    /// Waits for records and formats them. Returns whether there were any.
+    /// Waits for records and formats them. Returns whether there were any. The future must not be
+    /// dropped, because it may hold records while it waits for their schema.
     async fn poll(&mut self, session: &mut Session, wait: Duration) -> Result<bool, End> {
-        let consumer = self.consumer;
+        let (consumer, stop) = (self.consumer, self.stop);
         if self.request.by_group {
-            let records = consumer.poll(wait).await?;
-            self.take(session, &records)?;
+            let records = tokio::select! {
+                biased;
+                records = consumer.poll(wait) => records?,
+                ending = stop.wait() => return Err(End::Stopped(ending)),
+            };
+            self.take(session, &records).await?;
             return Ok(!records.is_empty());
         }
         // Without a group the consumer never has to return to a record, so the records are borrowed
         // instead of copied.
         let (count_before, bytes_before) = (self.count, self.buffer.len());
         let mut lent = Lent::default();
-        let found = consumer.poll_visit(wait, |record| self.take_lent(session, record, &mut lent)).await? > 0;
+        let found = tokio::select! {
+            biased;
+            count = consumer.poll_visit(wait, |record| self.take_lent(session, record, &mut lent)) => count? > 0,
+            ending = stop.wait() => return Err(End::Stopped(ending)),
+        };
+        if let Err(end) = self.print_all(session, &lent.waiting).await {
+            lent.end = Some(end);
+        }
         self.progress.add(self.count - count_before, (self.buffer.len().saturating_sub(bytes_before)) as u64);
         // Nothing after the end is needed, so the consumer can stop fetching these partitions.
         if !lent.reached.is_empty() {
@@ -467,9 +477,36 @@ impl<'a> Reading<'a> {
             key: record.key,
             value: record.value,
             headers: &headers,
+            shown: AS_BYTES,
         };
-        if let Err(end) = self.print_one(session, &to_print) {
-            outcome.end = Some(end);
+        let is_done = if outcome.waiting.is_empty() { self.print_one(session, &to_print) } else { Ok(false) };
+        match is_done {
+            Ok(true) => {}
+            Ok(false) => outcome.waiting.push(to_print.to_record()),
+            Err(end) => outcome.end = Some(end),
+        }
+    }
+
+    /// Formats records that were read without a group, and waits for their schemas.
+    async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
+        for record in records {
+            if self.is_enough() {
+                return Err(End::Done);
+            }
+            let record = ToPrint::from(record);
+            while !self.print_one(session, &record)? {
+                self.fetch_schemas(&record).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), End> {
+        let stop = self.stop;
+        let Some(decoding) = &mut self.decoding else { return Ok(()) };
+        tokio::select! {
+            fetched = decoding.fetch(record) => fetched.map_err(End::Failed),
+            ending = stop.wait() => Err(End::Stopped(ending)),
         }
     }
 
@@ -477,26 +514,34 @@ impl<'a> Reading<'a> {
         self.request.max_messages.is_some_and(|max| self.count >= max)
     }
 
-    /// Formats a record if it is in the requested time range and passes the filter.
-    fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<(), End> {
+    /// Formats a record if it is in the requested time range and passes the filter. Returns false,
+    /// and does nothing, if its schemas have to be fetched first.
+    fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, End> {
         let from = if let Start::Time(from) = self.request.start { from } else { i64::MIN };
         let to = self.request.to.unwrap_or(i64::MAX);
         // A record without a timestamp is in every time range.
         if record.timestamp >= 0 && !(from..to).contains(&record.timestamp) {
-            return Ok(());
+            return Ok(true);
         }
         let start = self.buffer.len();
-        let written = match self.request.filter.passes(record) {
-            Ok(false) => return Ok(()),
-            Ok(true) => self.request.formatter.write(record, &mut self.buffer),
-            Err(error) => Err(error),
+        let written = match &mut self.decoding {
+            None => write_if_wanted(self.request, record, &mut self.buffer),
+            Some(decoding) => {
+                if !decoding.decode(record) {
+                    return Ok(false);
+                }
+                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, &mut self.buffer))
+            }
         };
+        if matches!(written, Ok(false)) {
+            return Ok(true);
+        }
         if record.value.is_none() && !std::mem::replace(&mut self.knows_of_deletions, true) {
             session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
         }
         let Err(error) = written else {
             self.count += 1;
-            return Ok(());
+            return Ok(true);
         };
         // Kafka's tool prints the columns before the one that fails, and counts the record.
         if self.compat {
@@ -508,16 +553,16 @@ impl<'a> Reading<'a> {
             return Err(End::Failed(explained(record, error)));
         }
         session.warn(format_args!("skipped: {}", crate::exit::one_line(&explained(record, error))));
-        Ok(())
+        Ok(true)
     }
 
     /// Formats records. In a group, it also resets the positions to records that it did not print.
-    fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
+    async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
         let (count_before, bytes_before) = (self.count, self.buffer.len());
         let mut result = Ok(());
         let mut at = 0;
         for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
-            result = self.take_run(session, run, &records[at..]);
+            result = self.take_run(session, run, &records[at..]).await;
             at += run.len();
             if result.is_err() {
                 break;
@@ -529,7 +574,7 @@ impl<'a> Reading<'a> {
 
     /// Formats the records of one partition. `rest` starts with them and contains all records that
     /// [`Reading::take`] has not formatted yet.
-    fn take_run(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), End> {
+    async fn take_run(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), End> {
         let limited = self.request.by_group || self.ends.is_some();
         let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
         if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {
@@ -549,9 +594,14 @@ impl<'a> Reading<'a> {
                 self.give_back(&run[at..]);
                 break;
             }
-            if let Err(end) = self.print_one(session, &ToPrint::from(record)) {
-                self.give_back(&rest[at + usize::from(self.compat)..]);
-                return Err(end);
+            let record = ToPrint::from(record);
+            loop {
+                let printed = self.print_one(session, &record);
+                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(self.compat)..]))? {
+                    break;
+                }
+                let fetched = self.fetch_schemas(&record).await;
+                fetched.inspect_err(|_| self.give_back(&rest[at..]))?;
             }
         }
         if let (Some(partition), Some(last)) = (partition, run.last())
@@ -625,6 +675,15 @@ impl<'a> Reading<'a> {
         }
         self.count
     }
+}
+
+/// Formats a record if it passes the filter, and returns whether it does.
+#[inline]
+fn write_if_wanted(request: &Request, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<bool, FormatError> {
+    if !request.filter.passes(record)? {
+        return Ok(false);
+    }
+    request.formatter.write(record, out).map(|()| true)
 }
 
 fn now_ms() -> i64 {

@@ -11,7 +11,11 @@ use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 
-use crate::client::consumer::{Consumer, ConsumerError, ConsumerRecord};
+use super::decoding::Decoding;
+use super::filter::Filter;
+use super::formatter::ToPrint;
+use super::reading::End;
+use crate::client::consumer::{Consumer, ConsumerRecord};
 use crate::common::topic_partition::TopicPartition;
 
 /// The factor by which the next pass reads more offsets.
@@ -26,21 +30,22 @@ pub(super) struct Extent {
     pub(super) end: i64,
 }
 
-/// Returns the last `count` records of these partitions for which `is_wanted` returns true.
+/// Returns the last `count` records of these partitions that pass the filter.
 /// Afterwards the consumer is still assigned to the partitions, at unspecified positions.
 pub(super) async fn last_records(
     consumer: &Consumer,
     partitions: &BTreeMap<TopicPartition, Extent>,
     count: usize,
-    is_wanted: &dyn Fn(&ConsumerRecord) -> bool,
-) -> Result<Vec<ConsumerRecord>, ConsumerError> {
+    filter: &Filter,
+    mut decoding: Option<&mut Decoding>,
+) -> Result<Vec<ConsumerRecord>, End> {
     let mut window = i64::try_from(count).unwrap_or(i64::MAX);
     loop {
         let stretches = partitions.iter().map(|(partition, Extent { beginning, end })| {
             (partition.clone(), Stretch::new(end.saturating_sub(window).max(*beginning), *end))
         });
-        let mut pass = Pass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count, is_wanted };
-        pass.read(consumer).await?;
+        let mut pass = Pass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count };
+        pass.read(consumer, filter, decoding.as_deref_mut()).await?;
         let may_have_more = |(partition, stretch): (&TopicPartition, &Stretch)| {
             stretch.records < count && stretch.start > partitions.get(partition).map_or(0, |extent| extent.beginning)
         };
@@ -97,23 +102,23 @@ impl Ord for Held {
 }
 
 /// Reads each range once and keeps the newest records.
-struct Pass<'a> {
+struct Pass {
     stretches: BTreeMap<TopicPartition, Stretch>,
     /// The oldest record is on top, because it is the next to be removed.
     newest: BinaryHeap<Reverse<Held>>,
     count: usize,
-    is_wanted: &'a dyn Fn(&ConsumerRecord) -> bool,
 }
 
-impl Pass<'_> {
-    async fn read(&mut self, consumer: &Consumer) -> Result<(), ConsumerError> {
+impl Pass {
+    async fn read(&mut self, consumer: &Consumer, filter: &Filter, mut decoding: Option<&mut Decoding>) -> Result<(), End> {
         consumer.assign(self.stretches.keys().cloned());
         for (partition, stretch) in &self.stretches {
             consumer.seek(partition, stretch.start)?;
         }
         while self.stretches.values().any(|stretch| !stretch.is_read) {
             for record in consumer.poll(LOOK).await? {
-                self.take(record);
+                let is_wanted = Decoding::passes(decoding.as_deref_mut(), filter, &ToPrint::from(&record)).await?;
+                self.take(record, is_wanted);
             }
             for (partition, stretch) in self.stretches.iter_mut().filter(|(_, stretch)| !stretch.is_read) {
                 // A position that is not known yet is checked again next time.
@@ -125,11 +130,11 @@ impl Pass<'_> {
         Ok(())
     }
 
-    fn take(&mut self, record: ConsumerRecord) {
+    fn take(&mut self, record: ConsumerRecord, is_wanted: bool) {
         let partition = TopicPartition::new(&*record.topic, record.partition);
         let Some(stretch) = self.stretches.get_mut(&partition).filter(|stretch| record.offset < stretch.end) else { return };
         stretch.time = stretch.time.max(record.timestamp);
-        if !(self.is_wanted)(&record) {
+        if !is_wanted {
             return;
         }
         stretch.records += 1;
@@ -162,18 +167,13 @@ mod tests {
     #[test]
     fn the_newest_of_all_partitions_are_kept_each_partition_in_its_order() {
         let stretches = [0, 1].map(|partition| (TopicPartition::new("t", partition), Stretch::new(0, 10)));
-        let mut pass = Pass {
-            stretches: BTreeMap::from(stretches),
-            newest: BinaryHeap::new(),
-            count: 4,
-            is_wanted: &|record| record.timestamp != 700,
-        };
+        let mut pass = Pass { stretches: BTreeMap::from(stretches), newest: BinaryHeap::new(), count: 4 };
         // The third record of partition 0 has an old timestamp, but it counts as at least as new as
         // the records before it in its partition.
         for (partition, offset, timestamp) in
             [(0, 0, 100), (0, 1, 500), (0, 2, 3), (1, 0, 200), (1, 1, 400), (1, 2, 600), (1, 3, 700), (1, 10, 900)]
         {
-            pass.take(record(partition, offset, timestamp));
+            pass.take(record(partition, offset, timestamp), timestamp != 700);
         }
         let kept = pass.newest.into_sorted_vec().into_iter().rev().map(|Reverse(held)| (held.record.partition, held.record.offset));
         assert_eq!(kept.collect::<Vec<_>>(), [(1, 1), (0, 1), (0, 2), (1, 2)]);

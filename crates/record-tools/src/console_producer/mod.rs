@@ -16,12 +16,14 @@
 //! `org.apache.kafka.tools.ConsoleProducer`.
 
 mod destination;
+mod encoding;
 mod input;
 mod json_input;
 mod lookahead;
 mod options;
 mod prompt;
 mod reader;
+mod schemas;
 mod template_reader;
 mod topic_configs;
 
@@ -33,13 +35,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
+use ottla_schema::SchemaType;
 use tokio::sync::Notify;
 
 use destination::{Asked, Destination};
+use encoding::Encoding;
 use input::{Blocks, Lines};
 use json_input::Records;
 use options::{Input, Request};
 use prompt::{Prompt, Typed};
+use schemas::Schemas;
 
 use super::args::Options;
 use super::exit::{Exit, Failure};
@@ -56,7 +61,12 @@ use crate::common::text::{self, Utf8Reader};
 use crate::protocol::batch::RecordHeader;
 use crate::protocol::error_code::ErrorCode;
 
-pub const TOOL: Tool = Tool { name: "kafka-console-producer", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-console-producer",
+    parser: Parser::Jopt,
+    command: options::command,
+    run: |session, options| run(session, options, None),
+};
 
 /// The number of lines that can share one timestamp if they were read together. Reading the clock
 /// costs more than everything else that this tool does for a line.
@@ -71,9 +81,10 @@ const LINE_OVERHEAD: usize = 64 << 10;
 const JSON_ESCAPE: usize = 6;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+/// Runs the tool. With `confluents`, the default line reader is Confluent's for that format.
+pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
     options::check(session, options)?;
-    let request = Request::read(session, options)?;
+    let request = Request::read(session, options, confluents)?;
     let config = options::producer_config(session, options)?;
     // The main thread reads the records; the runtime's thread compresses and sends the batches.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
@@ -85,6 +96,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 async fn produce(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
+    let encoding = match &request.schemas {
+        Some(schemas) => tokio::select! {
+            encoding = Box::pin(Encoding::prepare(session, schemas, request.topic.as_deref())) => Some(encoding?),
+            exit = signals.next() => return Ok(exit),
+        },
+        None => None,
+    };
     let connecting = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config)));
     let producer = tokio::select! {
         producer = connecting => producer?,
@@ -92,7 +110,7 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     };
     let is_typed = session.terminals.stdin && session.terminals.stdout && !session.compat();
     let _printing = (!is_typed).then(|| session.tell_of_lost_brokers(producer.cluster()));
-    let mut sending = Sending::new(&producer, request, config, is_typed);
+    let mut sending = Sending::new(&producer, request, config, is_typed, encoding);
     let mut ended = tokio::select! {
         result = sending.all(session) => result,
         exit = signals.next() => Ok(Some(exit)),
@@ -184,6 +202,9 @@ struct Sending<'a> {
     takes_turns: bool,
     outcomes: Arc<Outcomes>,
     destination: Destination<'a>,
+    encoding: Option<Encoding<'a>>,
+    /// Whether keys and values are JSON that a schema encodes.
+    by_schema: [bool; 2],
     /// The number of records that were passed to the producer.
     accepted: u64,
     /// The number of the current line, counted from 1.
@@ -203,7 +224,13 @@ struct Sending<'a> {
 }
 
 impl<'a> Sending<'a> {
-    fn new(producer: &'a Producer, request: &'a Request, config: &ClientConfig, is_typed: bool) -> Sending<'a> {
+    fn new(
+        producer: &'a Producer,
+        request: &'a Request,
+        config: &ClientConfig,
+        is_typed: bool,
+        encoding: Option<Encoding<'a>>,
+    ) -> Sending<'a> {
         let outcomes = Arc::<Outcomes>::default();
         let told = Arc::clone(&outcomes);
         producer.set_failure_listener(Arc::new(move |line, error| told.fail(line, error)));
@@ -214,6 +241,8 @@ impl<'a> Sending<'a> {
             takes_turns: is_typed && !config.is_set("partitioner.class"),
             outcomes,
             destination: Destination::new(producer, config.millis("max.block.ms")),
+            encoding,
+            by_schema: request.schemas.as_ref().map_or([false; 2], Schemas::parts),
             accepted: 0,
             line: 0,
             max_size: config.size("max.request.size"),
@@ -289,9 +318,10 @@ impl<'a> Sending<'a> {
             let needed = session.with_progress("Looking through the records", lookahead::partitions_needed()).await;
             self.destination.expect(needed);
         }
-        let blocks = match self.request.input {
-            Input::Json => Blocks::read(Utf8Reader::new(io::stdin()), self.longest_line()),
-            _ => Blocks::read(io::stdin(), self.longest_line()),
+        let blocks = if self.reads_json() {
+            Blocks::read(Utf8Reader::new(io::stdin()), self.longest_line())
+        } else {
+            Blocks::read(io::stdin(), self.longest_line())
         };
         let mut blocks = blocks.context("cannot read standard input")?;
         let mut lines = Lines::default();
@@ -339,9 +369,13 @@ impl<'a> Sending<'a> {
         }
     }
 
+    fn reads_json(&self) -> bool {
+        matches!(self.request.input, Input::Json) || self.by_schema[1]
+    }
+
     /// Returns the length above which a line cannot be one record that may be sent.
     fn longest_line(&self) -> usize {
-        let factor = if matches!(self.request.input, Input::Json) { JSON_ESCAPE } else { 1 };
+        let factor = if self.reads_json() { JSON_ESCAPE } else { 1 };
         self.max_size.saturating_mul(factor).saturating_add(LINE_OVERHEAD)
     }
 
@@ -380,6 +414,7 @@ impl<'a> Sending<'a> {
         // Editors leave empty lines, and one that is not a record holds nothing that could be lost.
         let is_blank = line.is_empty() && !session.compat();
         match &request.input {
+            Input::Lines(_) | Input::Template(_) if self.by_schema[1] && line.trim_ascii().is_empty() => {}
             Input::Lines(reader) => {
                 let timestamp = timestamp.or_else(|| Some(*self.read_ms.get_or_insert_with(|| self.clock.now_ms())));
                 match reader.parse(line, self.line, &mut headers) {
@@ -447,12 +482,12 @@ impl<'a> Sending<'a> {
             if line.iter().all(u8::is_ascii_whitespace) {
                 return Ok(Ok(()));
             }
-            match record_json::read(line, self.line) {
+            match record_json::read(line, self.line, self.by_schema) {
                 Ok(record) => return self.json_record(session, record).await,
                 Err(error) if !error.may_go_on() => return Ok(Err(error.into())),
                 Err(_) => {}
             }
-        } else if self.records.has_begun() && line.starts_with(b"{") && record_json::read(line, self.line).is_ok() {
+        } else if self.records.has_begun() && line.starts_with(b"{") && record_json::read(line, self.line, self.by_schema).is_ok() {
             // Programs indent the lines of a record that they spread over several lines. This line
             // is a whole record, so the record before it is incomplete.
             let error = self.records.unfinished();
@@ -461,7 +496,8 @@ impl<'a> Sending<'a> {
         }
         let Some(ended) = self.records.take(line, self.line) else {
             self.records = Records::default();
-            let error = record_json::read(line, self.line).err().map_or_else(|| Failure::new("not a record").into(), Into::into);
+            let error =
+                record_json::read(line, self.line, self.by_schema).err().map_or_else(|| Failure::new("not a record").into(), Into::into);
             return Ok(Err(error));
         };
         self.json_records(session, ended).await
@@ -476,7 +512,7 @@ impl<'a> Sending<'a> {
                 self.too_long(line)?;
                 continue;
             }
-            let record = match record_json::read(&text, line) {
+            let record = match record_json::read(&text, line, self.by_schema) {
                 Ok(record) => record,
                 Err(error) => return Ok(Err(error.into())),
             };
@@ -509,7 +545,7 @@ impl<'a> Sending<'a> {
 
     /// Passes a record to the producer. `original` is the topic from which a JSON record was
     /// exported.
-    async fn offer(&mut self, session: &mut Session, mut record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
+    async fn offer(&mut self, session: &mut Session, record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
         // In the compatible mode, each record waits for its topic in the producer, as with Kafka's
         // tool.
         if !session.compat() && !self.destination.is_known(&record) {
@@ -518,6 +554,15 @@ impl<'a> Sending<'a> {
             // Boxing this rare call keeps the future small that runs for every record.
             Box::pin(self.destination.check(session, &asked)).await?;
         }
+        let encoded = match &mut self.encoding {
+            Some(encoding) => Some(Box::pin(encoding.encode(&record, self.line)).await?),
+            None => None,
+        };
+        let mut record = match &encoded {
+            Some(Ok(encoded)) => encoded.replace(record),
+            Some(Err(failure)) => return self.not_a_record(session, failure.clone().into()),
+            None => record,
+        };
         if self.takes_turns && record.key.is_none() && record.partition.is_none() {
             record.partition = self.destination.in_turn(record.topic);
         }

@@ -10,8 +10,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use clap::Command;
+use ottla_schema::SchemaType;
 
 use super::reader::LineReader;
+use super::schemas::{self, Schemas};
 use super::template_reader::TemplateReader;
 use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
 use crate::client::{ClientConfig, ClientKind};
@@ -20,9 +22,9 @@ use crate::exit::{Failure, Usage};
 use crate::protocol::batch::RecordHeader;
 use crate::session::Session;
 use crate::template::Field;
-use crate::{suggest, time};
+use crate::{schema_options, suggest, time};
 
-/// The only line reader that exists.
+/// Kafka's only line reader.
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
 
 pub const READER_PROPERTIES: &[&str] = &[
@@ -107,9 +109,11 @@ pub(crate) fn command() -> Command {
             value("partition", "N", "The partition of every record [default: by key, else spread]"),
             flag("repartition", "With --input json: choose partitions by key, in place of the records' own"),
             value("timestamp", "TIME", "The timestamp of every record: milliseconds since 1970, a date and time, -2h [default: now]"),
-            value("line-reader", "CLASS", "The class that takes lines apart; only Kafka's own is available").hide(true),
+            value("line-reader", "CLASS", "The class that takes lines apart; Kafka's own, or one of Confluent's three").hide(true),
             value("property", "NAME=VALUE", "Former name of --reader-property").hide(true),
         ])
+        .next_help_heading("Schemas")
+        .args(schemas::args())
         .next_help_heading("Producer")
         .args([
             flag("sync", "Send one record at a time and wait for each"),
@@ -140,6 +144,7 @@ pub(crate) fn command() -> Command {
             "Examples:\n  \
              kafka-console-producer --bootstrap-server localhost:9092 --topic orders < orders.txt\n  \
              kafka-console-producer --bootstrap-server localhost:9092 --topic orders --reader-property parse.key=true\n  \
+             kafka-console-producer --bootstrap-server localhost:9092 --topic orders --schema-registry http://localhost:8081\n  \
              kafka-console-producer --bootstrap-server localhost:9092 --topic orders --key 17 --tombstone",
         );
     args::with_general_args(command)
@@ -174,6 +179,7 @@ pub(super) struct Request {
     /// The topic of all records. JSON records may name their own.
     pub(super) topic: Option<String>,
     pub(super) input: Input,
+    pub(super) schemas: Option<Schemas>,
     pub(super) sync: bool,
     pub(super) key: Option<Bytes>,
     pub(super) headers: Vec<RecordHeader>,
@@ -259,24 +265,33 @@ fn reader_properties(session: &mut Session, options: &Options) -> anyhow::Result
         merged.insert("topic".to_owned(), topic.to_owned());
     }
     merged.extend(properties(options, "reader-property", "property"));
+    Ok(merged)
+}
+
+fn warn_of_unknown(session: &mut Session, properties: &BTreeMap<String, String>) {
     if !session.compat() {
-        for name in merged.keys().filter(|name| !READER_PROPERTIES.contains(&name.as_str())) {
+        for name in properties.keys().filter(|name| !READER_PROPERTIES.contains(&name.as_str())) {
             match suggest::closest(name, READER_PROPERTIES.iter().copied()) {
                 Some(near) => session.warn(format_args!("the line reader has no property {name}; did you mean {near}?")),
                 None => session.warn(format_args!("the line reader has no property {name}")),
             }
         }
     }
-    Ok(merged)
 }
 
 impl Request {
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
-        let reader_class = options.value("line-reader")?.unwrap_or(LINE_READER);
-        if reader_class != LINE_READER {
+    /// `confluents` is the format of the default line reader, if that is one of Confluent's.
+    pub(super) fn read(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Request> {
+        let named_class = options.value("line-reader")?;
+        let confluents = named_class.map_or(confluents, |class| schema_options::format_of_class(class, "Reader"));
+        let reader_class = named_class.unwrap_or(LINE_READER);
+        if reader_class != LINE_READER && confluents.is_none() {
             let failure = Failure::new(format!("unknown line reader '{reader_class}'")).advise(format!("only {LINE_READER} is available"));
             return Err(failure.into());
         }
+        let mut of_reader = reader_properties(session, options)?;
+        let schemas = Schemas::read(session, options, &mut of_reader, confluents)?;
+        warn_of_unknown(session, &of_reader);
         let key = options.value("key")?.map(|key| Bytes::copy_from_slice(key.as_bytes()));
         let mut topic = options.value("topic")?.map(str::to_owned);
         let input = if options.last("input") == Some("json") {
@@ -295,10 +310,9 @@ impl Request {
         } else if options.has("tombstone") {
             if key.is_some() { Input::OneTombstone } else { Input::Keys }
         } else {
-            let properties = reader_properties(session, options)?;
-            let reader = LineReader::new(&properties, session.compat())?;
+            let reader = LineReader::new(&of_reader, session.compat())?;
             // The reader creates the records, so its `topic` property applies.
-            topic = properties.get("topic").cloned();
+            topic = of_reader.get("topic").cloned();
             if reader.parses_keys() && key.is_some() {
                 return Err(Usage::new("--key cannot be used with parse.key=true, which takes the key from each line").into());
             }
@@ -310,7 +324,17 @@ impl Request {
             return Err(Usage(format!("--partition takes a number from 0, not {partition}")).into());
         }
         let timestamp = options.value("timestamp")?.map(timestamp).transpose()?;
-        Ok(Request { topic, input, sync: options.has("sync"), key, headers, partition, repartition: options.has("repartition"), timestamp })
+        Ok(Request {
+            topic,
+            input,
+            schemas,
+            sync: options.has("sync"),
+            key,
+            headers,
+            partition,
+            repartition: options.has("repartition"),
+            timestamp,
+        })
     }
 }
 

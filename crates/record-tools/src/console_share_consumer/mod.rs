@@ -21,6 +21,7 @@ use options::Request;
 
 use super::args::Options;
 use super::connect;
+use super::console_consumer::decoding::Decoding;
 use super::console_consumer::formatter::ToPrint;
 use super::console_consumer::progress::Progress;
 use super::console_consumer::reading::{End, explained};
@@ -46,14 +47,15 @@ const LONG: Duration = Duration::from_secs(3600);
 const NOTICE_AFTER: Duration = Duration::from_secs(8);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let request = match Request::read(session, options) {
+    let mut request = match Request::read(session, options) {
         Ok(request) => request,
         Err(error) if session.compat() => return Err(connect::in_kafkas_words(error)),
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(consume(session, &request));
+    let decoding = request.decoding.take();
+    let result = runtime.block_on(consume(session, &request, decoding));
     // This does not wait for names that are still being resolved.
     runtime.shutdown_background();
     result
@@ -67,7 +69,7 @@ pub(crate) fn unwrapped(error: ShareConsumerError) -> anyhow::Error {
     }
 }
 
-async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>) -> anyhow::Result<Exit> {
     let stop = Stop::listen()?;
     let connected = tokio::select! {
         consumer = connect::reach_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
@@ -79,7 +81,8 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     };
     let _printing = session.tell_of_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading = Reading { request, consumer: &consumer, stop: &stop, count: 0, buffer: Vec::new(), released: BTreeSet::new() };
+    let mut reading =
+        Reading { request, consumer: &consumer, stop: &stop, decoding, count: 0, buffer: Vec::new(), released: BTreeSet::new() };
     let mut end = reading.run(session, &mut writer).await;
     let count = reading.count;
     let hurry = async {
@@ -110,6 +113,7 @@ struct Reading<'a> {
     request: &'a Request,
     consumer: &'a ShareConsumer,
     stop: &'a Stop,
+    decoding: Option<Box<Decoding>>,
     count: u64,
     /// Formatted records that the writer does not have yet.
     buffer: Vec<u8>,
@@ -123,6 +127,9 @@ impl Reading<'_> {
         let mut progress = Progress::new(session);
         let Err(end) = self.try_run(session, writer, &mut progress).await;
         progress.finish();
+        if let Some(decoding) = &self.decoding {
+            decoding.conclude(session);
+        }
         end
     }
 
@@ -208,6 +215,7 @@ impl Reading<'_> {
         let mut failed = None;
         let mut bytes = 0;
         let mut has_come_again = false;
+        let stop = self.stop;
         for record in records {
             if self.is_enough() {
                 break;
@@ -219,8 +227,22 @@ impl Reading<'_> {
                 continue;
             }
             let start = self.buffer.len();
+            let shown = match &mut self.decoding {
+                None => Ok(to_print),
+                Some(decoding) => {
+                    failed = tokio::select! {
+                        biased;
+                        decoded = decoding.decode_waiting(&to_print) => decoded.err().map(End::Failed),
+                        ending = stop.wait() => Some(End::Stopped(ending)),
+                    };
+                    if failed.is_some() {
+                        break;
+                    }
+                    decoding.current(session, &to_print)
+                }
+            };
             self.count += 1;
-            match self.request.formatter.write(&to_print, &mut self.buffer) {
+            match shown.and_then(|shown| self.request.formatter.write(&shown, &mut self.buffer)) {
                 Ok(()) => decided.push((record, self.request.acknowledge_type)),
                 Err(error) => {
                     // Kafka's tool prints the columns before the one that fails, and counts the
@@ -240,7 +262,6 @@ impl Reading<'_> {
             }
             bytes += self.buffer.len().saturating_sub(start) as u64;
         }
-        let stop = self.stop;
         let writing = async { writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok() };
         tokio::select! {
             written = writing => if !written {

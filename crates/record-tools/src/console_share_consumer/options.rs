@@ -12,9 +12,10 @@ use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::client::share_consumer::AcknowledgeType;
 use crate::client::{ClientConfig, ClientKind};
 use crate::connect::{self, ConnectError};
+use crate::console_consumer::decoding::Decoding;
 use crate::console_consumer::formatter::{self, Formatter};
-use crate::console_consumer::options::{either, named_group, pairs, read_formatter};
-use crate::console_consumer::{deserializer, filter};
+use crate::console_consumer::options::{either, named_group, pairs, read_printing};
+use crate::console_consumer::{deserializer, filter, schemas};
 use crate::exit::Usage;
 use crate::session::Session;
 
@@ -58,11 +59,13 @@ pub(super) fn command() -> Command {
             file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
             value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
                 .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long or string"),
-            value("value-deserializer", "CLASS", "How to read values, such as long or string")
+            value("key-deserializer", "CLASS", "How to read keys, such as long or string").alias("key"),
+            value("value-deserializer", "CLASS", "How to read values, such as long or string").alias("value")
                 .long_help(format!("How to read values: {}", deserializer::names())),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
         ])
+        .next_help_heading("Schemas")
+        .args(schemas::args())
         .after_help(
             "Examples:\n  \
              kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers\n  \
@@ -84,6 +87,8 @@ pub(super) struct Request {
     pub(super) reject_on_error: bool,
     pub(super) systest_events: bool,
     pub(super) formatter: Formatter,
+    /// The reading loop takes it.
+    pub(super) decoding: Option<Box<Decoding>>,
     pub(super) config: ClientConfig,
 }
 
@@ -117,7 +122,7 @@ impl Request {
         let property_option = either(session, options, "consumer-property", "command-property")?;
         let config_option = either(session, options, "consumer-config", "command-config")?;
         let (config, group) = config(session, options, property_option, config_option)?;
-        let formatter = read_formatter(session, options)?;
+        let (formatter, decoding) = read_printing(session, options, None, options.has("reject-message-on-error"))?;
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         Ok(Request {
@@ -133,6 +138,7 @@ impl Request {
             reject_on_error: options.has("reject-message-on-error"),
             systest_events: options.has("enable-systest-events"),
             formatter,
+            decoding,
             config,
         })
     }

@@ -1,0 +1,143 @@
+//! Turns keys and values that have a schema into JSON, before filters and formatters see them.
+//!
+//! Invariant: a record is shown as bytes only for a reason that lies in that record or its schema.
+//! If the registry cannot be asked, reading ends before the record, so a group does not lose it.
+
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{Decoded, Decoder, SchemaId};
+
+use super::filter::Filter;
+use super::formatter::{FormatError, Shown, ToPrint};
+use crate::schema_options::PARTS;
+use crate::session::Session;
+
+/// How many records that cannot be decoded are named. The others are only counted.
+const NAMED: u64 = 20;
+
+/// What happens to a record that does not name a schema, or cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tolerance {
+    /// Both are shown as bytes, and only the second is named.
+    Mixed,
+    /// Both are shown as bytes and named.
+    Named,
+    /// Both are errors, for a tool that skips such records.
+    Refused,
+}
+
+/// The decoders of keys and values, and the texts of the current record.
+pub(crate) struct Decoding {
+    decoders: [Option<Decoder>; 2],
+    tolerance: Tolerance,
+    texts: [Vec<u8>; 2],
+    shown: [Shown; 2],
+    /// Why the current record is shown as bytes.
+    problem: Option<String>,
+    failures: u64,
+}
+
+impl Decoding {
+    pub(crate) fn new(decoders: [Option<Decoder>; 2], tolerance: Tolerance) -> Decoding {
+        Decoding { decoders, tolerance, texts: Default::default(), shown: [Shown::Bytes; 2], problem: None, failures: 0 }
+    }
+
+    /// Lets a tool that skips errors skip what Confluent's formatters cannot print.
+    pub(crate) fn skip_errors(&mut self) {
+        if self.tolerance == Tolerance::Named {
+            self.tolerance = Tolerance::Refused;
+        }
+    }
+
+    /// Makes this record the current one. Returns false if [`Decoding::fetch`] has to come first.
+    pub(crate) fn decode(&mut self, record: &ToPrint<'_>) -> bool {
+        self.problem = None;
+        for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
+            self.shown[at] = Shown::Bytes;
+            let (Some(decoder), Some(bytes)) = (&self.decoders[at], bytes) else { continue };
+            self.texts[at].clear();
+            let part = PARTS[at].name();
+            match decoder.decode(record.topic, record.headers, bytes, &mut self.texts[at]) {
+                Ok(Decoded::Json { id, .. }) => self.shown[at] = Shown::Json(id),
+                Ok(Decoded::Miss(_)) => return false,
+                Ok(Decoded::NoSchema) if self.tolerance == Tolerance::Mixed => {}
+                Ok(Decoded::NoSchema) => self.problem = Some(format!("its {part} has no schema id")),
+                Err(error) => self.problem = Some(format!("its {part} cannot be decoded: {error}")),
+            }
+        }
+        true
+    }
+
+    /// Asks the registry for the schemas of a record. Returns an error if the registry is down,
+    /// refuses the login, or is no registry. The future may be dropped.
+    pub(crate) async fn fetch(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
+        for (decoder, bytes) in self.decoders.iter_mut().zip([record.key, record.value]) {
+            let (Some(decoder), Some(bytes)) = (decoder, bytes) else { continue };
+            let Some(id) = decoder.missing(record.topic, record.headers, bytes) else { continue };
+            decoder.fetch(record.topic, id).await;
+            if let Err(error) = decoder.decode(record.topic, record.headers, bytes, &mut Vec::new())
+                && is_about_the_registry(&error, id)
+            {
+                let ToPrint { topic, partition, offset, .. } = record;
+                let text = format!("stopped before offset {offset} of {topic}-{partition}: {error}; --decode never prints the bytes");
+                return Err(FormatError::new(text).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes this record the current one, and waits for its schemas if necessary.
+    pub(crate) async fn decode_waiting(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
+        while !self.decode(record) {
+            self.fetch(record).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a record passes the filter. One that the filter cannot read passes, so that
+    /// printing it reports the error.
+    pub(super) async fn passes(decoding: Option<&mut Decoding>, filter: &Filter, record: &ToPrint<'_>) -> anyhow::Result<bool> {
+        let Some(decoding) = decoding.filter(|_| filter.reads_data()) else { return Ok(filter.passes(record).unwrap_or(true)) };
+        decoding.decode_waiting(record).await?;
+        Ok(filter.passes(&decoding.view(record)).unwrap_or(true))
+    }
+
+    /// Returns the current record as it is to be printed, and names it if it cannot be decoded.
+    pub(crate) fn current<'a>(&'a mut self, session: &mut Session, record: &ToPrint<'a>) -> Result<ToPrint<'a>, FormatError> {
+        if let Some(problem) = self.problem.take() {
+            if self.tolerance == Tolerance::Refused {
+                return Err(FormatError::new(problem));
+            }
+            self.failures += 1;
+            if self.failures <= NAMED {
+                let ToPrint { topic, partition, offset, .. } = record;
+                session.warn(format_args!("the record at offset {offset} of {topic}-{partition} is shown as bytes: {problem}"));
+            } else if self.failures == NAMED + 1 {
+                session.warn("further records that cannot be decoded are only counted");
+            }
+        }
+        Ok(self.view(record))
+    }
+
+    fn view<'a>(&'a self, record: &ToPrint<'a>) -> ToPrint<'a> {
+        let text = |at: usize| (self.shown[at] != Shown::Bytes).then_some(self.texts[at].as_slice());
+        ToPrint { key: text(0).or(record.key), value: text(1).or(record.value), shown: &self.shown, ..*record }
+    }
+
+    /// Prints how many records could not be decoded, unless all of them were named.
+    pub(crate) fn conclude(&self, session: &mut Session) {
+        if self.failures > NAMED {
+            session.warn(format_args!("{} records could not be decoded", self.failures));
+        }
+    }
+}
+
+/// Returns whether a look-up has failed for a reason that would also hit good records.
+fn is_about_the_registry(error: &SerdesError, id: SchemaId) -> bool {
+    match error {
+        SerdesError::Record(_) | SerdesError::Schema(_) => false,
+        // A registry has a code of its own for an unknown id, but an older one knows no GUIDs.
+        SerdesError::Registry { status: 404, error_code, .. } => *error_code == 404 && matches!(id, SchemaId::Id(_)),
+        SerdesError::Registry { status: 400 | 422, .. } => false,
+        _ => true,
+    }
+}

@@ -1,0 +1,229 @@
+//! Finds the schemas of keys and values, and turns their JSON into records.
+//!
+//! Invariant: a schema is registered only when a record that fits it is about to be sent, so a call
+//! with the wrong file leaves nothing in the registry.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use ottla_schema::{Schema, SchemaType};
+use ottla_serdes::internal::{
+    Encoder, LocalSchema, Part, Publication, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version, subject_name,
+};
+use ottla_serdes::{SerdesError, SubjectNameStrategy};
+
+use super::schemas::{Choice, Naming, Schemas, Source};
+use crate::client::producer::ProducerRecord;
+use crate::exit::{Failure, Usage, excerpt};
+use crate::protocol::batch::RecordHeader;
+use crate::schema_options::{self, PARTS};
+use crate::session::Session;
+
+/// The encoders of keys and values.
+pub(super) struct Encoding<'a> {
+    schemas: &'a Schemas,
+    encoders: [Option<Encoder>; 2],
+    /// The schemas that do not have their id yet.
+    unpublished: [Option<Unpublished>; 2],
+}
+
+struct Unpublished {
+    schema: LocalSchema,
+    subject: String,
+    publication: Publication,
+}
+
+/// The parts of a record that encoding replaces.
+pub(super) struct Encoded {
+    /// `None` leaves the key or value as it is.
+    parts: [Option<Vec<u8>>; 2],
+    headers: Vec<RecordHeader>,
+}
+
+impl Encoded {
+    pub(super) fn replace<'a>(&'a self, record: ProducerRecord<'a>) -> ProducerRecord<'a> {
+        let [key, value] = &self.parts;
+        ProducerRecord { key: key.as_deref().or(record.key), value: value.as_deref().or(record.value), headers: &self.headers, ..record }
+    }
+}
+
+impl<'a> Encoding<'a> {
+    /// Loads the schemas. This changes nothing in the registry.
+    pub(super) async fn prepare(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Encoding<'a>> {
+        let mut encoding = Encoding { schemas, encoders: [None, None], unpublished: [None, None] };
+        for (at, part) in PARTS.into_iter().enumerate() {
+            let Some(choice) = &schemas.choices[at] else { continue };
+            let (encoder, unpublished) = Finder { schemas, choice, part, topic }.encoder().await?;
+            (encoding.encoders[at], encoding.unpublished[at]) = (Some(encoder), unpublished);
+            if matches!(choice.naming, Naming::Bare) && schemas.registry.is_none() && !session.quiet() {
+                session.warn(format_args!("the {}s are written without a schema id, so their readers need the same file", part.name()));
+            }
+        }
+        Ok(encoding)
+    }
+
+    /// Encodes the record of a line. The inner error is about the line.
+    pub(super) async fn encode(&mut self, record: &ProducerRecord<'_>, line: u64) -> anyhow::Result<Result<Encoded, Failure>> {
+        let mut encoded = self.convert(record, line);
+        for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
+            if encoded.is_ok()
+                && bytes.is_some()
+                && let (Some(unpublished), Some(choice)) = (self.unpublished[at].take(), &self.schemas.choices[at])
+            {
+                let Unpublished { schema, subject, publication } = unpublished;
+                let registered = schema.publish(registry(self.schemas)?, &subject, publication, self.schemas.normalize).await?;
+                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(&registered, choice.place)?);
+                encoded = self.convert(record, line);
+            }
+        }
+        Ok(encoded)
+    }
+
+    fn convert(&self, record: &ProducerRecord<'_>, line: u64) -> Result<Encoded, Failure> {
+        let mut encoded = Encoded { parts: [None, None], headers: record.headers.to_vec() };
+        for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
+            let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else { continue };
+            let part = PARTS[at];
+            let mistake = |reason: String| Failure::new(format!("line {line}: the {} {reason}", part.name()));
+            let text = std::str::from_utf8(bytes).map_err(|_| mistake("is not UTF-8".to_owned()).advise("save the input as UTF-8"))?;
+            let mut out = Vec::with_capacity(bytes.len());
+            encoder.encode(text, &mut out).map_err(|error| mistake(format!("does not fit its schema: {error}")))?;
+            encoded.parts[at] = Some(out);
+            // Readers prefer this header, so one from an exported record would mislead them.
+            encoded.headers.retain(|header| header.key != part.header().as_bytes());
+            encoded.headers.extend(encoder.header().cloned());
+        }
+        if let (Some(size), Some(key)) = (self.schemas.key_size, record.key) {
+            let mistake = || Failure::new(format!("line {line}: the key '{}' is not a whole number of {size} bytes", excerpt(key)));
+            encoded.parts[0] = Some(big_endian(key, size).ok_or_else(mistake)?);
+        }
+        Ok(encoded)
+    }
+}
+
+fn big_endian(text: &[u8], size: usize) -> Option<Vec<u8>> {
+    let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
+    matches!(number >> (8 * size - 1), 0 | -1).then(|| number.to_be_bytes()[8 - size..].to_vec())
+}
+
+fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
+    schemas.registry.as_ref().ok_or_else(|| Usage::new("no schema registry is known; add --schema-registry URL, or name a schema file"))
+}
+
+/// Finds the schema of one part.
+struct Finder<'a> {
+    schemas: &'a Schemas,
+    choice: &'a Choice,
+    part: Part,
+    topic: Option<&'a str>,
+}
+
+impl Finder<'_> {
+    async fn encoder(&self) -> anyhow::Result<(Encoder, Option<Unpublished>)> {
+        let (mut schema, mut found) = self.load(&self.choice.source, None).await?;
+        let name = self.choice.codec.message.clone().or_else(|| schema.parsed.name());
+        let mut unpublished = None;
+        match self.choice.naming {
+            Naming::Bare | Naming::AsFound => {}
+            Naming::Latest => (schema, found) = self.load(&Source::Version(Version::Latest), name.as_deref()).await?,
+            Naming::Id(id) => found = Some(self.with_id(&*schema.parsed, id).await?),
+            Naming::Published(publication) => {
+                let (registry, subject) = (registry(self.schemas)?, self.subject(name.as_deref())?);
+                let usages = match found.as_ref().and_then(|found| found.id) {
+                    Some(id) => registry.usages(id, Some(&subject), false).await.unwrap_or_default(),
+                    None => Vec::new(),
+                };
+                if usages.iter().all(|(known, _)| *known != subject) {
+                    (found, unpublished) = (None, Some(Unpublished { schema: schema.clone(), subject, publication }));
+                }
+            }
+        }
+        let schema_type = schema.parsed.schema_type();
+        if let Some(format) = self.schemas.format.filter(|format| *format != schema_type) {
+            let failure = Failure::new(format!("the {} schema is of type {schema_type}, and not {format}", self.part.name()));
+            return Err(failure.advise("kafka-console-producer takes all types").into());
+        }
+        if self.choice.codec.message.is_some() && schema_type != SchemaType::Protobuf {
+            return Err(Usage(format!("the {} schema is of type {schema_type}, which has no messages", self.part.name())).into());
+        }
+        let encoder = Encoder::new(&*schema.parsed, &self.choice.codec)?;
+        match found {
+            Some(found) => Ok((encoder.naming(&found, self.choice.place)?, None)),
+            None => Ok((encoder, unpublished)),
+        }
+    }
+
+    /// Returns a schema, and its entry if it comes from the registry. `name` is that of its record.
+    async fn load(&self, source: &Source, name: Option<&str>) -> anyhow::Result<(LocalSchema, Option<RegisteredSchema>)> {
+        let found = match source {
+            Source::File(path) => {
+                return Ok((schema_options::load(path, self.schemas.format, &self.schemas.folders, self.references().await?)?, None));
+            }
+            Source::Text(schema_type, text) => {
+                let schema = LocalSchema::new(*schema_type, text, self.references().await?);
+                return Ok((schema.with_context(|| format!("{}.schema", self.part.name()))?, None));
+            }
+            Source::Id(id) => self.by_id(*id).await?,
+            Source::Version(version) => {
+                let subject = self.subject(name)?;
+                let found = registry(self.schemas)?.version(&subject, *version, false).await;
+                found.map_err(|error| explained(&error, &format!("version {version} of subject {subject}")))?
+            }
+        };
+        let subject = found.subject.clone().unwrap_or_else(|| self.context());
+        let references = registry(self.schemas)?.references(&subject, found.schema.references.clone()).await?;
+        Ok((LocalSchema::new(found.schema.schema_type, &found.schema.text, references)?, Some(found)))
+    }
+
+    async fn by_id(&self, id: i32) -> anyhow::Result<RegisteredSchema> {
+        let subject = self.context();
+        let found = registry(self.schemas)?.schema(SchemaId::Id(id), Some(subject.as_str()).filter(|subject| !subject.is_empty())).await;
+        Ok(found.map_err(|error| explained(&error, &format!("schema {id}")))?)
+    }
+
+    /// Returns the entry for a file and the id that the user has given it. With a wrong id nobody
+    /// could read the records, so a registry that is known has to agree.
+    async fn with_id(&self, schema: &dyn Schema, id: i32) -> anyhow::Result<RegisteredSchema> {
+        let Some(registry) = &self.schemas.registry else {
+            let schema = SchemaText { schema_type: schema.schema_type(), text: Arc::from(schema.canonical()), references: Vec::new() };
+            return Ok(RegisteredSchema { subject: None, version: None, id: Some(id), guid: None, schema, others: serde_json::Map::new() });
+        };
+        let resolved = registry.resolve(self.by_id(id).await?).await?;
+        if resolved.parse()?.normalized()? != schema.normalized()? {
+            let failure = Failure::new(format!("schema {id} in the registry differs from the file"));
+            return Err(failure.advise(format!("leave out --{0}-schema or --{0}-schema-id", self.part.name())).into());
+        }
+        Ok(resolved.registered)
+    }
+
+    async fn references(&self) -> anyhow::Result<References> {
+        if self.choice.references.is_empty() {
+            return Ok(References::default());
+        }
+        Ok(registry(self.schemas)?.references(&self.context(), self.choice.references.clone()).await?)
+    }
+
+    /// Returns a subject that shows the registry in which context to look, or an empty text.
+    fn context(&self) -> String {
+        self.subject(None).unwrap_or_default()
+    }
+
+    fn subject(&self, name: Option<&str>) -> anyhow::Result<String> {
+        let Choice { subject, strategy, .. } = self.choice;
+        match (subject, self.topic) {
+            (Some(subject), _) => Ok(subject.clone()),
+            (None, None) if *strategy != SubjectNameStrategy::RecordName => {
+                Err(Usage(format!("without --topic, --{}-subject has to name the subject", self.part.name())).into())
+            }
+            (None, topic) => Ok(subject_name(*strategy, topic.unwrap_or_default(), self.part, name)?),
+        }
+    }
+}
+
+fn explained(error: &SerdesError, wanted: &str) -> Failure {
+    if error.is_not_found() {
+        Failure::new(format!("the schema registry has no {wanted}")).advise("'ottla schemas list' shows its subjects")
+    } else {
+        Failure::new(format!("cannot get {wanted}: {error}"))
+    }
+}

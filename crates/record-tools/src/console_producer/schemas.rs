@@ -1,0 +1,247 @@
+//! Reads from flags and properties by which schemas the console producer encodes keys and values.
+//!
+//! Invariant: a registry that only a file or a profile names changes nothing by itself.
+
+use std::path::PathBuf;
+
+use clap::Arg;
+use ottla_cli::schema_registry;
+use ottla_schema::{CodecOptions, SchemaType};
+use ottla_serdes::SubjectNameStrategy;
+use ottla_serdes::internal::{IdPlace, Part, Publication, Reference, Registry, Version, strategy_of_class};
+
+use crate::args::{Options, flag, value};
+use crate::exit::Usage;
+use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
+use crate::session::Session;
+
+/// The flags that exist for keys and for values, without `key-` or `value-`.
+const OF_PART: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
+
+/// Returns the flags that this file reads.
+pub(super) fn args() -> Vec<Arg> {
+    let registered = [
+        value("value-subject", "SUBJECT", "The subject of the values' schema [default: TOPIC-value]"),
+        value("key-subject", "SUBJECT", "The subject of the keys' schema"),
+        value("value-schema-version", "N", "The version of that subject [default: latest]"),
+        value("key-schema-version", "N", "The version of the keys' subject"),
+        value("value-schema-id", "ID", "The id of the values' schema; with --value-schema it needs no registry"),
+        value("key-schema-id", "ID", "The id of the keys' schema"),
+    ];
+    let of_files = [
+        flag("no-register", "Fail if the registry does not have the schema file yet [default: register it]"),
+        flag("bare", "Write no schema id, even if a registry is known"),
+    ];
+    schema_registry::args().into_iter().chain(registered).chain(schema_options::file_args()).chain(of_files).collect()
+}
+
+/// Where a schema comes from.
+#[derive(Clone, Debug)]
+pub(super) enum Source {
+    File(String),
+    /// The text of one of Confluent's properties.
+    Text(SchemaType, String),
+    Id(i32),
+    /// A version of the subject.
+    Version(Version),
+}
+
+/// How a record names its schema.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Naming {
+    Bare,
+    /// By the id under which it was found.
+    AsFound,
+    Id(i32),
+    /// By the id that it has, or gets, in the subject.
+    Published(Publication),
+    /// The latest version of the subject takes its place.
+    Latest,
+}
+
+/// The schema of the keys or of the values.
+#[derive(Clone, Debug)]
+pub(super) struct Choice {
+    pub(super) source: Source,
+    pub(super) naming: Naming,
+    pub(super) subject: Option<String>,
+    pub(super) strategy: SubjectNameStrategy,
+    pub(super) references: Vec<Reference>,
+    pub(super) place: IdPlace,
+    pub(super) codec: CodecOptions,
+}
+
+/// All that the user has said about schemas.
+#[derive(Clone, Debug)]
+pub(super) struct Schemas {
+    pub(super) choices: [Option<Choice>; 2],
+    /// The size in bytes of a key that Kafka's serializers write as a number.
+    pub(super) key_size: Option<usize>,
+    /// The format of Confluent's line reader.
+    pub(super) format: Option<SchemaType>,
+    pub(super) registry: Option<Registry>,
+    pub(super) folders: Vec<PathBuf>,
+    pub(super) normalize: bool,
+}
+
+/// The properties of Confluent's line readers that count for both keys and values.
+#[derive(Clone, Copy)]
+struct Shared {
+    format: Option<SchemaType>,
+    registers: bool,
+    uses_latest: bool,
+    used_id: Option<i32>,
+    validates: bool,
+}
+
+impl Schemas {
+    /// Removes the properties about schemas from the line reader's. `format` is that of Confluent's
+    /// line reader. Returns `None` if lines are sent as they are.
+    pub(super) fn read(
+        session: &mut Session,
+        options: &Options,
+        properties: &mut Properties,
+        format: Option<SchemaType>,
+    ) -> anyhow::Result<Option<Schemas>> {
+        let folders = schema_options::folders(options)?;
+        let has_flags = PARTS.map(|part| OF_PART.iter().any(|name| options.has(&flag_of(part, name))));
+        let has_file = options.has("key-schema") || options.has("value-schema");
+        options.conflict("bare", &["no-register", "key-subject", "value-subject", "key-schema-id", "value-schema-id"])?;
+        if let Some(flag) = ["bare", "no-register"].into_iter().find(|flag| options.has(flag) && !has_file && format.is_none()) {
+            return Err(Usage(format!("--{flag} needs --value-schema FILE or --key-schema FILE")).into());
+        }
+        if format.is_none() && has_flags == [false; 2] && !schema_options::has_registry_flag(options) {
+            return Ok(None);
+        }
+        let own = schema_options::take_registry_properties(properties);
+        let registry = if options.has("bare") { None } else { schema_options::registry(session, options, &own, format.is_some())? };
+        let registers = take_boolean(properties, "auto.register")?.or(take_boolean(properties, "auto.register.schemas")?);
+        let shared = Shared {
+            format,
+            registers: registers.unwrap_or(true) && !options.has("no-register"),
+            uses_latest: take_boolean(properties, "use.latest.version")?.unwrap_or(false),
+            used_id: properties
+                .remove("use.schema.id")
+                .filter(|id| id.trim() != "-1")
+                .map(|id| number("use.schema.id", &id))
+                .transpose()?,
+            validates: take_boolean(properties, "json.fail.invalid.schema")?.unwrap_or(true),
+        };
+        // Each line is encoded by the schema that its record names, so these checks cannot fail.
+        take_boolean(properties, "latest.compatibility.strict")?;
+        take_boolean(properties, "id.compatibility.strict")?;
+        let normalize = take_boolean(properties, "normalize.schemas")?.unwrap_or(false);
+        let serializer = properties.remove("key.serializer");
+        let key_size = serializer.as_deref().map(size_of_key).transpose()?.flatten();
+        if serializer.is_some() && has_flags[0] {
+            return Err(Usage::new("key.serializer cannot be used with a schema for the keys").into());
+        }
+        let parses_keys = properties.get("parse.key").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+        let deletes = options.has("tombstone");
+        let is_needed = [format.is_some() && parses_keys, !deletes && (format.is_some() || !has_flags[0])];
+        let mut choices = [None, None];
+        for (at, part) in PARTS.into_iter().enumerate() {
+            let is_serialized = part == Part::Key && serializer.is_some();
+            let choice = choose(options, properties, part, shared, registry.is_some(), has_flags[at] || (is_needed[at] && !is_serialized))?;
+            choices[at] = choice.filter(|_| !is_serialized);
+        }
+        schema_options::refuse_unsupported(properties)?;
+        Ok(Some(Schemas { choices, key_size, format, registry, folders, normalize }))
+    }
+
+    /// Returns whether keys and values are JSON.
+    pub(super) fn parts(&self) -> [bool; 2] {
+        self.choices.each_ref().map(Option::is_some)
+    }
+}
+
+/// Returns the schema of one part. Flags take precedence over properties.
+fn choose(
+    options: &Options,
+    properties: &mut Properties,
+    part: Part,
+    shared: Shared,
+    has_registry: bool,
+    is_needed: bool,
+) -> Result<Option<Choice>, Usage> {
+    let name = part.name();
+    let [file_flag, subject_flag, version_flag, id_flag, message_flag] = OF_PART.map(|flag| flag_of(part, flag));
+    options.conflict(&version_flag, &[file_flag.as_str(), id_flag.as_str()])?;
+    options.conflict(&subject_flag, &[id_flag.as_str()])?;
+    let mut take = |key: &str| properties.remove(&format!("{name}.{key}"));
+    let by_id = take("schema.id").map(|id| number(&format!("{name}.schema.id"), &id).map(Source::Id)).transpose()?;
+    let by_text = take("schema").map(|text| Source::Text(shared.format.unwrap_or_default(), text));
+    let by_property = by_id.or(by_text).or(take("schema.file").map(Source::File));
+    let message = options.value(&message_flag)?.map(str::to_owned).or(take("schema.full.name").map(|text| text.trim().to_owned()));
+    let references = take("refs").map(|text| references(name, &text)).transpose()?.unwrap_or_default();
+    let unsupported = |key: &str, class: &str| Usage(format!("{name}.{key}: {class} is not supported"));
+    let strategy = match take("subject.name.strategy") {
+        Some(class) => strategy_of_class(&class).ok_or_else(|| unsupported("subject.name.strategy", &class))?,
+        None => SubjectNameStrategy::TopicName,
+    };
+    let place = match take("schema.id.serializer").as_deref().map(str::trim) {
+        None | Some("io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer") => IdPlace::Prefix,
+        Some("io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer") => IdPlace::Header(part),
+        Some(class) => return Err(unsupported("schema.id.serializer", class)),
+    };
+    let subject = options.value(&subject_flag)?.map(str::to_owned);
+    let id = options.value(&id_flag)?.map(|id| number(&format!("--{id_flag}"), id)).transpose()?;
+    let version = match options.value(&version_flag)? {
+        None | Some("latest") => Version::Latest,
+        Some(text) => Version::Number(number(&format!("--{version_flag}"), text)?),
+    };
+    // As in Confluent's serializers, registering comes before `use.schema.id` and the latest version.
+    let of_local = match shared.used_id {
+        _ if !has_registry && subject.is_none() && shared.registers => Naming::Bare,
+        _ if shared.registers => Naming::Published(Publication::Register),
+        Some(id) => Naming::Id(id),
+        None if shared.uses_latest => Naming::Latest,
+        None => Naming::Published(Publication::LookUp),
+    };
+    let (source, naming) = match (options.value(&file_flag)?, id, by_property) {
+        (Some(path), id, _) => (Source::File(path.to_owned()), id.map_or(of_local, Naming::Id)),
+        (None, Some(id), _) => (Source::Id(id), Naming::AsFound),
+        (None, None, Some(source)) if !options.has(&version_flag) => (source, of_local),
+        _ if !is_needed => return Ok(None),
+        _ => match shared.used_id {
+            Some(id) => (Source::Id(id), Naming::AsFound),
+            None if shared.format.is_none() || shared.uses_latest || subject.is_some() || options.has(&version_flag) => {
+                (Source::Version(version), Naming::AsFound)
+            }
+            None => {
+                let or = if part == Part::Key { ", or key.serializer" } else { "" };
+                return Err(Usage(format!("the {name} schema is missing; set {name}.schema, {name}.schema.id or {name}.schema.file{or}")));
+            }
+        },
+    };
+    // `use.schema.id` replaces the given schema, which only has to be compatible with that one.
+    let (source, naming) = match naming {
+        Naming::Id(used) if id.is_none() => (Source::Id(used), Naming::AsFound),
+        _ => (source, naming),
+    };
+    let codec = CodecOptions { plain_json: shared.format.is_none(), message, validate: shared.validates, ..CodecOptions::default() };
+    Ok(Some(Choice { source, naming, subject, strategy, references, place, codec }))
+}
+
+fn number(name: &str, text: &str) -> Result<i32, Usage> {
+    text.trim().parse().ok().filter(|number| *number >= 0).ok_or_else(|| Usage(format!("{name} takes a number from 0, not '{text}'")))
+}
+
+fn references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
+    let list: Option<Vec<serde_json::Value>> = serde_json::from_str(text).ok();
+    list.and_then(|list| list.iter().map(Reference::from_json).collect())
+        .ok_or_else(|| Usage(format!("{part}.refs takes a list as in [{{\"name\":\"a\",\"subject\":\"a\",\"version\":1}}]")))
+}
+
+/// Returns `None` for a serializer that writes the text itself.
+fn size_of_key(class: &str) -> Result<Option<usize>, Usage> {
+    match class.trim().trim_start_matches("org.apache.kafka.common.serialization.") {
+        "StringSerializer" => Ok(None),
+        "ShortSerializer" => Ok(Some(2)),
+        "IntegerSerializer" => Ok(Some(4)),
+        "LongSerializer" => Ok(Some(8)),
+        _ => Err(Usage(format!(
+            "key.serializer: {class} is not supported; use StringSerializer, ShortSerializer, IntegerSerializer or LongSerializer"
+        ))),
+    }
+}

@@ -1,0 +1,146 @@
+//! What the console consumers and the console producer share about schemas: the flags for local
+//! files, and the names of Confluent's classes and properties.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use clap::{Arg, ValueHint};
+use ottla_cli::schema_registry::{self, is_registry_property};
+use ottla_schema::SchemaType;
+use ottla_serdes::internal::{LocalSchema, Part, References, Registry, URL, load_schema};
+
+use crate::args::{Options, file, value};
+use crate::exit::Usage;
+use crate::session::Session;
+
+pub(crate) type Properties = BTreeMap<String, String>;
+
+/// The order of all pairs that have one item for keys and one for values.
+pub(crate) const PARTS: [Part; 2] = [Part::Key, Part::Value];
+
+/// The registry that Confluent's tools ask if nothing names one.
+const CONFLUENTS_URL: &str = "http://localhost:8081";
+
+/// The beginnings of the properties of Confluent's serializers that these tools do not implement.
+const UNSUPPORTED: &[&str] = &[
+    "avro.",
+    "context.name.strategy",
+    "derive.type",
+    "json.",
+    "key.metadata",
+    "key.rule.set",
+    "key.schema.id.deserializer",
+    "latest.cache.",
+    "propagate.schema.tags",
+    "reference.",
+    "rule.",
+    "schema.format",
+    "schema.reflection",
+    "skip.known.types",
+    "specific.",
+    "subject.name.strategy.",
+    "type.property",
+    "use.latest.",
+    "use.schema.",
+    "validation.",
+    "value.metadata",
+    "value.rule.set",
+    "value.schema.id.deserializer",
+    "wrapper.for.",
+    "optional.for.",
+];
+
+/// Defines the flags that name local schema files.
+pub(crate) fn file_args() -> [Arg; 5] {
+    [
+        file("value-schema", "The schema of the values: an .avsc, .proto or .json file"),
+        file("key-schema", "The schema of the keys"),
+        value("value-message", "NAME", "The Protobuf message of the values [default: the first]"),
+        value("key-message", "NAME", "The Protobuf message of the keys"),
+        value("schema-path", "DIR", "A folder with files that a schema imports; may be repeated").value_hint(ValueHint::DirPath),
+    ]
+}
+
+/// Returns the name of a flag for keys or for values, such as `key-schema`.
+pub(crate) fn flag_of(part: Part, name: &str) -> String {
+    format!("{}-{name}", part.name())
+}
+
+/// Loads a schema file with the files that it imports.
+pub(crate) fn load(
+    path: &str,
+    schema_type: Option<SchemaType>,
+    folders: &[PathBuf],
+    references: References,
+) -> anyhow::Result<LocalSchema> {
+    Ok(load_schema(Path::new(path), schema_type, folders, references)?)
+}
+
+/// Returns the folders of `--schema-path`.
+pub(crate) fn folders(options: &Options) -> Result<Vec<PathBuf>, Usage> {
+    if options.has("schema-path") && !options.has("key-schema") && !options.has("value-schema") {
+        return Err(Usage::new("--schema-path needs --value-schema FILE or --key-schema FILE"));
+    }
+    Ok(options.values("schema-path").into_iter().map(PathBuf::from).collect())
+}
+
+/// Returns the format of one of Confluent's classes. `role` is `Formatter` or `Reader`.
+pub(crate) fn format_of_class(class: &str, role: &str) -> Option<SchemaType> {
+    match class.trim_start_matches("io.confluent.kafka.formatter.").strip_suffix(role)? {
+        "AvroMessage" => Some(SchemaType::Avro),
+        "protobuf.ProtobufMessage" | "ProtobufMessage" => Some(SchemaType::Protobuf),
+        "json.JsonSchemaMessage" | "JsonSchemaMessage" => Some(SchemaType::Json),
+        _ => None,
+    }
+}
+
+/// Removes the properties that are meant for the registry's client, and returns them.
+pub(crate) fn take_registry_properties(properties: &mut Properties) -> Properties {
+    let mut taken = Properties::new();
+    properties.retain(|key, value| {
+        let is_taken = is_registry_property(key) || key.starts_with("config.providers");
+        if is_taken {
+            taken.insert(key.clone(), value.clone());
+        }
+        !is_taken
+    });
+    taken
+}
+
+/// Removes a property that is `true` or `false`, and returns its value.
+pub(crate) fn take_boolean(properties: &mut Properties, key: &str) -> Result<Option<bool>, Usage> {
+    let Some(text) = properties.remove(key) else { return Ok(None) };
+    text.trim().to_ascii_lowercase().parse().map(Some).map_err(|_| Usage(format!("{key} takes true or false, not '{text}'")))
+}
+
+/// Refuses the properties of Confluent's tools that are left after the known ones were removed.
+/// One that only turns a missing feature off is removed.
+pub(crate) fn refuse_unsupported(properties: &mut Properties) -> Result<(), Usage> {
+    let is_unsupported = |key: &str| UNSUPPORTED.iter().any(|beginning| key.starts_with(beginning));
+    properties.retain(|key, value| !(is_unsupported(key) && key != "skip.known.types" && value.trim().eq_ignore_ascii_case("false")));
+    match properties.keys().find(|key| is_unsupported(key)) {
+        Some(key) => Err(Usage(format!("the property {key} is not supported; leave it out"))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the registry of this call. Confluent's tools have one even if nothing names it.
+pub(crate) fn registry(
+    session: &mut Session,
+    options: &Options,
+    own: &Properties,
+    is_confluents: bool,
+) -> anyhow::Result<Option<Registry>> {
+    let found = schema_registry::find(session, options, own)?;
+    if found.is_some() || !is_confluents {
+        return Ok(found);
+    }
+    let mut own = own.clone();
+    own.entry(URL.to_owned()).or_insert_with(|| CONFLUENTS_URL.to_owned());
+    schema_registry::find(session, options, &own)
+}
+
+/// Returns whether a flag about the registry was given.
+pub(crate) fn has_registry_flag(options: &Options) -> bool {
+    schema_registry::FLAGS.iter().any(|flag| options.has(flag))
+}

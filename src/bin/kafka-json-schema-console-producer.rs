@@ -1,0 +1,8 @@
+//! Runs `kafka-json-schema-console-producer` as a separate program.
+
+#[path = "../launcher.rs"]
+mod launcher;
+
+fn main() -> std::process::ExitCode {
+    launcher::run("kafka-json-schema-console-producer")
+}

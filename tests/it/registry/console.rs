@@ -1,0 +1,162 @@
+//! The console consumers and the console producer with schemas, and Confluent's tools.
+
+use serde_json::{Value, json};
+
+use super::{Registry, start};
+use crate::broker::Broker;
+use crate::client::fake_broker::closed_port;
+use crate::client::share_consumer::{self, begin_at_the_start};
+use crate::tools::{Call, call};
+
+const ORDER: &str =
+    r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"},{"name":"note","type":["null","string"],"default":null}]}"#;
+const PROTO: &str = "syntax = \"proto3\";\nmessage First { bool on = 1; }\nmessage Item { string item_name = 1; }\n";
+const ALL: &str = "--from-beginning --exit-at-end --quiet";
+
+/// Returns a call of `kafka-LINE` with the broker's address.
+fn tool(broker: &Broker, line: &str) -> Call {
+    call(&format!("kafka-{line} --bootstrap-server {}", broker.address))
+}
+
+/// Returns the exit code, standard output and standard error.
+async fn run(mut call: Call) -> (Option<i32>, String, String) {
+    let output = call.output().await;
+    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+async fn done(call: Call) -> String {
+    let (code, out, err) = run(call).await;
+    assert_eq!(code, Some(0), "{err}");
+    out
+}
+
+async fn refused(call: Call, words: &[&str]) {
+    let (code, _, err) = run(call).await;
+    assert!(code == Some(1) && words.iter().all(|word| err.contains(word)), "{code:?}: {err}");
+}
+
+/// Writes two orders with keys to the topic `t`, and returns the id of their schema.
+async fn orders(broker: &Broker, registry: &Registry) -> i64 {
+    broker.connect().create_topic("t", 1);
+    let id = registry.register("t-value", "AVRO", ORDER);
+    registry.register("t-key", "AVRO", "\"string\"");
+    let flags = "--key-subject t-key --value-subject t-value --reader-property parse.key=true";
+    let producer = tool(broker, &format!("console-producer --topic t --schema-registry {} {flags}", registry.url));
+    done(producer.input(b"\"a\"\t{\"id\":9007199254740993,\"note\":\"x\"}\r\n\r\n\"b\"\t{\"id\":2}")).await;
+    id
+}
+
+#[tokio::test]
+async fn filters_and_formats_see_the_decoded_text() {
+    let (broker, registry) = start();
+    let id = orders(&broker, &registry).await;
+    let read = |rest: &str| tool(&broker, &format!("console-consumer --topic t --schema-registry {} {rest}", registry.url));
+    let first = "{\"id\":9007199254740993,\"note\":\"x\"}";
+    assert_eq!(done(read(&format!("{ALL} --format %k=%s;"))).await, format!("\"a\"={first};\"b\"={{\"id\":2,\"note\":null}};"));
+    assert_eq!(done(read("--tail 1 --exit-at-end --filter-value note\":\"x")).await, format!("{first}\n"));
+    assert_eq!(done(read("--group g --from-beginning --max-messages 1")).await, format!("{first}\n"));
+    let line: Value = serde_json::from_str(&done(read(&format!("{ALL} --filter-key ^\"a\"$ --output json"))).await).expect("one record");
+    assert_eq!([&line["key"], &line["value"]["id"], &line["valueSchemaId"]], [&json!("a"), &json!(9_007_199_254_740_993_i64), &json!(id)]);
+}
+
+#[tokio::test]
+async fn a_registry_in_a_file_changes_neither_a_copy_nor_the_compatible_mode() {
+    let (broker, registry) = start();
+    let id = orders(&broker, &registry).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("client.properties");
+    std::fs::write(&file, format!("schema.registry.url={}", registry.url)).expect("written");
+    let plain = |rest: &str| tool(&broker, &format!("console-consumer --topic t {ALL}{rest}"));
+    let read = |rest: &str| plain(&format!(" --command-config {}{rest}", file.display()));
+    assert!(done(read("")).await.ends_with("{\"id\":2,\"note\":null}\n"));
+    assert_eq!(done(read("").variable("KAFKA_CLI_COMPAT", "4.3")).await, done(plain("")).await);
+    assert_eq!(done(read(" --output json")).await, done(plain(" --output json")).await);
+
+    let decoded = done(read(" --output json --decode always")).await;
+    broker.connect().create_topic("copy", 1);
+    let write = |rest: &str| tool(&broker, &format!("console-producer --topic copy --input json{rest}")).input(decoded.as_bytes());
+    refused(write(""), &["line 1: key: it was decoded"]).await;
+    done(write(&format!(" --command-config {} --key-subject t-key --value-schema-id {id}", file.display()))).await;
+    let copy = tool(&broker, &format!("console-consumer --topic copy {ALL} --format %k%s"));
+    assert_eq!(done(copy).await, done(plain(" --format %k%s")).await);
+}
+
+#[tokio::test]
+async fn bad_records_are_named_and_the_rest_go_on() {
+    let (broker, registry) = start();
+    orders(&broker, &registry).await;
+    let lines = format!("text\n{}", "\0\0\0\0\x63unknown\n".repeat(30));
+    done(tool(&broker, "console-producer --topic t").input(lines.as_bytes())).await;
+    let producer = tool(&broker, &format!("console-producer --topic t --schema-registry {}", registry.url));
+    refused(producer.input(b"{\"id\":3}\n{\"id\":\"four\"}\n{\"id\":5}\n"), &["line 2: the value does not fit its schema", "id"]).await;
+    let (code, out, err) = run(tool(&broker, &format!("console-consumer --topic t {ALL} --schema-registry {}", registry.url))).await;
+    assert!(code == Some(0) && out.ends_with(&format!("{lines}{{\"id\":3,\"note\":null}}\n")), "{out}{err}");
+    assert!(err.contains("offset 3 of t-0 is shown as bytes") && err.contains("no schema 99") && !err.contains("offset 2 of"), "{err}");
+    assert!(err.lines().count() == 22 && err.ends_with("30 records could not be decoded\n"), "{err}");
+}
+
+#[tokio::test]
+async fn no_group_loses_records_to_a_registry_that_is_down() {
+    let broker = share_consumer::start();
+    let registry = Registry::start(&broker, &[]);
+    orders(&broker, &registry).await;
+    begin_at_the_start(&broker, "workers").await;
+    let down = format!("http://127.0.0.1:{} --formatter-property max.retries=0", closed_port().await);
+    for reader in ["console-consumer --group g --from-beginning", "console-share-consumer --group workers"] {
+        let read = |url: &str| tool(&broker, &format!("{reader} --topic t --max-messages 1 --schema-registry {url}"));
+        refused(read(&down), &["stopped before offset 0 of t-0", "cannot reach the schema registry"]).await;
+        assert!(done(read(&registry.url)).await.contains("9007199254740993"), "{reader}");
+    }
+}
+
+#[tokio::test]
+async fn local_files_need_no_registry() {
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    for (topic, name, text, message, line) in [
+        ("a", "order.avsc", ORDER, "", "{\"id\":1,\"note\":\"x\"}\n"),
+        ("p", "item.proto", PROTO, " --value-message Item", "{\"itemName\":\"x\"}\n"),
+    ] {
+        broker.connect().create_topic(topic, 1);
+        let file = dir.path().join(name);
+        std::fs::write(&file, text).expect("written");
+        let flags = format!("--topic {topic} --value-schema {}{message}", file.display());
+        for id in ["", " --value-schema-id 7"] {
+            done(tool(&broker, &format!("console-producer {flags}{id}")).input(format!("\u{feff}{line}").as_bytes())).await;
+        }
+        assert_eq!(done(tool(&broker, &format!("console-consumer {ALL} {flags}"))).await, line.repeat(2));
+        let bytes = done(tool(&broker, &format!("console-consumer {ALL} --topic {topic}"))).await;
+        assert!(!bytes.starts_with('\0') && bytes.contains("\n\0\0\0\0\x07"), "{bytes:?}");
+    }
+}
+
+#[tokio::test]
+async fn confluents_tools_take_its_properties_and_print_its_text() {
+    let (broker, registry) = start();
+    let url = format!("--property schema.registry.url={}", registry.url);
+    let json_schema = r#"{"type":"object","properties":{"n":{"type":"integer"}}}"#;
+    for (format, schema, good, bad) in [
+        ("avro", ORDER, "{\"id\":1,\"note\":{\"string\":\"x\"}}", "{\"id\":true}"),
+        ("protobuf", PROTO, "{\"on\":true}", "{\"off\":true}"),
+        ("json-schema", json_schema, "{\"n\":1}", "{\"n\":\"one\"}"),
+    ] {
+        broker.connect().create_topic(format, 1);
+        let keys = "--property parse.key=true --property key.serializer=org.apache.kafka.common.serialization.LongSerializer";
+        let write = |value: &str| {
+            let producer = tool(&broker, &format!("{format}-console-producer --topic {format} {url} {keys}"));
+            producer.input(format!("5\t{value}\n").as_bytes())
+        };
+        let subject = format!("/subjects/{format}-value/versions/1");
+        refused(write(bad).argument("--property").argument(&format!("value.schema={schema}")), &["line 1"]).await;
+        assert_eq!(registry.call("GET", &subject, None).0, 404, "a bad line registers nothing");
+        done(write(good).argument("--property").argument(&format!("value.schema={schema}"))).await;
+        let shown = "--property print.key=true --property print.schema.ids=true --key-deserializer long";
+        let printed = done(tool(&broker, &format!("{format}-console-consumer --topic {format} {ALL} {url} {shown}"))).await;
+        assert_eq!(printed, format!("5\t{good}\t{}\n", registry.get(&subject)["id"]));
+    }
+    let by_class = format!("console-consumer --topic avro {ALL} {url} --formatter io.confluent.kafka.formatter.AvroMessageFormatter");
+    assert_eq!(done(tool(&broker, &by_class)).await, "{\"id\":1,\"note\":{\"string\":\"x\"}}\n");
+    refused(tool(&broker, &format!("{by_class} --property rule.executors=x")), &["rule.executors is not supported"]).await;
+    let reader = format!("console-producer --topic avro {url} --line-reader io.confluent.kafka.formatter.AvroMessageReader");
+    refused(tool(&broker, &reader), &["the value schema is missing"]).await;
+}
