@@ -239,4 +239,32 @@ mod tests {
         assert_eq!(chosen("bearer.auth.token=t", None, PROFILE, ChosenBy::Use), "t k https://own");
         assert_eq!(chosen("schema.registry.url=", Some("http://other"), PROFILE, ChosenBy::Use), "");
     }
+
+    /// Returns the registry of a call while the read-only profile `prod` is in use.
+    fn found(line: &str) -> Option<Registry> {
+        let home = tempfile::tempdir().unwrap();
+        let prod = r#"{"properties": {"bootstrap.servers": "127.0.0.1:2", "schema.registry.url": "http://127.0.0.1:1"}, "readOnly": true}"#;
+        std::fs::write(home.path().join("profiles.json"), format!(r#"{{"current": "prod", "profiles": {{"prod": {prod}}}}}"#)).unwrap();
+        let mut session = Session::unheard([("KAFKA_CONFIG_DIR".to_owned(), home.path().display().to_string())].into());
+        let command = crate::args::command("tool", "").args(crate::args::connection_args()).args(args());
+        let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        let options = Options::parse(crate::args::with_general_args(command), &words, false).unwrap();
+        session.choose(&options);
+        find(&mut session, &options, &Properties::new()).unwrap()
+    }
+
+    #[test]
+    fn the_registry_of_the_profile_in_use_serves_only_its_own_cluster() {
+        assert!(found("").is_some() && found("--bootstrap-server localhost:2").is_some());
+        assert!(found("--bootstrap-server localhost:3").is_none());
+        assert!(found("--bootstrap-server localhost:3 --profile prod").is_some());
+    }
+
+    #[tokio::test]
+    async fn a_guard_protects_its_registry_however_the_url_is_given() {
+        for line in ["", "--bootstrap-server localhost:3 --schema-registry http://localhost:1/contexts/.a"] {
+            let refusal = found(line).unwrap().delete_subject("orders-value", false).await.unwrap_err();
+            assert_eq!(refusal.to_string(), "profile 'prod' is read-only, and this would change the schema registry");
+        }
+    }
 }

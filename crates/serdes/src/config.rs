@@ -181,7 +181,7 @@ impl Properties<'_> {
             Some(source) if source.eq_ignore_ascii_case("USER_INFO") => Some(required(USER_INFO, BASIC_SOURCE)?),
             Some(source) if source.eq_ignore_ascii_case("URL") => of_url,
             Some(source) => return Err(unsupported(BASIC_SOURCE, source, "USER_INFO or URL")),
-            None => of_url.or(self.text(USER_INFO)),
+            None => self.text(USER_INFO).or(of_url),
         };
         let mut headers = HeaderMap::new();
         let mut add = |key, name, value: &str| {
@@ -193,7 +193,8 @@ impl Properties<'_> {
         match (user_info, token) {
             (Some(_), Some(_)) => return Err(self.error(TOKEN, "there is also a password; give only one of them")),
             (Some(user_info), None) if !user_info.contains(':') => {
-                return Err(SettingError(format!("{}: expected USER:PASSWORD", of_url.map_or(self.name(USER_INFO), |_| URL.to_owned()))));
+                let name = if of_url == Some(user_info) { URL.to_owned() } else { self.name(USER_INFO) };
+                return Err(SettingError(format!("{name}: expected USER:PASSWORD")));
             }
             (Some(user_info), None) => add(USER_INFO, AUTHORIZATION, &format!("Basic {}", STANDARD.encode(user_info)))?,
             (None, Some(token)) => add(TOKEN, AUTHORIZATION, &format!("Bearer {token}"))?,

@@ -156,7 +156,14 @@ impl Writer {
     fn own_bytes<'a>(&self, framed: &Framed<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
         match self {
             Writer::Avro(types, own) => {
-                resolution::resolve(types, &own.types, Surplus::Drop, framed.data(), buffer)?;
+                let mut sized = Vec::new();
+                let data = if types.is_only_bytes() {
+                    resolution::write_sized(framed.data(), &mut sized);
+                    &sized
+                } else {
+                    framed.data()
+                };
+                resolution::resolve(types, &own.types, Surplus::Drop, data, buffer)?;
                 Ok(buffer)
             }
             Writer::Protobuf(expected) => match framed.message(&mut [0; limits::DEPTH])? {

@@ -1,6 +1,7 @@
 //! What ottla's other crates need from this one. It is not part of the API, and may change in any
 //! release.
 
+pub use crate::avro::resolve_avro;
 pub use crate::config::{RegistryConfig, URL, USER_INFO, is_credential, is_login_property, is_registry_property, registry_properties};
 pub use crate::decoder::{Decoded, Decoder};
 pub use crate::encoder::{Encoder, IdPlace};

@@ -19,7 +19,7 @@ pub enum Publication {
     LookUp,
 }
 
-/// A valid schema with all that it needs.
+/// A parsed schema with all that it needs.
 #[derive(Clone, Debug)]
 pub struct LocalSchema {
     pub parsed: Arc<dyn Schema>,

@@ -10,7 +10,7 @@ use crate::error::{Result, SerdesError, invalid_schema};
 use crate::files::load_schema;
 use crate::local::{Import, LocalSchema};
 
-/// A valid Avro, Protobuf or JSON schema, with the schemas that it imports.
+/// An Avro, Protobuf or JSON schema, with the schemas that it imports.
 #[derive(Clone, Debug)]
 pub struct Schema {
     pub(crate) local: LocalSchema,

@@ -20,7 +20,7 @@ use crate::local::Publication;
 use crate::registry::Registry;
 use crate::schema::{Schema, expect_type, message_path};
 use crate::subject::{SubjectNameStrategy, subject_name};
-use crate::wire::{Frame, Part};
+use crate::wire::{Frame, Part, read_long};
 
 const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
 const KEEP_FAILURES_FOR: Duration = Duration::from_secs(5);
@@ -78,6 +78,8 @@ struct Target {
 /// What happens to the bytes that the program's type has written.
 enum Finish {
     Keep,
+    /// Avro's `bytes` lose their length.
+    DropLength,
     Resolve(Arc<OwnSchema>, Types),
     Validate(Box<dyn Codec>),
 }
@@ -220,6 +222,7 @@ impl Core {
             (SchemaType::Avro, Some(own)) if self.choice == SchemaChoice::Latest => {
                 (Vec::new(), Finish::Resolve(Arc::clone(own), avro::types(&*schema)?))
             }
+            (SchemaType::Avro, Some(own)) if own.types.is_only_bytes() => (Vec::new(), Finish::DropLength),
             (SchemaType::Avro, _) => (Vec::new(), Finish::Keep),
         };
         let place = if self.is_id_in_header { IdPlace::Header(self.part) } else { IdPlace::Prefix };
@@ -248,14 +251,26 @@ impl Target {
         let data = &bytes[self.frame.prefix.len()..];
         match &self.finish {
             Finish::Keep => {}
+            Finish::DropLength => self.drop_length(&mut bytes),
             Finish::Resolve(own, latest) => {
                 let mut resolved = self.frame.prefix.clone();
                 resolution::resolve(&own.types, latest, Surplus::Refuse, data, &mut resolved)
                     .map_err(|it| it.about("the latest version"))?;
                 bytes = resolved;
+                if latest.is_only_bytes() {
+                    self.drop_length(&mut bytes);
+                }
             }
             Finish::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,
         }
         Ok(Serialized { bytes, headers: self.frame.header.iter().cloned().collect() })
+    }
+
+    fn drop_length(&self, bytes: &mut Vec<u8>) {
+        let start = self.frame.prefix.len();
+        let mut content = &bytes[start..];
+        read_long(&mut content);
+        let end = bytes.len() - content.len();
+        bytes.drain(start..end);
     }
 }

@@ -8,6 +8,7 @@
 //! `ottla-node`.
 //! Invariant: it writes no line to the log. It reports to its caller, so that each line has the
 //! name of the caller's logger and follows the level that a user has set for it.
+//! Invariant: [`http_client`], with which a service calls another, follows no redirect.
 
 pub mod endpoint;
 pub mod exposition;

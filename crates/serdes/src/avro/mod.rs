@@ -10,8 +10,7 @@ mod types;
 
 use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::ResolvedOwnedSchema;
-use apache_avro::writer::datum::write_avro_datum_ref;
+use apache_avro::writer::datum::GenericDatumWriter;
 use ottla_schema::Schema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,25 +21,30 @@ use crate::error::{Result, SerdesError, invalid_record, invalid_schema};
 /// The schema of a program's own type.
 pub(crate) struct OwnSchema {
     pub(crate) types: Types,
-    resolved: ResolvedOwnedSchema,
+    schema: apache_avro::Schema,
 }
 
 impl OwnSchema {
     pub(crate) fn new(schema: &dyn Schema) -> Result<OwnSchema> {
         let text = whole_text(schema)?;
-        let resolved = apache_avro::Schema::parse_str(&text).and_then(ResolvedOwnedSchema::new).map_err(invalid_schema)?;
-        Ok(OwnSchema { types: Types::parse(&text)?, resolved })
+        Ok(OwnSchema { types: Types::parse(&text)?, schema: apache_avro::Schema::parse_str(&text).map_err(invalid_schema)? })
     }
 
     pub(crate) fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
-        write_avro_datum_ref(self.resolved.get_root_schema(), self.resolved.get_names(), value, out).map(drop).map_err(mismatch)
+        GenericDatumWriter::builder(&self.schema).build().map_err(invalid_schema)?.write_ser(out, value).map(drop).map_err(mismatch)
     }
 
     /// Reads a record that [`resolution`] has written for this schema.
     pub(crate) fn read<T: DeserializeOwned>(&self, mut resolved: &[u8]) -> Result<T> {
-        let reader = GenericDatumReader::builder(self.resolved.get_root_schema()).build().map_err(invalid_schema)?;
+        let reader = GenericDatumReader::builder(&self.schema).build().map_err(invalid_schema)?;
         reader.read_deser(&mut resolved).map_err(mismatch)
     }
+}
+
+/// Rewrites a record for the fuzzer. Both schemas refer to no other.
+pub fn resolve_avro(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>> {
+    let mut out = Vec::new();
+    resolution::resolve(&Types::parse(writer)?, &Types::parse(reader)?, resolution::Surplus::Drop, data, &mut out).map(|()| out)
 }
 
 /// Returns the types of a schema and of those to which it refers.

@@ -8,10 +8,12 @@ use serde_json::Value;
 pub(super) const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
 /// Full names, in the order of the text.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(crate) struct Names {
     pub(crate) defined: Vec<String>,
     pub(crate) foreign: Vec<String>,
+    /// The same names as `defined`.
+    own: HashSet<String>,
 }
 
 impl Names {
@@ -20,15 +22,17 @@ impl Names {
         let mut names = Names::default();
         // The JSON parser limits the depth of this recursion.
         names.visit(&serde_json::from_str(text).unwrap_or_default(), "");
-        let mut seen: HashSet<String> = names.defined.iter().cloned().collect();
-        // A name without a dot may also mean a type without a namespace.
-        names.foreign.retain(|name| !seen.contains(simple(name)) && seen.insert(name.clone()));
+        let mut seen = names.own.clone();
+        names.foreign.retain(|name| seen.insert(name.clone()));
         names
     }
 
     fn visit(&mut self, schema: &Value, namespace: &str) {
         match schema {
-            Value::String(name) if !PRIMITIVES.contains(&name.as_str()) => self.foreign.push(full(name, namespace)),
+            // A name without a dot may also mean a type without a namespace.
+            Value::String(name) if !PRIMITIVES.contains(&name.as_str()) && !self.own.contains(name) => {
+                self.foreign.push(full(name, namespace))
+            }
             Value::Array(branches) => branches.iter().for_each(|branch| self.visit(branch, namespace)),
             Value::Object(_) => match schema["type"].as_str() {
                 Some("array") => self.visit(&schema["items"], namespace),
@@ -36,6 +40,7 @@ impl Names {
                 Some("record" | "error" | "enum" | "fixed") => {
                     let name = full(schema["name"].as_str().unwrap_or_default(), schema["namespace"].as_str().unwrap_or(namespace));
                     self.defined.push(name.clone());
+                    self.own.insert(name.clone());
                     let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
                     schema["fields"].as_array().into_iter().flatten().for_each(|field| self.visit(&field["type"], namespace));
                 }

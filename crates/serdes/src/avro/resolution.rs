@@ -28,7 +28,11 @@ pub(crate) enum Surplus {
 pub(crate) fn resolve(writer: &Types, reader: &Types, surplus: Surplus, data: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let values_left = FREE_VALUES.saturating_add(data.len().saturating_mul(VALUES_PER_BYTE));
     let mut resolution = Resolution { writer, reader, surplus, data, out, values_left };
-    resolution.value(writer.root, Some(reader.root), 0).map_err(invalid_record)
+    resolution.value(writer.root, Some(reader.root), 0).map_err(invalid_record)?;
+    match resolution.data.len() {
+        0 => Ok(()),
+        left => Err(invalid_record(format_args!("{left} bytes follow the value; another schema may have written it"))),
+    }
 }
 
 type Step<T = ()> = Result<T, String>;
@@ -296,7 +300,7 @@ fn closeness(written: &Type, wanted: &Type) -> Option<u8> {
     }
 }
 
-fn write_sized(bytes: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn write_sized(bytes: &[u8], out: &mut Vec<u8>) {
     write_long(bytes.len() as i64, out);
     out.extend_from_slice(bytes);
 }
@@ -308,8 +312,7 @@ mod tests {
     use super::*;
 
     fn resolved(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>, String> {
-        let (writer, reader, mut out) = (Types::parse(writer).unwrap(), Types::parse(reader).unwrap(), Vec::new());
-        resolve(&writer, &reader, Surplus::Drop, data, &mut out).map(|()| out).map_err(|error| error.to_string())
+        crate::avro::resolve_avro(writer, reader, data).map_err(|error| error.to_string())
     }
 
     fn record(name: &str, fields: &str) -> String {
@@ -360,8 +363,8 @@ mod tests {
                 r#"{"name": "b", "type": ["R", "string", "null"]}, {"name": "c", "type": "boolean", "default": true},
                    {"name": "a", "type": {"type": "map", "values": "double"}}"#,
             );
-            if let Ok(out) = resolved(&writer, &reader, &data) {
-                prop_assert_eq!(resolved(&reader, &reader, &out), Ok(out));
+            if let Some(out) = (0..=data.len()).find_map(|end| resolved(&writer, &reader, &data[..end]).ok()) {
+                prop_assert_eq!(resolved(&reader, &reader, &out), Ok(out.clone()));
             }
         }
     }

@@ -93,6 +93,11 @@ impl Types {
         let root = parser.parse(&json, "").ok_or_else(|| invalid_schema("the Avro schema uses a type before it defines it"))?;
         Ok(Types { all: parser.all, root })
     }
+
+    /// Returns whether the schema is `bytes`. Other clients write such a record without its length.
+    pub(crate) fn is_only_bytes(&self) -> bool {
+        matches!(self.all[self.root], Type::Bytes)
+    }
 }
 
 struct Parser {

@@ -1,0 +1,12 @@
+//! An Avro record with the schemas of its writer and its reader, and the URLs of a registry.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla::serdes::internal::{RegistryUrl, resolve_avro};
+
+fuzz_target!(|input: (&str, &str, &[u8])| {
+    let (writer, reader, data) = input;
+    let _ = resolve_avro(writer, reader, data);
+    let _ = resolve_avro(writer, writer, data);
+    let _ = RegistryUrl::parse_list(writer);
+});
