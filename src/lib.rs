@@ -114,6 +114,8 @@ pub use ottla_node::{broker, controller, replication};
 #[doc(inline)]
 pub use ottla_security as security;
 #[doc(inline)]
+pub use ottla_serdes as serdes;
+#[doc(inline)]
 pub use ottla_tools as tools;
 pub use ottla_wire::{common, protocol};
 
@@ -121,6 +123,12 @@ pub use ottla_wire::{common, protocol};
 #[cfg(any(doc, doctest))]
 #[doc = include_str!("../docs/library.md")]
 pub mod library {}
+
+#[cfg(any(doc, doctest))]
+#[doc = include_str!("../docs/serializers.md")]
+pub mod serializers {}
+
+pub mod registry;
 
 #[doc(hidden)]
 pub use mimalloc::MiMalloc as Allocator;

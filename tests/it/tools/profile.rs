@@ -48,6 +48,23 @@ async fn a_cluster_has_a_name() {
 }
 
 #[tokio::test]
+async fn a_profile_keeps_a_schema_registry_and_hides_its_login() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (home, broker) = (home.path(), Broker::start());
+    broker.connect().create_topic("t", 1);
+    std::fs::write(home.join("password"), "hunter2\r\n").expect("a file");
+    let login = format!("--schema-registry-user ann --schema-registry-password-file {}/password", home.display());
+    run(home, &broker, &format!("ottla profile create dev --bootstrap-server BROKER --schema-registry http://127.0.0.1:1 {login}")).await;
+    let registry = "basic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=[hidden]\nbootstrap.servers=BROKER\n";
+    let shown = format!("# profile: dev\n# changes: allowed\n{registry}schema.registry.url=http://127.0.0.1:1\n");
+    assert_eq!(run(home, &broker, "ottla profile show dev").await, shown);
+    assert_eq!(run(home, &broker, "kafka-topics --list --profile dev").await, "t\n", "the properties are known");
+
+    assert!(run(home, &broker, "ottla profile create alone --schema-registry http://ann:hunter2@127.0.0.1:1").await.contains("ps shows"));
+    assert!(run(home, &broker, "ottla profile show alone").await.ends_with("schema.registry.url=http://[hidden]@127.0.0.1:1\n"));
+}
+
+#[tokio::test]
 async fn a_properties_file_may_be_a_profile() {
     let home = tempfile::tempdir().expect("a directory");
     let (home, broker) = (home.path(), Broker::start());

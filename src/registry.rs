@@ -1,0 +1,58 @@
+//! A Schema Registry inside a test.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::mpsc;
+
+use ottla_service::companion::Surroundings;
+use tokio::runtime::{Builder, Runtime};
+
+/// A Schema Registry on a free port, which stops when it is dropped. It has its own thread, so it
+/// works in a `#[test]` and in a `#[tokio::test]`.
+#[derive(Debug)]
+pub struct TemporaryRegistry {
+    url: String,
+    runtime: Option<Runtime>,
+}
+
+impl TemporaryRegistry {
+    /// Starts a registry that keeps its schemas in the topic `_schemas` of these brokers, such as a
+    /// [`TemporaryBroker`](crate::broker::TemporaryBroker). Returns when it is ready for clients.
+    pub fn start(bootstrap_servers: &str) -> io::Result<TemporaryRegistry> {
+        let starting = (ottla_registry::COMPANION.start)(Surroundings {
+            bootstrap_servers: bootstrap_servers.to_owned(),
+            listen: "127.0.0.1:0".to_owned(),
+            security: None,
+            properties: BTreeMap::new(),
+            in_container: false,
+        });
+        let (sender, receiver) = mpsc::channel();
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        runtime.spawn(async move {
+            let running = starting.await;
+            let _ = sender.send(running.as_ref().map(|running| running.ready.clone()).map_err(String::clone));
+            drop(sender);
+            // The registry runs for as long as this task holds it.
+            std::future::pending::<()>().await;
+        });
+        let mut registry = TemporaryRegistry { url: String::new(), runtime: Some(runtime) };
+        let ready = receiver.recv().map_err(io::Error::other)?.map_err(io::Error::other)?;
+        let url = ready.split(' ').find(|word| word.starts_with("http://"));
+        registry.url = url.ok_or_else(|| io::Error::other(format!("the registry names no URL: {ready}")))?.to_owned();
+        Ok(registry)
+    }
+
+    /// Returns the value for `schema.registry.url`.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+}
+
+impl Drop for TemporaryRegistry {
+    fn drop(&mut self) {
+        // Waiting for the thread would panic inside another runtime.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
