@@ -110,6 +110,10 @@ impl<'a> Findings<'a> {
             }
             let (field, reason) = (self.field(cause.place, reader), reason(cause, reader, writer));
             bytes += message.len() + field.len() + reason.len();
+            // Finding one missing symbol takes a look at all of them.
+            if let Mismatch::Symbols(_, theirs) = cause.mismatch {
+                bytes += theirs.symbols.len();
+            }
             report.push(Incompatibility { kind, field, reason, message });
             if bytes > TEXT_BYTES {
                 break;

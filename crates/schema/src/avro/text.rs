@@ -68,7 +68,8 @@ pub(super) fn integer(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
-/// Writes an `f32` or an `f64` as Java does from version 19 on, without allocating.
+/// Writes an `f32` or an `f64` as Java does from version 19 on, without allocating. Older versions print
+/// more digits than needed for some large numbers.
 pub(super) fn real<T: Copy + Debug + UpperExp + Into<f64>>(out: &mut Vec<u8>, value: T) {
     let wide: f64 = value.into();
     if wide.is_nan() {

@@ -135,6 +135,18 @@ fn a_linked_list_may_have_499_nodes() {
     }
 }
 
+#[test]
+fn the_deepest_maps_and_arrays_fit_the_stack() {
+    for (kind, open, close) in [("'map','values'", "{'k':", "}"), ("'array','items'", "[", "]")] {
+        let nested = (0..99).fold("'R'".to_owned(), |inner, _| format!("{{'type':{kind}:{inner}}}"));
+        let codec = codec(&one_field(&nested), false);
+        let opens = (0..999).map(|level| if level % 100 == 0 { "{'v':" } else { open });
+        let closes = (0..999).rev().map(|level| if level % 100 == 0 { "}" } else { close });
+        let text: String = opens.chain([&open[..1], close]).chain(closes).collect();
+        assert_eq!(decode(&*codec, &encode(&*codec, &text).unwrap()).unwrap(), json(&text));
+    }
+}
+
 proptest! {
     #[test]
     fn plain_json_is_read_back_to_the_same_bytes(long: i64, shift in 0..64_u32, double: f64, unscaled: i128, text: String, branch in 0..4_i64) {

@@ -26,6 +26,13 @@ fn normalizing_sorts_keys_and_converts_defaults() {
 }
 
 #[test]
+fn only_a_valid_logical_type_comes_first_when_normalized() {
+    let normalized = |key: &str| schema(&format!("{{'type':'int','logicalType':'date','{key}':'x'}}")).normalized().unwrap();
+    assert_eq!(normalized("a"), json("{'type':'int','logicalType':'date','a':'x'}"));
+    assert_eq!(normalized("java-class"), json("{'type':'int','java-class':'x','logicalType':'date'}"));
+}
+
+#[test]
 fn a_referenced_type_is_named_unless_the_format_is_resolved() {
     let id = "{'type':'fixed','name':'Id','size':4}";
     let dependencies = [Dependency { name: "Id".to_owned(), text: json(id).into() }];
