@@ -1,5 +1,5 @@
-//! Brings a tree into the normal form: full names, maps as `map<…>`, and a fixed order for all that
-//! may be ordered. Messages keep their order, because records name them by their index.
+//! Brings a tree into the normal form: full names, maps as `map<…>`, and fields, options and
+//! imports sorted. Messages keep their order, because records name them by their index.
 //!
 //! This is also how a registry validates a schema: every type must have a definition.
 

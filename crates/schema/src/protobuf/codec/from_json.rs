@@ -17,8 +17,46 @@ use super::misfit::{Fit, Misfit, check_depth, excerpt};
 use super::types::{Types, WellKnown, check_duration, check_timestamp, is_null, redefined, standard_field};
 
 pub(super) fn read(types: &Types, message: &MessageDescriptor, json: &str) -> Fit<DynamicMessage> {
-    let json: &RawValue = serde_json::from_str(json).map_err(|error| Misfit::new(format!("the text is not JSON: {error}")))?;
+    let quoted;
+    let json: &RawValue = match serde_json::from_str(json) {
+        Ok(json) => json,
+        Err(error) => {
+            quoted = with_double_quotes(json);
+            serde_json::from_str(&quoted).map_err(|_| Misfit::new(format!("the text is not JSON: {error}")))?
+        }
+    };
     Reader(types).message(message, Json(json.get()), 1)
+}
+
+/// Turns `{id: 'a', state: NEW}`, which Java's parser takes too, into JSON.
+fn with_double_quotes(text: &str) -> String {
+    let mut json = String::with_capacity(text.len());
+    let mut letters = text.chars().peekable();
+    while let Some(first) = letters.next() {
+        if first == '"' || first == '\'' {
+            json.push('"');
+            while let Some(letter) = letters.next() {
+                match letter {
+                    '\\' if letters.next_if_eq(&'\'').is_some() => json.push('\''),
+                    '\\' => json.extend([letter].into_iter().chain(letters.next())),
+                    _ if letter == first => {
+                        json.push('"');
+                        break;
+                    }
+                    '"' => json.push_str("\\\""),
+                    _ => json.push(letter),
+                }
+            }
+        } else if first.is_alphanumeric() || first == '_' || first == '-' {
+            let mut word = String::from(first);
+            word.extend(std::iter::from_fn(|| letters.next_if(|&letter| letter.is_alphanumeric() || "_-+.".contains(letter))));
+            let is_value = letters.peek() != Some(&':') && serde_json::from_str::<&RawValue>(&word).is_ok();
+            json.extend(if is_value { ["", &word, ""] } else { ["\"", &word, "\""] });
+        } else {
+            json.push(first);
+        }
+    }
+    json
 }
 
 /// The text of one valid JSON value.
@@ -206,7 +244,9 @@ fn parts_of_text(json: Json<'_>, kind: WellKnown) -> Fit<Vec<Value>> {
     let text = json.text().ok_or_else(|| json.unlike("a string"))?;
     let (seconds, nanos) = match kind {
         WellKnown::Timestamp => {
-            let time = text.parse::<Timestamp>().ok().filter(|_| text.contains('T'));
+            // Without an offset the time could be anybody's.
+            let has_offset = text.split_once('T').is_some_and(|(_, clock)| clock.contains(['Z', '+', '-']));
+            let time = text.parse::<Timestamp>().ok().filter(|_| has_offset);
             let time = check_timestamp(time.ok_or_else(|| json.unlike("a time such as \"2024-05-01T12:00:00Z\""))?)?;
             (time.seconds, time.nanos)
         }

@@ -132,6 +132,7 @@ const EDITION: Kind = Kind::Enum(&[
     (998, "EDITION_PROTO2"),
     (999, "EDITION_PROTO3"),
     (1000, "EDITION_2023"),
+    (1000, "2023"),
     (1001, "EDITION_2024"),
     (9999, "EDITION_UNSTABLE"),
     (i32::MAX, "EDITION_MAX"),

@@ -66,7 +66,8 @@ proptest! {
 
     #[test]
     fn values_survive_json(signed: i64, unsigned: u64, double: f64, text: String, noise in vec(vec(0..48_u8, 0..12), 20)) {
-        let schema = proto3("message M { sint64 a = 1; fixed64 b = 2; double c = 3; string d = 4; map<bool, google.protobuf.Value> e = 5; }");
+        let fields = "sint64 a = 1; fixed64 b = 2; double c = 3; string d = 4; map<bool, google.protobuf.Value> e = 5;";
+        let schema = proto3(&format!("message M {{ {fields} }}"));
         let given = format!("{{\"a\":{signed},\"b\":{unsigned},\"c\":{double:e},\"d\":{}}}", serde_json::Value::from(text.as_str()));
         let printed = round_trip(&*schema, &given).unwrap();
         let start = format!("{{\"a\":\"{signed}\",\"b\":\"{unsigned}\",\"c\":");

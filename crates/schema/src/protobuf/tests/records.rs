@@ -16,6 +16,8 @@ fn values_are_printed_as_java_prints_them() {
         ("sint32", "-5.0", "-5"),
         ("repeated double", r#"[1, 1e10, "NaN", -0.0]"#, r#"[1.0,1.0E10,"NaN",-0.0]"#),
         ("float", "0.1", "0.1"),
+        ("map<int32, E>", "{1: B, '2': 0}", r#"{"1":"B","2":"A"}"#),
+        ("repeated string", r#"['a"b', 'it\'s']"#, r#"["a\"b","it\u0027s"]"#),
         ("string", r#""é=\n""#, r#""é\u003d\n""#),
         ("bytes", r#""-_8""#, r#""+/8=""#),
         ("repeated E", r#"["B", 0, 7]"#, r#"["B","A",7]"#),
@@ -41,6 +43,12 @@ fn a_value_that_does_not_fit_is_named() {
     for (declaration, given, error) in [
         ("repeated int32", "[1, 2147483648]", "M.v[1]: expected a value of the type int32 but found 2147483648"),
         ("int64", "1.5", "M.v: expected a value of the type int64 but found 1.5"),
+        ("int32", "1} {", "M: the text is not JSON: trailing characters at line 1 column 9"),
+        (
+            "google.protobuf.Timestamp",
+            r#""2024-05-01T12:00:00""#,
+            r#"M.v: expected a time such as "2024-05-01T12:00:00Z" but found "2024-05-01T12:00:00""#,
+        ),
         ("M", r#"{"w":1}"#, r#"M.v: M has no field "w""#),
         ("E", r#""C""#, r#"M.v: expected one of A, B but found "C""#),
         ("google.protobuf.Any", r#"{"@type":"x/N"}"#, r#"M.v: neither the schema nor its references define the type "x/N""#),

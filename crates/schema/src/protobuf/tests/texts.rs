@@ -27,7 +27,8 @@ fn compile(text: &str) -> FileDescriptor {
 
 #[test]
 fn the_canonical_text_has_a_fixed_layout() {
-    let expected = "syntax = \"proto3\";\npackage shop;\n\noption go_package = \"shop/pb\";\n\nmessage Order {\n  reserved 9 to 11, 7;\n\n  \
+    let expected = "syntax = \"proto3\";\npackage shop;\n\noption go_package = \"shop/pb\";\n\nmessage Order {\n  \
+        reserved 9 to 11, 7;\n\n  \
         map<string, State> by_shop = 3;\n  optional Line first = 1 [\n    deprecated = true,\n    json_name = \"one\"\n  ];\n\n  \
         message Line {\n    string sku = 1;\n  \n    oneof price {\n      int64 cents = 2;\n    }\n  }\n}\nenum State {\n  NEW = 0;\n}\n";
     assert_eq!(parse(ORDER).canonical(), expected);
