@@ -1,8 +1,8 @@
 //! One instance of the registry, as the REST API sees it: it writes if it leads, and otherwise
 //! passes the request on to the leader.
 
-use std::sync::RwLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::backend::{Backend, Record, Turn, WriteError};
 use crate::election::Leader;
+use crate::rules::plan::Plan;
 use crate::store::Store;
 use crate::topic::{Stamp, Topic};
 use crate::writer::{RENEWAL, Writer};
@@ -51,11 +52,20 @@ impl Turn for OwnTurn<'_> {
 }
 
 impl Instance {
-    /// Keeps the broker from forgetting the writers' sequence number while nobody changes anything.
+    /// Writes after each election and every [`RENEWAL`]. That keeps the broker from forgetting the
+    /// writers' sequence number, and compaction from erasing a highest id that another registry has
+    /// deleted.
     pub(crate) async fn renew(&self) {
+        let mut leader = self.leader.clone();
         loop {
-            sleep(RENEWAL).await;
-            let _ = self.take_turn().await;
+            let leads = matches!(*leader.borrow_and_update(), Leader::This { .. });
+            if leads && let Ok(mut turn) = self.take_turn().await {
+                let marks = Plan::default().into_records(&self.topic.store.read().unwrap_or_else(PoisonError::into_inner));
+                let _ = turn.write(marks).await;
+            }
+            if let Ok(Err(_)) = timeout(RENEWAL, leader.changed()).await {
+                sleep(RENEWAL).await;
+            }
         }
     }
 
