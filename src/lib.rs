@@ -57,6 +57,7 @@
 //! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/security` |
 //! | how a client is held to its quota | `broker/quota/`, then `broker/dispatch.rs` |
 //! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
+//! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
 //! | what a new command can use | `crates/cli/src/lib.rs` |
 //! | what the bytes mean | `protocol/definitions/*.def`, from which the neighbouring `messages/` is generated |
@@ -70,10 +71,13 @@
 //! |---|---|
 //! | `crates/tools` | `tools` |
 //! | `crates/record-tools` | none: it holds the tools that do work for each record |
+//! | `crates/registry` | not re-exported: the Schema Registry |
+//! | `crates/serdes` | `serdes` |
+//! | `crates/schema` | not re-exported: Avro, Protobuf and JSON Schema; pure |
 //! | `crates/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |
 //! | `crates/node` | `broker`, `controller`, `replication` |
 //! | `crates/coordinator` | `coordinator` |
-//! | `crates/service` | not re-exported: the HTTP endpoint for metrics and health, the log, the signals that stop a server |
+//! | `crates/service` | not re-exported: HTTP, metrics and health, the log, the signals that stop a server |
 //! | `crates/client` | `client` |
 //! | `crates/log` | `metadata`, `raft`, `storage` |
 //! | `crates/security` | `security` |
