@@ -9,7 +9,7 @@ use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::placement::{ask, create, eventually};
-use super::{Cluster, PATIENCE, send, tool};
+use super::{Cluster, PATIENCE, free_address, send, tool};
 use crate::tools::call;
 
 /// Writes 3 MB to each partition. A throttle of 1 KiB a second lets about a third of it pass at
@@ -79,6 +79,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     for broker in plan["brokers"].as_array().expect("brokers") {
         assert_eq!([&broker["after"]["replicas"], &broker["after"]["leaders"]], [2, 1], "{shown}");
     }
+    assert!(!ask(&cluster, "kafka-cluster add-broker --id 3 --dry-run").2.contains("acks=all"), "two replicas are enough");
     refused(&cluster, "kafka-cluster add-broker --id 3", "add --yes");
     refused(&cluster, "kafka-cluster add-broker --id 4 --yes", "the cluster has no broker 4");
     let home = cluster.dir.path().display().to_string();
@@ -138,6 +139,65 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
     eventually(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
 }
 
+/// Starts a cluster whose nodes with these ids have more properties.
+fn start_with(ids: &[u16], edit: &dyn Fn(String) -> String) -> Cluster {
+    let mut cluster = Cluster::planned();
+    for node in &cluster.nodes {
+        if ids.contains(&node.id) {
+            let text = std::fs::read_to_string(&node.properties).expect("text");
+            std::fs::write(&node.properties, edit(text)).expect("written");
+        }
+        let file = node.properties.display().to_string();
+        tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster
+}
+
+#[test]
+fn a_broker_without_the_listener_is_not_taken_for_gone() {
+    let outside = free_address().to_string();
+    let cluster = start_with(&[1], &|text: String| {
+        let text = text.replace("\nlisteners=", &format!("\nlisteners=OUTSIDE://{outside},"));
+        format!("{text}listener.security.protocol.map=OUTSIDE:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n")
+    });
+    create(&cluster, "t", "1:2");
+    let end = Instant::now() + PATIENCE;
+    while tool("kafka-topics", &["--list", "--bootstrap-server", &outside]) != "t\n" {
+        assert!(Instant::now() < end, "broker 1 does not learn of the topic");
+    }
+    for (command, id) in [("add-broker", "1"), ("decommission", "2")] {
+        let said = super::run("kafka-cluster", &[command, "--id", id, "--dry-run", "--bootstrap-server", &outside]);
+        let words = "broker 2 is in sync for t-0, but has no address on this listener";
+        assert!(!said.status.success() && String::from_utf8_lossy(&said.stderr).contains(words), "{command}: {said:?}");
+    }
+}
+
+#[test]
+fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n";
+    // Without a super user, several voters would refuse each other until the ACLs are loaded.
+    let mut cluster = start_with(&[1, 2, 3], &|text: String| {
+        let first = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.split(',').next()).expect("a value").to_owned();
+        let role =
+            if first("node.id=") == "1" { String::new() } else { format!("process.roles=broker\nlisteners={}\n", first("listeners=")) };
+        format!("{text}{authorizer}{role}controller.quorum.voters={}\n", first("controller.quorum.voters="))
+    });
+    create(&cluster, "hidden", "3");
+    done(&cluster, "kafka-acls --add --allow-principal User:other --operation Describe --topic *");
+    cluster.take(3).kill();
+    // A broker that knows of the fencing knows the ACL too.
+    for node in &cluster.nodes[..2] {
+        let (server, end) = (format!("127.0.0.1:{}", node.port), Instant::now() + PATIENCE);
+        while tool("kafka-cluster", &["list-endpoints", "--bootstrap-server", &server]).lines().count() != 3 {
+            assert!(Instant::now() < end, "broker 3 is not fenced");
+        }
+    }
+    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "broker 3 does not say what it holds");
+    let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
+    assert!(said.0 && said.2.contains("this user may not describe all topics"), "{said:?}");
+}
+
 #[test]
 fn the_active_controller_unregisters_the_broker_that_its_node_was() {
     let mut cluster = Cluster::planned();
@@ -167,6 +227,8 @@ async fn a_throttle_holds_up_no_member_of_the_isr() {
     create(&cluster, "large", "1");
     fill(&cluster, "large", 1).await;
     done(&cluster, "kafka-configs --alter --topic busy --add-config follower.replication.throttled.replicas=*");
+    let said = ask(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --dry-run");
+    assert!(said.0 && said.2.contains("large-0 will refuse acks=all"), "{said:?}");
     done(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
     // With its first fetch, broker 2 uses up its limit for longer than replica.lag.time.max.ms.
     let (admin, end) = (cluster.admin().await, Instant::now() + PATIENCE);
