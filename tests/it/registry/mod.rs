@@ -1,7 +1,9 @@
 //! The Schema Registry and its tools, as real processes. This file has what the tests share.
 
+mod client;
 mod leaders;
 mod running;
+mod serializers;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
