@@ -1,6 +1,7 @@
 //! Reads the properties of a client from a file.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
 use crate::common::properties::{self, PropertiesFile};
 use crate::connect_error::ConnectError;
@@ -13,8 +14,23 @@ pub fn read_properties(path: &str) -> Result<BTreeMap<String, String>, ConnectEr
     Ok(read_file(path)?.properties)
 }
 
+/// Remembers what a pipe such as `<(…)` has held, because both the client and the search for its
+/// schema registry read the file.
+fn read_bytes(path: &str) -> std::io::Result<Vec<u8>> {
+    static PIPES: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(bytes) = pipes.get(path) {
+        return Ok(bytes.clone());
+    }
+    let bytes = std::fs::read(path)?;
+    if !std::path::Path::new(path).is_file() {
+        pipes.insert(path.to_owned(), bytes.clone());
+    }
+    Ok(bytes)
+}
+
 pub(crate) fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
     // This reports the same error as Java for a directory, which can be opened but not read.
-    let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
+    let bytes = read_bytes(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
     properties::read(&bytes).map_err(|source| ConnectError::Malformed { path: path.to_owned(), source })
 }

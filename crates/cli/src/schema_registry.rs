@@ -123,13 +123,13 @@ pub fn check_profile(session: &mut Session, options: &Options, properties: Prope
 
 /// Returns the properties of the tool's client. The tool itself warns of mistakes in them.
 fn client_properties(options: &Options) -> anyhow::Result<Properties> {
-    let values = |flags: [&str; 3]| flags.map(|flag| options.values_if_defined(flag)).concat();
+    let values = |flags: &[&str]| flags.iter().flat_map(|flag| options.values_if_defined(flag)).collect::<Vec<_>>();
     let mut properties = Properties::new();
-    for path in values(["consumer.config", "producer.config", "command-config"]) {
+    for path in values(&["consumer.config", "consumer-config", "producer.config", "command-config"]) {
         overlay(&mut properties, read_properties(path)?);
     }
     let mut typed = Properties::new();
-    for (key, value) in values(["consumer-property", "producer-property", "command-property"]).iter().filter_map(|it| it.split_once('=')) {
+    for (key, value) in values(&["consumer-property", "producer-property", "command-property"]).iter().filter_map(|it| it.split_once('=')) {
         typed.insert(key.to_owned(), value.to_owned());
     }
     overlay(&mut properties, typed);

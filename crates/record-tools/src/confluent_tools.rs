@@ -9,42 +9,42 @@ use crate::{Parser, Tool, console_consumer, console_producer};
 pub const AVRO_CONSUMER: Tool = Tool {
     name: "kafka-avro-console-consumer",
     parser: Parser::Jopt,
-    command: || consumer("kafka-avro-console-consumer", "Read Avro records and print them as JSON, as Confluent's tool does"),
+    command: || consumer("kafka-avro-console-consumer", "Read Avro records and print them as JSON"),
     run: |session, options| console_consumer::run(session, options, Some(SchemaType::Avro)),
 };
 
 pub const AVRO_PRODUCER: Tool = Tool {
     name: "kafka-avro-console-producer",
     parser: Parser::Jopt,
-    command: || producer("kafka-avro-console-producer", "Send lines of JSON as Avro records, as Confluent's tool does", "avsc"),
+    command: || producer("kafka-avro-console-producer", "Send lines of JSON as Avro records", "avsc"),
     run: |session, options| console_producer::run(session, options, Some(SchemaType::Avro)),
 };
 
 pub const JSON_SCHEMA_CONSUMER: Tool = Tool {
     name: "kafka-json-schema-console-consumer",
     parser: Parser::Jopt,
-    command: || consumer("kafka-json-schema-console-consumer", "Read JSON Schema records and print them, as Confluent's tool does"),
+    command: || consumer("kafka-json-schema-console-consumer", "Read JSON Schema records and print them"),
     run: |session, options| console_consumer::run(session, options, Some(SchemaType::Json)),
 };
 
 pub const JSON_SCHEMA_PRODUCER: Tool = Tool {
     name: "kafka-json-schema-console-producer",
     parser: Parser::Jopt,
-    command: || producer("kafka-json-schema-console-producer", "Send lines that fit a JSON Schema, as Confluent's tool does", "json"),
+    command: || producer("kafka-json-schema-console-producer", "Send lines that fit a JSON Schema", "json"),
     run: |session, options| console_producer::run(session, options, Some(SchemaType::Json)),
 };
 
 pub const PROTOBUF_CONSUMER: Tool = Tool {
     name: "kafka-protobuf-console-consumer",
     parser: Parser::Jopt,
-    command: || consumer("kafka-protobuf-console-consumer", "Read Protobuf records and print them as JSON, as Confluent's tool does"),
+    command: || consumer("kafka-protobuf-console-consumer", "Read Protobuf records and print them as JSON"),
     run: |session, options| console_consumer::run(session, options, Some(SchemaType::Protobuf)),
 };
 
 pub const PROTOBUF_PRODUCER: Tool = Tool {
     name: "kafka-protobuf-console-producer",
     parser: Parser::Jopt,
-    command: || producer("kafka-protobuf-console-producer", "Send lines of JSON as Protobuf records, as Confluent's tool does", "proto"),
+    command: || producer("kafka-protobuf-console-producer", "Send lines of JSON as Protobuf records", "proto"),
     run: |session, options| console_producer::run(session, options, Some(SchemaType::Protobuf)),
 };
 

@@ -181,7 +181,9 @@ fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>) -> E
 
 /// Returns the definitions of all tools except the one with this name.
 fn other_tools(name: &str) -> Vec<Command> {
-    TOOLS.iter().filter(|tool| tool.name != name).map(|tool| (tool.command)()).collect()
+    // Confluent's tools only repeat the options of Kafka's console tools.
+    let repeats = |tool: &Tool| tool.noun().contains("-console-");
+    TOOLS.iter().filter(|tool| tool.name != name && !repeats(tool)).map(|tool| (tool.command)()).collect()
 }
 
 /// A command of `ottla` that is not one of Kafka's tools.

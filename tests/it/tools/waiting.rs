@@ -50,12 +50,13 @@ const CALLS: [&str; 32] = [
     "verifiable-share-consumer --topic t --group-id s",
 ];
 
-/// Returns the names of all tools that begin with `kafka-`, without that.
+/// Returns the names of Kafka's own tools, without `kafka-`. Confluent's are the same two console tools.
 pub(super) async fn tools() -> Vec<String> {
     let dir = tempfile::tempdir().expect("a directory");
     let links = call("ottla links .").within(dir.path()).output().await.stdout;
     let links = String::from_utf8(links).expect("text");
-    links.lines().filter(|link| !link.ends_with(".sh")).filter_map(|link| link.strip_prefix("./kafka-")).map(str::to_owned).collect()
+    let tools = links.lines().filter(|link| !link.ends_with(".sh")).filter_map(|link| link.strip_prefix("./kafka-"));
+    tools.filter(|tool| !tool.contains("-console-")).map(str::to_owned).collect()
 }
 
 /// Starts a call, and returns when it has said that it waits.

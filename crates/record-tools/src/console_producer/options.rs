@@ -286,7 +286,8 @@ impl Request {
         let confluents = named_class.map_or(confluents, |class| schema_options::format_of_class(class, "Reader"));
         let reader_class = named_class.unwrap_or(LINE_READER);
         if reader_class != LINE_READER && confluents.is_none() {
-            let failure = Failure::new(format!("unknown line reader '{reader_class}'")).advise(format!("only {LINE_READER} is available"));
+            let failure = Failure::new(format!("unknown line reader '{reader_class}'"))
+                .advise(format!("use {LINE_READER}, or one of Confluent's three"));
             return Err(failure.into());
         }
         let mut of_reader = reader_properties(session, options)?;
