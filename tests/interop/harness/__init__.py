@@ -7,6 +7,7 @@
 | `suite`     | One run: its directory, what it installs, its processes and result |
 | `brokers`   | Starts and stops a broker, ours or Apache's                        |
 | `clients`   | Produces and consumes with each client                             |
+| `registry`  | Starts a Schema Registry, and calls its REST API                   |
 """
 
 from .brokers import DIFFERENTIAL_SETTINGS, Apache, Broker, Ottla
@@ -24,6 +25,7 @@ from .clients import (
 )
 from .processes import HERE, KAFKA, ROOT, connects, free_port, sh, wait_for
 from .records import by_key
+from .registry import Registry
 from .suite import ROWS, ClientCrashed, Options, Skip, Suite, made_once
 
 __all__ = [
@@ -46,6 +48,7 @@ __all__ = [
     "Options",
     "Ottla",
     "OttlaTools",
+    "Registry",
     "Sarama",
     "Skip",
     "Suite",

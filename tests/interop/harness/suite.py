@@ -179,6 +179,34 @@ class Suite:
             sh("npm", "install", "--silent", "--prefix", folder, KAFKAJS)
         return folder
 
+    def installed(self, manifest: str, install: Callable[[Path], object]) -> str:
+        """Returns a directory with what a manifest in tests/interop/clients lists."""
+        source = Path(HERE, "clients", manifest)
+        folder = Path(self.cache, manifest).parent
+        complete = folder / ".complete"
+        if not complete.exists() or complete.read_text() != source.read_text():
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir(parents=True)
+            shutil.copy(source, folder)
+            install(folder)
+            shutil.copyfile(source, complete)
+        return str(folder)
+
+    @made_once
+    def node_packages(self, folder: str) -> str:
+        """Installs the package.json in this folder of tests/interop/clients, and returns where."""
+        self.need("npm", "node")
+        words = ["npm", "install", "--silent", "--ignore-scripts", "--prefix"]
+        return self.installed(f"{folder}/package.json", lambda place: sh(*words, place))
+
+    @made_once
+    def jars(self, folder: str) -> str:
+        """Installs the jars that the pom.xml in this folder names itself, and returns where."""
+        self.need_java()
+        words = ["mvn", "-q", "-B", "dependency:copy-dependencies", "-DexcludeTransitive"]
+        words += ["-DoutputDirectory=."]
+        return self.installed(f"{folder}/pom.xml", lambda place: sh(*words, cwd=place))
+
     @made_once
     def go_program(self, folder: str) -> str:
         """Builds the Go module in this folder of tests/interop/clients, and returns its program."""
