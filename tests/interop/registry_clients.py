@@ -4,6 +4,7 @@ Every schema refers to a second one. Each client writes to the one topic of a fo
 each reads all of it.
 """
 
+import copy
 import json
 import os
 import random
@@ -40,6 +41,11 @@ class Topic:
         self.references = json.dumps([{"name": reference, "subject": reference, "version": 1}])
         words = ["--create", "--topic", self.name, "--partitions", "1"]
         sh(suite.tool("kafka-topics"), "--bootstrap-server", broker.bootstrap, *words)
+
+    def as_bytes(self):
+        topic = copy.copy(self)
+        topic.kind = "BYTES"
+        return topic
 
     def orders(self, writer, count):
         """Returns records in the form that most clients print. No field has Protobuf's default."""
@@ -117,6 +123,26 @@ class Java(Client):
         super().__init__(KAFKA, "program", CLIENTS / "java/RegistryClient.java", env=env)
 
 
+class Rust(Client):
+    """The crate schema_registry_converter. Its build takes a minute, so the gate leaves it out."""
+
+    kinds, reads_headers = ("AVRO",), False
+
+    def __init__(self, suite):
+        suite.need("cargo")
+        target = Path(suite.cache, "rust")
+        sh("cargo", "build", "-q", "--locked", "--target-dir", target, cwd=CLIENTS / "rust")
+        super().__init__(target / "debug/registry-client")
+        self.carrier = suite.client(Python)
+
+    def write(self, topic, lines):
+        records = self.run("write", topic, input=lines)
+        self.carrier.write(topic.as_bytes(), records.encode())
+
+    def read(self, topic, count):
+        return self.run("read", topic, input=self.carrier.read(topic.as_bytes(), count).encode())
+
+
 class ConsoleTools(Client):
     """Ours, under Confluent's names and with Confluent's options."""
 
@@ -143,11 +169,12 @@ class ConsoleTools(Client):
         return sh(*self.words(topic, "consumer", "--formatter-property"), *words)
 
 
-ALL = (Python, JavaScript, Go, Java, ConsoleTools)
+IN_GATE = (Python, JavaScript, Go, Java, ConsoleTools)
+ALL = (*IN_GATE, Rust)
 
 
 def install_registry_clients(suite):
-    for client in ALL:
+    for client in IN_GATE:
         suite.client(client)
 
 
@@ -190,8 +217,7 @@ def beside_broker(suite, name):
 
     class WithRegistry(Ottla):
         def words(self):
-            listeners = f"schema.registry.listeners={registry.url}"
-            return [*super().words(), "--with", "schema-registry", "--override", listeners]
+            return [*super().words(), "--with", f"schema-registry=127.0.0.1:{registry.port}"]
 
     broker = WithRegistry(suite, name)
     registry.process, registry.log_path = broker.process, broker.log_path
@@ -199,10 +225,10 @@ def beside_broker(suite, name):
     return broker, registry
 
 
-def all_clients(suite, kind, count):
+def with_each_other(suite, kind, clients, count):
     broker, registry = beside_broker(suite, f"registry-clients-{kind}")
     topic = Topic(suite, broker, registry, kind)
-    exchange(suite, topic, ALL, ALL, count)
+    exchange(suite, topic, clients, clients, count)
     # Each client spells the schema in its own way, and all get one id. Only protoc's descriptors
     # differ from the text, because they give each field a json_name.
     versions = registry.ask("GET", f"/subjects/{topic.subject}/versions")
@@ -240,8 +266,8 @@ def on_apache(suite, clients):
 def registry_clients(suite):
     for kind in FORMATS:
         name = kind.lower()
-        suite.test(f"registry-clients-{name}", lambda kind=kind: all_clients(suite, kind, 20))
-        suite.test(f"registry-many-{name}", lambda kind=kind: all_clients(suite, kind, 2000))
-        suite.test(f"registry-guids-{name}", lambda kind=kind: guids(suite, kind))
+        suite.test(f"registry-clients-{name}", lambda it=kind: with_each_other(suite, it, IN_GATE, 20))
+        suite.test(f"registry-many-{name}", lambda it=kind: with_each_other(suite, it, ALL, 2000))
+        suite.test(f"registry-guids-{name}", lambda it=kind: guids(suite, it))
     suite.test("registry-on-apache", lambda: on_apache(suite, [ConsoleTools]))
     suite.test("registry-on-apache-all-clients", lambda: on_apache(suite, ALL))

@@ -5,6 +5,7 @@
 
 TYPE is AVRO, PROTOBUF or JSON, and REFERENCES is JSON as in the REST API. SCHEMA_FILE.descriptors
 has what protoc makes of a .proto file. With ID_IN_HEADER=1 this client names a schema by its GUID.
+With the TYPE BYTES a line is an array of the bytes of a record, for those who have no Kafka client.
 """
 
 import json
@@ -36,7 +37,9 @@ def write(file, references):
     in_header = {"schema.id.serializer": sr.header_schema_id_serializer}
     settings = in_header if os.environ.get("ID_IN_HEADER") else {}
     orders = [json.loads(line) for line in sys.stdin.buffer]
-    if kind == "PROTOBUF":
+    if kind == "BYTES":
+        serialize = lambda numbers, _context: bytes(numbers)
+    elif kind == "PROTOBUF":
         # This serializer registers the imports itself, and sends descriptors instead of text.
         order = order_class(Path(f"{file}.descriptors").read_bytes())
         serialize = ProtobufSerializer(order, registry, settings)
@@ -54,7 +57,9 @@ def write(file, references):
 
 
 def read(count, file):
-    if kind == "PROTOBUF":
+    if kind == "BYTES":
+        deserialize = lambda data, _context: list(data)
+    elif kind == "PROTOBUF":
         order = order_class(Path(f"{file}.descriptors").read_bytes())
         deserialize = ProtobufDeserializer(order, {}, registry)
     elif kind == "AVRO":
