@@ -243,6 +243,25 @@ def guids(suite, kind):
     broker.stop()
 
 
+def our_serializers(suite):
+    """examples/avro_orders.rs reads what Python wrote with an older schema, and Python reads it."""
+    example, python = suite.example("avro_orders"), suite.client(Python)
+    broker, registry = beside_broker(suite, "registry-example")
+    topic = Topic(suite, broker, registry, "AVRO")
+    fields = [{"name": "quantity", "type": "int"}, {"name": "item", "type": "string"}]
+    older = {"type": "record", "name": "shop.Order", "fields": fields}
+    Path(topic.file).write_text(json.dumps(older))
+    topic.references, first = "[]", {"item": "crème", "quantity": -7}
+    python.write(topic, json.dumps(first).encode())
+    printed = sh(example, broker.bootstrap, registry.url, topic.name).splitlines()
+    assert printed[0] == 'Order { item: "crème", quantity: -7, note: None }', printed
+    assert len(printed) == 4, printed
+    read = [json.loads(line) for line in python.read(topic, 4).splitlines()]
+    ours = (("tea", 2, None), ("jam", 1, "a gift"), ("bread", 3, None))
+    assert read == [first, *(dict(zip(("item", "quantity", "note"), it)) for it in ours)], read
+    broker.stop()
+
+
 def on_apache(suite, clients):
     broker, registry = Apache(suite, "registry-on-apache"), Registry(suite, "registry-of-apache")
     registry.configure(broker)
@@ -269,5 +288,6 @@ def registry_clients(suite):
         suite.test(f"registry-clients-{name}", lambda it=kind: with_each_other(suite, it, IN_GATE, 20))
         suite.test(f"registry-many-{name}", lambda it=kind: with_each_other(suite, it, ALL, 2000))
         suite.test(f"registry-guids-{name}", lambda it=kind: guids(suite, it))
+    suite.test("registry-clients-example", lambda: our_serializers(suite))
     suite.test("registry-on-apache", lambda: on_apache(suite, [ConsoleTools]))
     suite.test("registry-on-apache-all-clients", lambda: on_apache(suite, ALL))
