@@ -8,7 +8,7 @@ use super::{broker, dynamic_broker, synonyms};
 use crate::common::properties::BEYOND_KAFKA;
 
 /// Variables with the same prefix that set no property: those of Apache's scripts, then our own.
-const OTHERS: [&str; 24] = [
+const OTHERS: [&str; 25] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
