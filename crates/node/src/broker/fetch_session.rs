@@ -16,6 +16,9 @@
 //!
 //! Differs: Kafka reads all partitions of a session for each request.
 //!
+//! Differs: a follower's request with [`HURRY_EPOCH`] is refused as in Kafka, but also ends the wait
+//! of the session's request. That is safe, because a wait may end at any time.
+//!
 //! Differs: with an authorizer, only the user who opened a session can continue or close it. A
 //! request with a name that is too long for a topic gets no session.
 
@@ -28,6 +31,7 @@ use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_response::PartitionData;
+use crate::replication::leader_session::HURRY_EPOCH;
 use crate::replication::waiters::Waiter;
 use crate::replication::waiters::news::{News, Watch, WatchGuard};
 use crate::security::principal::Principal;
@@ -126,12 +130,14 @@ impl FetchContext {
         }
     }
 
-    /// Adds the partitions that have woken to the end of `wanted`.
-    pub(crate) fn take_news(&mut self) {
-        let Some(mut session) = self.kind.session() else { return };
+    /// Adds the partitions that have woken to the end of `wanted`. Returns whether the follower wants
+    /// its response now.
+    pub(crate) fn take_news(&mut self) -> bool {
+        let Some(mut session) = self.kind.session() else { return false };
         for at in session.news.take() {
             self.wanted.extend(session.wake(at).cloned());
         }
+        session.news.take_hurry()
     }
 
     /// Leaves a partition out of the next requests, until the returned watch fires. Called after
@@ -268,6 +274,9 @@ impl FetchSessions {
         let shared = Arc::clone(&slot.session);
         let mut session = lock(&shared);
         if session.epoch != epoch {
+            if epoch == HURRY_EPOCH && terms.is_privileged && session.viewpoint.follower == terms.viewpoint.follower {
+                session.news.hurry();
+            }
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         if session.uses_topic_ids != terms.uses_topic_ids {

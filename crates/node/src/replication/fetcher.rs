@@ -7,7 +7,8 @@
 //!   not belong to the leader epoch of the fetch.
 //! - An idle fetcher waits for the leader, which responds as soon as there are records.
 //!
-//! Differs: a partition that is assigned while a request waits at the leader is fetched at once,
+//! Differs: a partition that is assigned while a request waits at the leader is fetched at once.
+//! The fetcher asks the leader to respond now, or gives the request up and begins another session
 //! over another connection. In Kafka it waits for that response, by default up to 500 ms.
 
 use std::collections::{BTreeMap, HashMap};
@@ -22,7 +23,7 @@ use tracing::{debug, info};
 use super::copies::{Copies, Unsettled};
 use super::follower::{EpochEnd, backoff_ms};
 use super::host::Host;
-use super::leader_session::PartitionKey;
+use super::leader_session::{HURRY_EPOCH, PartitionKey};
 use super::partition::Partition;
 use crate::client::conn::Connection;
 use crate::client::nodes::{NodeConnections, Purpose};
@@ -40,6 +41,8 @@ const LONG_WORK_MS: u64 = 2;
 const TRUNCATIONS_AT_ONCE: usize = 32;
 /// At most so many connections of a fetcher wait for responses that it has given up.
 const MAX_LANES: u32 = 8;
+/// How long a new partition waits for the response to a request that the leader does not hold back.
+const PROMPT_RESPONSE_MS: u64 = 500;
 
 /// The configs of fetchers; each field is named after its config.
 #[derive(Debug, Clone)]
@@ -205,7 +208,7 @@ impl Fetcher {
             let response = tokio::select! {
                 biased;
                 response = self.send(&request) => response,
-                () = inbox.more() => {
+                () = self.out_of_patience(&request) => {
                     self.copies.session.begin_again();
                     continue;
                 }
@@ -214,6 +217,25 @@ impl Fetcher {
                 Ok(response) => self.process(response).await,
                 Err(reason) => self.pause(&reason).await,
             }
+        }
+    }
+
+    /// Returns when `request` should be given up, because a new partition has waited long enough for
+    /// its response. Apache Kafka and earlier versions of ottla cannot be hurried.
+    async fn out_of_patience(&self, request: &FetchRequest) {
+        self.inbox.more().await;
+        if request.max_wait_ms == 0 {
+            tokio::time::sleep(Duration::from_millis(PROMPT_RESPONSE_MS)).await;
+        } else if let Some(patience_ms) = self.copies.session.patience_ms() {
+            let hurried = Box::pin(async {
+                let replica_state = request.replica_state.clone();
+                let hurry =
+                    FetchRequest { replica_state, session_id: request.session_id, session_epoch: HURRY_EPOCH, ..Default::default() };
+                // Every leader refuses it, so the response says nothing.
+                let _ = self.send(&hurry).await;
+                std::future::pending::<()>().await;
+            });
+            let _ = tokio::time::timeout(Duration::from_millis(patience_ms), hurried).await;
         }
     }
 
@@ -230,6 +252,7 @@ impl Fetcher {
     fn request(&self, until_retry: Option<Duration>) -> FetchRequest {
         let Context { host, config, .. } = &*self.context;
         let max_wait = until_retry.unwrap_or(Duration::MAX).min(Duration::from_millis(config.replica_fetch_wait_max_ms));
+        let max_wait = if self.copies.session.is_opening() { Duration::ZERO } else { max_wait };
         let replica_epoch = host.broker_epoch();
         let mut request = FetchRequest {
             replica_state: ReplicaState { replica_id: host.broker_id, replica_epoch, ..Default::default() },

@@ -15,6 +15,11 @@ pub type PartitionKey = (Uuid, i32);
 const NO_SESSION: i32 = 0;
 /// The session epoch of a request that begins a session.
 const INITIAL_EPOCH: i32 = 0;
+/// No session ever has this epoch, so every leader refuses a request with it and leaves the session
+/// as it is. An ottla leader also responds at once to the session's request that waits.
+pub(crate) const HURRY_EPOCH: i32 = -2;
+/// A session with at most so many partitions is cheap to begin again.
+const SMALL_SESSION: usize = 100;
 
 /// The wanted partitions, and the session in which the leader remembers them.
 #[derive(Debug, Default)]
@@ -22,6 +27,8 @@ pub struct LeaderSession {
     id: i32,
     /// The epoch of the next request.
     epoch: i32,
+    /// The leader's last response came without a session.
+    is_denied: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
     /// The partitions of which the leader must hear.
     untold: BTreeSet<PartitionKey>,
@@ -55,6 +62,18 @@ impl LeaderSession {
 
     pub fn is_empty(&self) -> bool {
         self.wanted.is_empty()
+    }
+
+    /// Returns whether the next request begins a large session. It should not wait at the leader,
+    /// because only a request within a session can be hurried.
+    pub(crate) fn is_opening(&self) -> bool {
+        self.epoch == INITIAL_EPOCH && !self.is_denied && self.wanted.len() > SMALL_SESSION
+    }
+
+    /// Returns how long a response that the leader was asked to hurry is worth waiting for, which
+    /// grows with the cost of another session. Returns `None` if there is no large session to keep.
+    pub(crate) fn patience_ms(&self) -> Option<u64> {
+        (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION).then_some(20 + self.wanted.len() as u64 / 100)
     }
 
     pub fn position(&self, key: PartitionKey) -> Option<Position> {
@@ -101,6 +120,7 @@ impl LeaderSession {
             _ => self.epoch.checked_add(1).unwrap_or(1),
         };
         self.id = session_id;
+        self.is_denied = session_id == NO_SESSION;
     }
 
     /// Begins another session with the next request, because it is not known what the leader has
@@ -170,6 +190,22 @@ mod tests {
         session.want((TOPIC, 0), 1, at(5));
         session.confirm(0);
         assert_eq!(request(&session), ((0, 0), vec![(0, 5)], vec![]));
+    }
+
+    #[test]
+    fn only_a_large_session_is_worth_a_wait() {
+        let mut session = LeaderSession::default();
+        let state = |session: &LeaderSession| (session.is_opening(), session.patience_ms());
+        session.want((TOPIC, 0), 1, at(5));
+        assert_eq!(state(&session), (false, None));
+        session.confirm(77);
+        assert_eq!(state(&session), (false, None));
+        (0..1000).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+        assert_eq!(state(&session), (false, Some(30)));
+        session.begin_again();
+        assert_eq!(state(&session), (true, None));
+        session.confirm(NO_SESSION);
+        assert_eq!(state(&session), (false, None), "requests that never wait would spin");
     }
 
     #[test]

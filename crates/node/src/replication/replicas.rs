@@ -265,7 +265,7 @@ impl Replicas {
             let registered = changes.partitions.iter().filter_map(|&index| Some((index, topic.partition(index)?)));
             changed.extend(registered.filter_map(|(index, registration)| self.apply(topic, index, registration, image)));
         }
-        // Only now, because a fetcher that has more to do gives up the request that is under way.
+        // Only now, because a fetcher that has more to do cuts short the request that is under way.
         self.assign_fetchers(&changed);
         let changed = delta.changed_configs();
         if changed.iter().any(|resource| resource.type_ == ConfigResourceType::Broker) {

@@ -224,10 +224,11 @@ async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut Fetch
     let mut registered = 0;
     // A follower that was early has not shown yet how far it has come.
     let mut is_first = true;
+    let mut is_hurried = false;
     loop {
         let seen = wake_ups(&partitions[registered..], is_follower);
         let pass = read(broker, context, &partitions, limits, is_first);
-        if is_over || pass.urgent || pass.bytes >= limits.min_bytes {
+        if is_over || pass.urgent || pass.bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
             return (pass, partitions);
         }
         is_first = pass.is_early;
@@ -251,7 +252,7 @@ async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut Fetch
             ctx.waited.add(asleep.elapsed());
         }
         registered = partitions.len();
-        context.take_news();
+        is_hurried |= context.take_news();
         if context.wanted.len() > registered {
             partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
         }

@@ -5,7 +5,7 @@
 //!
 //! The lock is a leaf.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Waiter;
@@ -19,6 +19,8 @@ pub(crate) struct News {
     inbox: Mutex<Inbox>,
     /// When the session's last request arrived.
     last_fetch_ms: AtomicU64,
+    /// The follower wants its response now, and no request has taken that wish yet.
+    is_hurried: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -43,9 +45,20 @@ impl News {
     pub(crate) fn send_to(&self, waiter: &Arc<Waiter>) {
         let mut inbox = self.inbox();
         inbox.waiter = Some(Arc::clone(waiter));
-        if !inbox.places.is_empty() {
+        if !inbox.places.is_empty() || self.is_hurried.load(Ordering::Acquire) {
             waiter.wake();
         }
+    }
+
+    /// Ends the wait of the request that waits, or else that of the next one.
+    pub(crate) fn hurry(&self) {
+        self.is_hurried.store(true, Ordering::Release);
+        self.inbox().waiter.iter().for_each(|waiter| waiter.wake());
+    }
+
+    /// Returns whether [`News::hurry`] was called since the last call.
+    pub(crate) fn take_hurry(&self) -> bool {
+        self.is_hurried.load(Ordering::Acquire) && self.is_hurried.swap(false, Ordering::AcqRel)
     }
 
     /// Begins a watch for the partition at this place in the session.

@@ -20,6 +20,7 @@ use crate::protocol::messages::{
     BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
 };
 use crate::replication::follower::EpochEnd;
+use crate::replication::leader_session::HURRY_EPOCH;
 use crate::storage::log::AppendOrigin;
 
 const TOPIC: Uuid = Uuid::from_u128(0x7070);
@@ -168,7 +169,7 @@ impl Session<'_> {
         self.send(FetchRequest { forgotten_topics_data: vec![topic], ..request(&[]) }).await
     }
 
-    async fn send(&mut self, request: FetchRequest) -> Fetched {
+    fn prepare(&self, request: FetchRequest) -> (RequestContext, FetchRequest) {
         let ctx = RequestContext {
             api_key: ApiKey::Fetch,
             // Only the partitions know the topic, so a consumer must ask by its name.
@@ -189,7 +190,11 @@ impl Session<'_> {
             forwarded: None,
         };
         let replica_state = ReplicaState { replica_id: self.replica_id, replica_epoch: FOLLOWER_EPOCH, ..Default::default() };
-        let request = FetchRequest { replica_id: -1, replica_state, session_id: self.id, session_epoch: self.epoch, ..request };
+        (ctx, FetchRequest { replica_id: -1, replica_state, session_id: self.id, session_epoch: self.epoch, ..request })
+    }
+
+    async fn send(&mut self, request: FetchRequest) -> Fetched {
+        let (ctx, request) = self.prepare(request);
         let (mut context, limits) = open(self.broker, &ctx, &request).expect("the session");
         let response = answer(self.broker, &ctx, &mut context, &limits).await;
         (self.id, self.epoch) = (response.session_id, self.epoch + 1);
@@ -333,4 +338,23 @@ async fn a_follower_that_knows_a_leader_epoch_first_waits_a_moment_for_the_leade
     };
     let (fetched, ()) = tokio::join!(biased; follower.send(early), learns);
     assert_eq!(fetched.with_records(), [3]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_ends_its_wait_and_keeps_its_session() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    let (broker, id) = (follower.broker, follower.id);
+    let hurry = || {
+        let (ctx, hurried) = Session { broker, replica_id: FOLLOWER, id, epoch: HURRY_EPOCH }.prepare(request(&[]));
+        assert_eq!(open(broker, &ctx, &hurried).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
+    };
+    let waiting = || FetchRequest { max_wait_ms: i32::MAX, ..request(&[]) };
+    let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { hurry() });
+    assert_eq!(fetched.read, NOTHING);
+    // The wish may overtake the request.
+    hurry();
+    assert_eq!(follower.send(waiting()).await.read, NOTHING);
+    let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { leader.append(3) });
+    assert_eq!((fetched.with_records(), follower.id), (vec![3], id), "a wish counts once");
 }
