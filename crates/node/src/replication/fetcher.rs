@@ -122,10 +122,13 @@ impl Fetchers {
         if state.is_stopped {
             return;
         }
+        let (broker_id, image) = (self.context.host.broker_id, self.context.host.image());
+        let is_stopping = image.cluster.broker(broker_id).is_some_and(|own| own.in_controlled_shutdown);
         let mut changed: Vec<(FetcherKey, PartitionKey, Change)> = Vec::new();
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
-            let target = partition.leader_to_follow().map(|(leader, epoch)| ((leader, self.number_of(key)), epoch));
+            let leader = partition.leader_to_follow().filter(|_| is_worth_copying(partition, broker_id, is_stopping));
+            let target = leader.map(|(leader, epoch)| ((leader, self.number_of(key)), epoch));
             let known = state.assigned.get(&key).copied();
             if known == target {
                 continue;
@@ -171,6 +174,12 @@ impl Fetchers {
         };
         tasks.shutdown().await;
     }
+}
+
+/// A broker in controlled shutdown cannot join an ISR, and the leader would read such a partition for
+/// each of its fetches. Source: `ReplicaManager.applyLocalFollowersDelta`.
+fn is_worth_copying(partition: &Partition, broker_id: i32, is_stopping: bool) -> bool {
+    !is_stopping || partition.registration().isr.contains(&broker_id)
 }
 
 /// One task, which copies some partitions from one leader.
@@ -405,3 +414,40 @@ impl Fetcher {
 }
 
 type Offsets = HashMap<PartitionKey, Result<i64, ErrorCode>>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::clock::SystemClock;
+    use crate::common::topic_partition::TopicPartition;
+    use crate::common::uuid::Uuid;
+    use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+
+    const TOPIC: Uuid = Uuid::from_u128(1000);
+
+    /// Returns broker 1's replica of a partition that broker 2 leads.
+    fn replica(index: i32, isr: &[i32]) -> Arc<Partition> {
+        let host = Arc::new(Host::new(1, SystemClock::shared(), 1000));
+        let registration = PartitionRegistration {
+            replicas: vec![1, 2],
+            directories: Vec::new(),
+            isr: isr.to_vec(),
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            leader: 2,
+            leader_recovery_state: LeaderRecoveryState::Recovered,
+            leader_epoch: 0,
+            partition_epoch: 0,
+        };
+        Arc::new(Partition::new(&host, TopicPartition::new("t", index), TOPIC, Arc::new(registration), None))
+    }
+
+    #[test]
+    fn a_stopping_broker_copies_while_it_is_in_the_isr() {
+        assert!(is_worth_copying(&replica(0, &[1, 2]), 1, true));
+        assert!(!is_worth_copying(&replica(0, &[2]), 1, true));
+        assert!(is_worth_copying(&replica(0, &[2]), 1, false));
+    }
+}
