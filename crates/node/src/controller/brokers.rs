@@ -2,7 +2,12 @@
 //!
 //! Sources: Kafka's `ClusterControlManager`, and `ReplicationControlManager.processBrokerHeartbeat`
 //! with the methods that it calls.
+//!
+//! Differs: a stopping broker hands many partitions over in steps, so that writes need not wait until
+//! the brokers have applied them all. Each partition gets Kafka's record, only later. Until then the
+//! broker leads and copies it as before, and may not stop.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,7 +16,7 @@ use ottla_wire::internal::Collect;
 use super::api_error::ApiError;
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
-use super::sessions::BrokerState;
+use super::sessions::{BrokerState, Pace};
 use super::{Controller, ControllerResult};
 use crate::common::uuid::Uuid;
 use crate::metadata::features;
@@ -26,6 +31,9 @@ pub(super) const MIN_ISR: &str = "min.insync.replicas";
 /// `unclean.leader.election.enable`.
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
+/// The number of partitions that a stopping broker hands over in one step.
+const HANDOVER_STEP: usize = 250;
+
 /// The broker that starts or stops, in a change of many partitions.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Movement {
@@ -35,6 +43,11 @@ pub(super) struct Movement {
     pub(super) added: Option<i32>,
     /// This broker leaves the ISR and the ELR and must not lead.
     pub(super) unclean: Option<i32>,
+}
+
+/// Returns whether writes to the partition need this broker, as the leader or as a follower in sync.
+pub(crate) fn serves(partition: &PartitionRegistration, id: i32) -> bool {
+    partition.leader == id || (partition.has_leader() && partition.isr.contains(&id))
 }
 
 impl Controller {
@@ -234,17 +247,20 @@ impl Controller {
         let state = self.sessions.state(id);
         let next = self.next_broker_state(state, request, caught_up);
         let mut records = Vec::new();
-        // A controller that ended between two batches has left a stopping broker some leaders.
-        let is_due = state != next || (next == BrokerState::ControlledShutdown && self.leads_anything(id));
+        // Earlier steps, or a controller that ended between two batches, leave some partitions.
+        let is_due = state != next || (next == BrokerState::ControlledShutdown && self.serves_more_than(id, 0));
         if is_due {
             match next {
                 BrokerState::Fenced | BrokerState::ShutdownNow => self.handle_broker_fenced(id, broker.epoch, &mut records),
                 BrokerState::Unfenced => self.handle_broker_unfenced(id, broker.epoch, &mut records),
-                BrokerState::ControlledShutdown => self.handle_controlled_shutdown(id, broker.epoch, &mut records),
+                BrokerState::ControlledShutdown => {
+                    let pace = self.sessions.pace(id, request.current_metadata_offset, self.now_ms);
+                    self.handle_controlled_shutdown(id, broker.epoch, pace, &mut records);
+                }
             }
         }
         self.sessions.touch(id, request.current_metadata_offset, self.now_ms);
-        if next == BrokerState::ControlledShutdown && is_due {
+        if next == BrokerState::ControlledShutdown && !records.is_empty() {
             let end_offset = self.next_offset + records.len() as i64;
             self.sessions.update_controlled_shutdown_offset(id, end_offset - 1);
         }
@@ -285,10 +301,11 @@ impl Controller {
             BrokerState::Unfenced if request.want_fence && request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
             BrokerState::Unfenced if request.want_shut_down && self.leads_anything(request.broker_id) => BrokerState::ControlledShutdown,
+            BrokerState::Unfenced if request.want_shut_down && self.is_worth_steps(request.broker_id) => BrokerState::ControlledShutdown,
             BrokerState::Unfenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced => BrokerState::Unfenced,
             BrokerState::ControlledShutdown
-                if self.leads_anything(request.broker_id) || !self.sessions.may_finish_shutdown(request.broker_id) =>
+                if self.serves_more_than(request.broker_id, 0) || !self.sessions.may_finish_shutdown(request.broker_id) =>
             {
                 BrokerState::ControlledShutdown
             }
@@ -298,6 +315,17 @@ impl Controller {
 
     fn leads_anything(&self, id: i32) -> bool {
         self.image.topics.iter().any(|topic| topic.partitions.values().any(|partition| partition.leader == id))
+    }
+
+    fn serves_more_than(&self, id: i32, count: usize) -> bool {
+        let partitions = self.image.topics.iter().flat_map(|topic| topic.partitions.values());
+        partitions.filter(|partition| serves(partition, id)).nth(count).is_some()
+    }
+
+    /// Steps help only if other brokers go on serving, and none of them is stopping too.
+    fn is_worth_steps(&self, id: i32) -> bool {
+        let others = || self.image.cluster.brokers.values().filter(|broker| broker.id != id && !broker.fenced);
+        others().next().is_some() && others().all(|broker| broker.is_active()) && self.serves_more_than(id, HANDOVER_STEP)
     }
 
     /// Fences one broker that has sent no heartbeat for too long. Returns its id.
@@ -353,14 +381,24 @@ impl Controller {
         records
     }
 
-    fn handle_controlled_shutdown(&self, id: i32, epoch: i64, records: &mut Vec<VersionedRecord>) {
+    fn handle_controlled_shutdown(&self, id: i32, epoch: i64, pace: Pace, records: &mut Vec<VersionedRecord>) {
         if !self.image.cluster.broker(id).is_some_and(|broker| broker.in_controlled_shutdown) {
             let record =
                 BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, in_controlled_shutdown: 1, ..Default::default() };
             records.push(VersionedRecord::new(record, 1));
         }
         let removed = Movement { removed: Some(id), ..Movement::default() };
-        self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
+        if pace == Pace::All || !self.is_worth_steps(id) {
+            self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
+        } else if pace == Pace::Step {
+            // Leaders go first, because they cost the most if the broker is killed meanwhile.
+            let (leads, taken) = (self.leads_anything(id), Cell::new(0));
+            self.move_leaders(removed, records, |partition| {
+                let is_next = taken.get() < HANDOVER_STEP && if leads { partition.leader == id } else { serves(partition, id) };
+                taken.set(taken.get() + usize::from(is_next));
+                is_next
+            });
+        }
     }
 
     /// Handles the end of a broker's previous process, when a new one registers. After an unclean

@@ -3,6 +3,11 @@
 
 use std::collections::BTreeMap;
 
+/// After this time a stopping broker hands over all the rest at once.
+const HANDOVER_MS: u64 = 5000;
+/// So it does if one step takes this long, as with Apache Kafka's slow heartbeats.
+const HANDOVER_STEP_MS: u64 = 1000;
+
 /// A broker that has registered with this controller or with an earlier one.
 #[derive(Debug, Clone, Copy)]
 struct Session {
@@ -16,6 +21,17 @@ struct Session {
     /// The monotonic time of the last heartbeat. `None` if the broker has no valid session, because
     /// it has just registered or is fenced.
     last_contact_ms: Option<u64>,
+    /// When this controller began the broker's controlled shutdown, and when it took the last step.
+    handover_ms: Option<(u64, u64)>,
+}
+
+/// How much of a stopping broker's partitions one heartbeat hands over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// None, because the broker has not applied the last step yet.
+    Wait,
+    Step,
+    All,
 }
 
 /// The state of a broker, for its heartbeats.
@@ -57,6 +73,7 @@ impl Sessions {
             metadata_offset: -1,
             controlled_shutdown_offset: -1,
             last_contact_ms: None,
+            handover_ms: None,
         });
         session.fenced = fenced;
         if !fenced && session.last_contact_ms.is_none() {
@@ -67,6 +84,7 @@ impl Sessions {
         }
         if !shutting_down {
             session.controlled_shutdown_offset = -1;
+            session.handover_ms = None;
         }
     }
 
@@ -105,6 +123,25 @@ impl Sessions {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.controlled_shutdown_offset = session.controlled_shutdown_offset.max(offset);
         }
+    }
+
+    /// Decides on the heartbeat of a stopping broker that has read the log up to `metadata_offset`,
+    /// and notes a step. A shutdown that another controller has begun gets no more steps.
+    pub(super) fn pace(&mut self, id: i32, metadata_offset: i64, now_ms: u64) -> Pace {
+        let Some(session) = self.brokers.get_mut(&id) else { return Pace::All };
+        if session.controlled_shutdown_offset < 0 {
+            session.handover_ms = Some((now_ms, now_ms));
+            return Pace::Step;
+        }
+        let Some((begun_ms, stepped_ms)) = session.handover_ms else { return Pace::All };
+        if now_ms.saturating_sub(begun_ms) >= HANDOVER_MS || now_ms.saturating_sub(stepped_ms) >= HANDOVER_STEP_MS {
+            return Pace::All;
+        }
+        if metadata_offset < session.controlled_shutdown_offset {
+            return Pace::Wait;
+        }
+        session.handover_ms = Some((begun_ms, now_ms));
+        Pace::Step
     }
 
     pub fn state(&self, id: i32) -> BrokerState {

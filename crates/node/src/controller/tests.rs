@@ -1,4 +1,5 @@
 mod decisions;
+mod handover;
 mod invariants;
 mod sim;
 mod tokens;

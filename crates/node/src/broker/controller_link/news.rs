@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::broker::controller_link::link::QuorumLeader;
 use crate::common::uuid::Uuid;
+use crate::controller::brokers::serves;
 use crate::metadata::features::MetadataVersion;
 use crate::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
 use crate::protocol::messages::AssignReplicasToDirsRequest;
@@ -23,7 +24,7 @@ pub(crate) struct News {
     /// controller refuses the heartbeats of this process until it registers again. A successor on
     /// another machine keeps the id, also while it is fenced.
     pub(crate) is_replaced: bool,
-    /// The other brokers that are shutting down, with their epochs.
+    /// The other brokers that are shutting down and have handed everything over, with their epochs.
     pub(crate) stopping: Vec<(i32, i64)>,
     pub(crate) cordoned: Option<Vec<Uuid>>,
 }
@@ -46,6 +47,8 @@ impl News {
     ) -> News {
         let own = image.cluster.broker(id).filter(|broker| broker.epoch == epoch);
         let stopping = image.cluster.brokers.values().filter(|broker| broker.in_controlled_shutdown && !broker.fenced && broker.id != id);
+        let stopping = stopping
+            .filter(|broker| !image.topics.iter().any(|topic| topic.partitions.values().any(|partition| serves(partition, broker.id))));
         let supports =
             |feature: fn(MetadataVersion) -> bool| image.features.metadata_version.is_some_and(|level| feature(MetadataVersion(level)));
         let is_predecessor = |broker: &BrokerRegistration| {
