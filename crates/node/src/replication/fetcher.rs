@@ -43,6 +43,8 @@ const TRUNCATIONS_AT_ONCE: usize = 32;
 const MAX_LANES: u32 = 8;
 /// How long a new partition waits for the response to a request that the leader does not hold back.
 const PROMPT_RESPONSE_MS: u64 = 500;
+/// The number of replicas outside the ISR that one request adds to a session.
+const JOINING_AT_ONCE: usize = 250;
 
 /// The configs of fetchers; each field is named after its config.
 #[derive(Debug, Clone)]
@@ -105,6 +107,40 @@ impl Inbox {
         while !self.changes().values().any(|change| matches!(change, Change::Follow(..))) {
             self.changed.notified().await;
         }
+    }
+}
+
+/// The replicas outside the ISR that a fetcher does not copy yet, with their leader epochs. No write
+/// waits for them, but writes would wait for a fetch that brings thousands of them into the ISR.
+#[derive(Default)]
+struct Backlog(BTreeMap<PartitionKey, (Arc<Partition>, i32)>);
+
+impl Backlog {
+    /// Returns the changes to make now, in their order. They add at most `limit` replicas that are
+    /// outside the ISR.
+    fn admit(&mut self, changes: BTreeMap<PartitionKey, Change>, broker_id: i32, limit: usize) -> Vec<(PartitionKey, Change)> {
+        let mut due = Vec::new();
+        for (key, change) in changes {
+            match change {
+                Change::Follow(partition, leader_epoch) if !partition.registration().isr.contains(&broker_id) => {
+                    self.0.insert(key, (partition, leader_epoch));
+                    due.push((key, Change::Leave));
+                }
+                change => {
+                    self.0.remove(&key);
+                    due.push((key, change));
+                }
+            }
+        }
+        for _ in 0..limit {
+            let Some((key, (partition, leader_epoch))) = self.0.pop_first() else { break };
+            due.push((key, Change::Follow(partition, leader_epoch)));
+        }
+        due
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 }
 
@@ -189,6 +225,7 @@ struct Fetcher {
     context: Arc<Context>,
     inbox: Arc<Inbox>,
     copies: Copies,
+    backlog: Backlog,
     /// The number of requests in a row that failed as a whole.
     failures: u32,
     /// Present while the leader is of no use.
@@ -198,7 +235,7 @@ struct Fetcher {
 impl Fetcher {
     fn new((leader, number): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
         let copies = Copies::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
-        Fetcher { leader, number, context, inbox, copies, failures: 0, troubles: None }
+        Fetcher { leader, number, context, inbox, copies, backlog: Backlog::default(), failures: 0, troubles: None }
     }
 
     async fn run(mut self) {
@@ -209,7 +246,7 @@ impl Fetcher {
             self.copies.synced().await;
             if self.copies.session.is_empty() {
                 self.copies.session.begin_again();
-                let pause = until_retry.unwrap_or(Duration::MAX);
+                let pause = if self.backlog.is_empty() { until_retry.unwrap_or(Duration::MAX) } else { Duration::from_millis(1) };
                 let _ = tokio::time::timeout(pause, inbox.more()).await;
                 continue;
             }
@@ -250,7 +287,12 @@ impl Fetcher {
 
     fn take_changes(&mut self) {
         let changes = std::mem::take(&mut *self.inbox.changes());
-        for (key, change) in changes {
+        if changes.is_empty() && self.backlog.is_empty() {
+            return;
+        }
+        // Without a session, each further request would name all partitions again.
+        let limit = if self.copies.session.is_denied() { usize::MAX } else { JOINING_AT_ONCE };
+        for (key, change) in self.backlog.admit(changes, self.context.host.broker_id, limit) {
             match change {
                 Change::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
                 Change::Leave => self.copies.leave(key),
@@ -261,7 +303,7 @@ impl Fetcher {
     fn request(&self, until_retry: Option<Duration>) -> FetchRequest {
         let Context { host, config, .. } = &*self.context;
         let max_wait = until_retry.unwrap_or(Duration::MAX).min(Duration::from_millis(config.replica_fetch_wait_max_ms));
-        let max_wait = if self.copies.session.is_opening() { Duration::ZERO } else { max_wait };
+        let max_wait = if self.copies.session.is_opening() || !self.backlog.is_empty() { Duration::ZERO } else { max_wait };
         let replica_epoch = host.broker_epoch();
         let mut request = FetchRequest {
             replica_state: ReplicaState { replica_id: host.broker_id, replica_epoch, ..Default::default() },
@@ -442,6 +484,26 @@ mod tests {
             partition_epoch: 0,
         };
         Arc::new(Partition::new(&host, TopicPartition::new("t", index), TOPIC, Arc::new(registration), None))
+    }
+
+    #[test]
+    fn only_replicas_outside_the_isr_wait_for_their_turn() {
+        let mut backlog = Backlog::default();
+        let mut followed = |changes: Vec<(i32, Change)>| -> Vec<(i32, i32)> {
+            let changes = changes.into_iter().map(|(index, change)| ((TOPIC, index), change)).collect();
+            let epoch = |(key, change): (PartitionKey, Change)| match change {
+                Change::Follow(_, leader_epoch) => Some((key.1, leader_epoch)),
+                Change::Leave => None,
+            };
+            backlog.admit(changes, 1, 1).into_iter().filter_map(epoch).collect()
+        };
+        let follow = |index: i32, isr: &[i32], leader_epoch: i32| (index, Change::Follow(replica(index, isr), leader_epoch));
+        let first = (0..5).map(|index| follow(index, &[2], 0)).chain([follow(5, &[1, 2], 0)]).collect();
+        assert_eq!(followed(first), [(5, 0), (0, 0)]);
+        // A later change replaces the one that waits.
+        assert_eq!(followed(vec![(1, Change::Leave), follow(2, &[2], 1), follow(3, &[1, 2], 1)]), [(3, 1), (2, 1)]);
+        assert_eq!(followed(Vec::new()), [(4, 0)]);
+        assert!(followed(Vec::new()).is_empty());
     }
 
     #[test]

@@ -64,6 +64,11 @@ impl LeaderSession {
         self.wanted.is_empty()
     }
 
+    /// Returns whether the leader's last response came without a session.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.is_denied
+    }
+
     /// Returns whether the next request begins a large session. It should not wait at the leader,
     /// because only a request within a session can be hurried.
     pub(crate) fn is_opening(&self) -> bool {
