@@ -1,6 +1,7 @@
 //! The Schema Registry and its tools, as real processes. This file has what the tests share.
 
 mod client;
+mod console;
 mod leaders;
 mod running;
 mod serializers;
