@@ -1,6 +1,6 @@
 //! A schema that a program or a file has, and how it gets into a registry with its imports.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness};
@@ -79,6 +79,32 @@ impl LocalSchema {
             let schema = self.publish_imports(registry, subject, publication, normalize).await?;
             publish(registry, subject, &schema, publication, normalize).await
         })
+    }
+
+    /// Returns the subject and the schema of each import that publishing would register.
+    pub async fn missing_imports(&self, registry: &Registry, subject: &str, normalize: bool) -> Result<Vec<(String, Arc<dyn Schema>)>> {
+        let schema_type = self.parsed.schema_type();
+        let mut known: HashMap<&str, Reference> = self.registered.direct.iter().map(|it| (it.name.as_str(), it.clone())).collect();
+        let (mut missing, mut missing_names) = (Vec::new(), HashSet::new());
+        for (index, Import { name, text, needs }) in self.imports.iter().enumerate() {
+            let subject = in_context_of(subject, name);
+            if !needs.iter().any(|need| missing_names.contains(need)) {
+                let references = needs.iter().filter_map(|need| known.get(need.as_str()).cloned()).collect();
+                match registry.look_up(&subject, &SchemaText { schema_type, text: Arc::clone(text), references }, normalize).await {
+                    Ok(RegisteredSchema { version: Some(version), .. }) => {
+                        known.insert(name, Reference { name: name.clone(), subject: name.clone(), version });
+                        continue;
+                    }
+                    Err(error) if !error.is_not_found() => return Err(error),
+                    _ => {}
+                }
+            }
+            let parsed =
+                ottla_schema::parse(schema_type, text, &dependencies(&self.registered, &self.imports[..index]), Strictness::Stored);
+            missing.push((subject, parsed.map_err(invalid_schema)?));
+            missing_names.insert(name);
+        }
+        Ok(missing)
     }
 
     /// Publishes only the imports, and returns the schema with its references to them.

@@ -54,6 +54,7 @@ mod names;
 mod overview;
 mod profile;
 mod quickstart;
+mod schemas;
 
 // Code that several tools share.
 mod feature_levels;
@@ -228,6 +229,7 @@ const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: links::command, run: |session, words, _| links::run(session, words) },
     BuiltIn { command: profile::command, run: |session, words, _| profile::run(session, words) },
     BuiltIn { command: quickstart::command, run: |session, words, _| quickstart::run(session, words) },
+    BuiltIn { command: schemas::command, run: |session, words, _| schemas::run(session, words) },
 ];
 
 /// Runs `ottla NOUN …`, which also accepts the full names of the tools. `others` are commands that

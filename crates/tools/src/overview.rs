@@ -48,7 +48,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Topics and brokers", &["configs", "log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
     ("Groups and transactions", &["groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
-    ("The Schema Registry", &["schema-registry", "schema-registry-start", "schema-registry-stop"]),
+    ("The Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
     ("Security", &["certificates", "acls", "delegation-tokens"]),
     ("Nodes and their files", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
     (
@@ -78,6 +78,7 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["offset", "offsets"], "get-offsets"),
     (&["context", "ctx"], "profile"),
     (&["brokers", "nodes"], "cluster"),
+    (&["schema", "subject", "subjects"], "schemas"),
     (&["status", "doctor"], "health"),
     (&["list", "ls"], "topics --list"),
 ];

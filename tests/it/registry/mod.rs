@@ -3,6 +3,7 @@
 mod client;
 mod leaders;
 mod running;
+mod schemas;
 mod serializers;
 
 use std::io::{BufRead, BufReader, Read, Write};

@@ -77,6 +77,7 @@ fn values_of(arg: &Arg) -> Values {
     let choices: Vec<String> = arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
     match (arg.get_id().as_str(), arg.get_value_hint()) {
         ("action", _) if arg.is_positional() => Values::Names("profile-operands"),
+        ("schemas-action", _) => Values::Names("schemas-operands"),
         _ if !choices.is_empty() => Values::Choice(choices),
         ("profile", _) => Values::Names("profiles"),
         ("formatter-property", _) => Values::Properties("formatter-properties"),
@@ -85,6 +86,7 @@ fn values_of(arg: &Arg) -> Values {
             Values::Names("topics")
         }
         ("group" | "application-id", _) => Values::Names("groups"),
+        ("subject", _) => Values::Names("subjects"),
         ("user", _) => Values::Names("users"),
         ("broker" | "broker-logger" | "can-stop", _) => Values::Names("brokers"),
         ("client-metrics", _) => Values::Names("client-metrics"),

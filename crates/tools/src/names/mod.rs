@@ -9,6 +9,7 @@
 
 mod line;
 mod properties;
+mod subjects;
 
 use std::ffi::OsString;
 use std::fs;
@@ -54,6 +55,8 @@ pub(super) fn run(session: &mut Session, args: &[OsString]) -> anyhow::Result<Ex
         ("reader-properties", _) => properties::of_reader(typed),
         ("profiles", _) => profile::names(session),
         ("profile-operands", _) => profile_operands(session, &line),
+        ("subjects", _) => of_registry(session, &line),
+        ("schemas-operands", _) => subjects::operands(&line, &|| of_registry(session, &line)),
         _ => {
             let kind = entity_type.filter(|_| kind == "entities").unwrap_or(kind);
             let Some(names) = of_cluster(session, kind, &line) else { return Ok(Exit::FAILURE) };
@@ -92,15 +95,26 @@ fn of_cluster(session: &Session, kind: &str, line: &Line) -> Option<Vec<String>>
         program if kind == "groups" && program.contains("streams-groups") => "streams-groups",
         _ => kind,
     };
-    let cache = Cache::of(session, kind, &connect::describe_servers(&config));
+    Some(cached(Cache::of(session, kind, &connect::describe_servers(&config)), &|| ask(kind, &config)))
+}
+
+/// Returns the subjects of the registry that the line addresses.
+fn of_registry(session: &Session, line: &Line) -> Vec<String> {
+    let Some(registry) = subjects::registry(session, line) else { return Vec::new() };
+    let ask = || runtime().ok()?.block_on(async { tokio::time::timeout(LIMIT, registry.subjects(None, false)).await.ok()?.ok() });
+    cached(Cache::of(session, "subjects", &registry.url().to_string()), &ask)
+}
+
+/// Returns fresh names from the cache, or else those from `ask`, or else old ones.
+fn cached(cache: Option<Cache>, ask: &dyn Fn() -> Option<Vec<String>>) -> Vec<String> {
     if let Some(names) = cache.as_ref().and_then(Cache::fresh) {
-        return Some(names);
+        return names;
     }
-    let Some(names) = ask(kind, &config) else { return Some(cache.as_ref().and_then(Cache::any).unwrap_or_default()) };
+    let Some(names) = ask() else { return cache.as_ref().and_then(Cache::any).unwrap_or_default() };
     if let Some(cache) = &cache {
         cache.store(&names);
     }
-    Some(names)
+    names
 }
 
 /// Returns the type of the entities in a line for `kafka-configs`, as `--entity-type` takes it.

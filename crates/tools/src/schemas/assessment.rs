@@ -1,0 +1,148 @@
+//! Finds out, without a change, whether a registry would take a file as the next version of a
+//! subject. The registry gives the verdict, and the local rules explain it.
+
+use ottla_schema::compatibility::{Level, Policy};
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{self as serdes, LocalSchema, Publication, Registry, SchemaText, Version};
+
+use super::breaks::{self, Break, Named};
+use super::file::{self, InvalidFile};
+use super::registry::{found, numbers, offered};
+use crate::exit::Failure;
+
+const INVALID_SCHEMA: i32 = 42201;
+
+pub(super) enum Verdict {
+    Compatible,
+    /// The subject has the schema as this version.
+    Registered(i32),
+    Incompatible,
+    /// Nothing breaks, but the subject is in this mode, in which it takes no new version.
+    Closed(String),
+    /// Nothing breaks by the local rules, but the registry lacks imports and so cannot be asked.
+    Unconfirmed,
+}
+
+pub(super) struct Assessment {
+    pub(super) verdict: Verdict,
+    /// The level that has decided.
+    pub(super) level: Level,
+    pub(super) breaks: Vec<Break>,
+    /// The registry's own reasons for a refusal.
+    pub(super) messages: Vec<String>,
+    /// The subjects that would get a version for an import.
+    pub(super) new_imports: Vec<String>,
+}
+
+/// A file that is meant for a subject.
+pub(super) struct Candidate<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) subject: &'a str,
+    pub(super) path: &'a str,
+    pub(super) schema: &'a LocalSchema,
+    pub(super) normalize: bool,
+}
+
+impl Candidate<'_> {
+    /// `versions` are those of the subject. The file must meet `demanded` besides the subject's level.
+    pub(super) async fn assess(&self, versions: &[i32], demanded: Option<Level>) -> anyhow::Result<Assessment> {
+        let Candidate { registry, subject, path, schema, normalize } = *self;
+        let (own_level, policy) = rules(registry, subject).await?;
+        let new = Named { name: path, schema: &*schema.parsed };
+        let mut result = Assessment {
+            verdict: Verdict::Compatible,
+            level: own_level,
+            breaks: Vec::new(),
+            messages: Vec::new(),
+            new_imports: Vec::new(),
+        };
+        let missing = schema.missing_imports(registry, subject, normalize).await.map_err(|error| self.explained(error))?;
+        let mut earlier = versions;
+        if missing.is_empty() {
+            let text = schema.publish_imports(registry, subject, Publication::LookUp, normalize).await?;
+            let registered = found(registry.look_up(subject, &text, normalize).await).map_err(|error| self.explained(error))?;
+            if let Some(number) = registered.and_then(|registered| registered.version) {
+                result.verdict = Verdict::Registered(number);
+                earlier = &versions[..versions.partition_point(|version| *version < number)];
+            } else {
+                let answer = self.ask(&text, breaks::compared(own_level, versions)).await.map_err(|error| self.explained(error))?;
+                if !answer.is_compatible {
+                    result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
+                    if result.breaks.is_empty() {
+                        file::check_as_new(schema, path)?;
+                    }
+                    return Ok(Assessment { verdict: Verdict::Incompatible, messages: answer.messages, ..result });
+                }
+            }
+        } else {
+            result.verdict = Verdict::Unconfirmed;
+            result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
+            for (import, parsed) in missing {
+                let (versions, rules) = (numbers(registry, &import, false).await?, rules(registry, &import).await?);
+                let new = Named { name: &format!("the new {import}"), schema: &*parsed };
+                result.breaks.extend(compare(registry, &import, &versions, new, rules, true).await?);
+                result.new_imports.push(import);
+            }
+        }
+        if let Some(level) = demanded.filter(|level| *level != own_level && result.breaks.is_empty()) {
+            result.level = level;
+            result.breaks = compare(registry, subject, earlier, new, (level, policy), false).await?;
+        }
+        if !result.breaks.is_empty() {
+            result.verdict = Verdict::Incompatible;
+        } else if !matches!(result.verdict, Verdict::Registered(_))
+            && let Some(mode) = offered(registry.mode(Some(subject), true).await)?.flatten().filter(|mode| mode != "READWRITE")
+        {
+            result.verdict = Verdict::Closed(mode);
+        }
+        Ok(result)
+    }
+
+    async fn ask(&self, text: &SchemaText, compared: &[i32]) -> Result<serdes::Verdict, SerdesError> {
+        if let Some(verdict) = offered(self.registry.compatibility(self.subject, None, text, self.normalize).await)? {
+            return Ok(verdict);
+        }
+        // Older registries compare only with one version at a time.
+        for &number in compared.iter().rev() {
+            let verdict = self.registry.compatibility(self.subject, Some(Version::Number(number)), text, self.normalize).await?;
+            if !verdict.is_compatible {
+                return Ok(verdict);
+            }
+        }
+        Ok(serdes::Verdict { is_compatible: true, messages: Vec::new() })
+    }
+
+    fn explained(&self, error: SerdesError) -> anyhow::Error {
+        if error.error_code() == Some(INVALID_SCHEMA) { InvalidFile(format!("{}: {error}", self.path)).into() } else { error.into() }
+    }
+}
+
+/// Returns the level and the policy that apply to a subject.
+pub(super) async fn rules(registry: &Registry, subject: &str) -> anyhow::Result<(Level, Policy)> {
+    let mut config = registry.config(Some(subject), true).await?.unwrap_or_default();
+    let policy = if config["compatibilityPolicy"] == "LENIENT" { Policy::Lenient } else { Policy::Strict };
+    // Older registries do not fill in the level of a subject that has only other settings.
+    if config["compatibilityLevel"].is_null() {
+        config = registry.config(None, true).await?.unwrap_or_default();
+    }
+    let level = config["compatibilityLevel"].as_str().and_then(Level::from_name);
+    Ok((level.ok_or_else(|| Failure::new(format!("{} names no known level of compatibility for '{subject}'", registry.url())))?, policy))
+}
+
+/// Holds a schema against the versions that the level names, the latest first.
+async fn compare(
+    registry: &Registry,
+    subject: &str,
+    versions: &[i32],
+    new: Named<'_>,
+    (level, policy): (Level, Policy),
+    names_subject: bool,
+) -> anyhow::Result<Vec<Break>> {
+    let mut all = Vec::new();
+    for &number in breaks::compared(level, versions).iter().rev() {
+        let old = registry.resolve(registry.version(subject, Version::Number(number), false).await?).await?.parse()?;
+        let name = if names_subject { format!("version {number} of {subject}") } else { format!("version {number}") };
+        all.extend(breaks::between(Named { name: &name, schema: &*old }, new, level, policy)?);
+    }
+    Ok(all)
+}

@@ -1,0 +1,90 @@
+//! Says which field breaks whom: the consumers of which schema cannot read the records of which.
+
+use std::io::{self, Write};
+
+use ottla_schema::compatibility::{Level, Policy};
+use ottla_schema::{Incompatibility, Schema, SchemaError};
+use serde_json::{Value, json};
+
+use crate::output::{Tone, paint, printable};
+use crate::session::Session;
+
+/// A schema and its name in a sentence, such as `version 2` or `order.avsc`.
+#[derive(Clone, Copy)]
+pub(super) struct Named<'a> {
+    pub(super) name: &'a str,
+    pub(super) schema: &'a dyn Schema,
+}
+
+/// Why the consumers that use one schema cannot read the records of another.
+pub(super) struct Break {
+    reader: String,
+    writer: String,
+    /// Whether the reader is the newer schema.
+    is_backward: bool,
+    causes: Vec<Incompatibility>,
+}
+
+/// Returns those of the earlier versions, oldest first, that a level holds a new one against.
+pub(super) fn compared<T>(level: Level, earlier: &[T]) -> &[T] {
+    let count = if level.is_transitive() { earlier.len() } else { usize::from(level != Level::None) };
+    &earlier[earlier.len().saturating_sub(count)..]
+}
+
+/// Returns what breaks in the directions that the level protects.
+pub(super) fn between(old: Named<'_>, new: Named<'_>, level: Level, policy: Policy) -> Result<Vec<Break>, SchemaError> {
+    let mut breaks = Vec::new();
+    for (is_protected, is_backward, reader, writer) in [(level.is_backward(), true, new, old), (level.is_forward(), false, old, new)] {
+        if !is_protected {
+            continue;
+        }
+        let (read, written) = (reader.schema.schema_type(), writer.schema.schema_type());
+        let causes = if read == written {
+            reader.schema.incompatibilities(writer.schema, policy)?
+        } else {
+            let reason = format!("the reader is {read}, and the writer is {written}");
+            vec![Incompatibility { kind: "SCHEMA_TYPE_CHANGED", field: String::new(), reason, message: String::new() }]
+        };
+        if !causes.is_empty() {
+            breaks.push(Break { reader: reader.name.to_owned(), writer: writer.name.to_owned(), is_backward, causes });
+        }
+    }
+    Ok(breaks)
+}
+
+impl Break {
+    /// Returns a reason with the names of the two schemas in it.
+    fn reason(&self, cause: &Incompatibility) -> String {
+        let parts: Vec<String> = cause.reason.split("the reader").map(|part| part.replace("the writer", &self.writer)).collect();
+        parts.join(&self.reader)
+    }
+}
+
+pub(super) fn print(session: &mut Session, breaks: &[Break]) -> io::Result<()> {
+    for broken in breaks {
+        let (reader, writer) = (printable(&broken.reader), printable(&broken.writer));
+        writeln!(session.out, "Consumers that use {reader} cannot read records written with {writer}:")?;
+        for cause in &broken.causes {
+            let field = paint(&printable(if cause.field.is_empty() { "the schema" } else { &cause.field }), Tone::Strong, session.color());
+            writeln!(session.out, "  {field}: {}", printable(&broken.reason(cause)))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn to_json(breaks: &[Break]) -> Value {
+    let mut entries = Vec::new();
+    for broken in breaks {
+        entries.extend(broken.causes.iter().map(|cause| {
+            json!({
+                "field": cause.field,
+                "kind": cause.kind,
+                "direction": if broken.is_backward { "BACKWARD" } else { "FORWARD" },
+                "reader": broken.reader,
+                "writer": broken.writer,
+                "reason": broken.reason(cause),
+            })
+        }));
+    }
+    entries.into()
+}

@@ -1,0 +1,134 @@
+//! `ottla schemas delete` hides a subject or a version, and with `--permanent` destroys what is
+//! hidden already.
+//!
+//! Invariant: one call never takes both steps, because the registry keeps them apart on purpose.
+
+use std::io::Write;
+
+use ottla_serdes::internal::{Registry, Version};
+use serde_json::{Value, json};
+
+use super::options;
+use super::registry::{existing_numbers, fetch, named, numbers, offered};
+use crate::args::Options;
+use crate::exit::{Exit, Failure, Usage};
+use crate::output::{Format, or_missing, print_json, printable};
+use crate::session::Session;
+
+/// A version that is about to be deleted.
+struct Doomed {
+    number: i32,
+    id: Option<i32>,
+    /// Another subject that keeps the id readable after a permanent deletion.
+    kept_by: Option<String>,
+}
+
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    subject: &str,
+    version: Option<&str>,
+) -> anyhow::Result<Exit> {
+    let (permanent, is_dry) = (options.has("permanent"), options.has("dry-run"));
+    let version = version.map(options::version).transpose()?;
+    let chosen = choose(registry, subject, version, permanent).await?;
+    let mut doomed = Vec::new();
+    for &number in &chosen {
+        doomed.push(examine(registry, subject, number, permanent, version.is_none()).await?);
+    }
+    let what = format!("{} of '{subject}'", named(&chosen));
+    let lines: Vec<String> = doomed.iter().map(|version| consequence(version, permanent)).collect();
+    if !is_dry {
+        let is_agreed = if permanent {
+            session.announce("This destroys", &lines)?;
+            confirm_destruction(session, options, &format!("Destroy {what}? With its last version a subject loses its config and mode."))?
+        } else {
+            session.confirm(&format!("Soft delete {what}? Records stay readable, but producers no longer find the schema."), false)?
+        };
+        if !is_agreed {
+            return Ok(Exit::FAILURE);
+        }
+        match version {
+            Some(_) => registry.delete_version(subject, chosen[0], permanent).await?,
+            // The user has agreed to these versions, and not to one that came during the question.
+            None if numbers(registry, subject, permanent).await? != chosen => {
+                return Err(Failure::new(format!("'{subject}' has changed in the meantime, so nothing was deleted"))
+                    .advise("try again")
+                    .into());
+            }
+            None => drop(registry.delete_subject(subject, permanent).await?),
+        }
+    }
+    if session.format() == Format::Json {
+        let versions: Value = doomed.iter().map(|it| json!({"version": it.number, "id": it.id, "keptBy": it.kept_by})).collect();
+        print_json(session, &json!({"subject": subject, "versions": versions, "permanent": permanent, "dryRun": is_dry}))?;
+        return Ok(Exit::SUCCESS);
+    }
+    let verb = match (is_dry, permanent) {
+        (true, true) => "Would destroy",
+        (true, false) => "Would soft delete",
+        (false, true) => "Destroyed",
+        (false, false) => "Soft deleted",
+    };
+    writeln!(session.out, "{verb} {}.", printable(&what))?;
+    if is_dry || !permanent {
+        lines.iter().try_for_each(|line| writeln!(session.out, "  {}", printable(line)))?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Asks before something is lost for good. A script needs `--yes`, also in the compatible mode,
+/// because Kafka has no such tool to imitate.
+pub(super) fn confirm_destruction(session: &mut Session, options: &Options, question: &str) -> anyhow::Result<bool> {
+    if session.compat() && !options.has("yes") {
+        return Err(Failure::new("not done without --yes").into());
+    }
+    session.confirm(question, true)
+}
+
+/// Returns the numbers of the versions to delete, at least one.
+async fn choose(registry: &Registry, subject: &str, version: Option<Version>, permanent: bool) -> anyhow::Result<Vec<i32>> {
+    let chosen = match version {
+        Some(Version::Latest) if permanent => return Err(Usage::new("--permanent needs the number of the version").into()),
+        Some(version) => {
+            vec![fetch(registry, subject, version, permanent).await?.version.ok_or_else(|| Failure::new("the registry names no version"))?]
+        }
+        None => existing_numbers(registry, subject, permanent).await?,
+    };
+    let mut live = if permanent { numbers(registry, subject, false).await? } else { Vec::new() };
+    live.retain(|number| chosen.binary_search(number).is_ok());
+    if live.is_empty() {
+        return Ok(chosen);
+    }
+    let failure = Failure::new(format!("--permanent destroys only what is soft deleted, and '{subject}' still has {}", named(&live)));
+    Err(failure.advise("delete without --permanent first").into())
+}
+
+/// Finds out what the deletion of a version means, and refuses one to which a schema refers.
+async fn examine(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<Doomed> {
+    let version = Version::Number(number);
+    for referrer in offered(registry.referenced_by(subject, version).await)?.unwrap_or_default() {
+        let usages = offered(registry.usages(referrer, Some(subject), false).await)?.unwrap_or_default();
+        if let Some((other, its_number)) = usages.iter().find(|(other, _)| !(with_subject && other == subject)) {
+            let failure = Failure::new(format!("version {its_number} of '{other}' refers to version {number} of '{subject}'"));
+            return Err(failure.advise("delete that one first").into());
+        }
+    }
+    let id = registry.version(subject, version, permanent).await?.id;
+    let usages = match id.filter(|_| permanent) {
+        Some(id) => offered(registry.usages(id, Some(subject), true).await)?.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    let keeps = |(other, its_number): &(String, i32)| other != subject || (!with_subject && *its_number != number);
+    Ok(Doomed { number, id, kept_by: usages.into_iter().find(keeps).map(|(other, _)| other) })
+}
+
+fn consequence(version: &Doomed, permanent: bool) -> String {
+    let (number, id) = (version.number, or_missing(&version.id));
+    match &version.kept_by {
+        _ if !permanent => format!("version {number}: records with the id {id} stay readable"),
+        Some(other) => format!("version {number}: records with the id {id} stay readable, because '{other}' has it too"),
+        None => format!("version {number}: records with the id {id} become unreadable"),
+    }
+}

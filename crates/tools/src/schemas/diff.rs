@@ -1,0 +1,112 @@
+//! `ottla schemas diff` compares two versions, or a version and a file. Both are printed in their
+//! canonical form first, so that the layout of a file makes no difference.
+
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_schema::Schema;
+use ottla_schema::compatibility::Level;
+use ottla_serdes::internal::{Reference, Registry};
+use serde_json::json;
+use similar::TextDiff;
+
+use super::breaks::{self, Named};
+use super::{assessment, file, options, registry};
+use crate::args::Options;
+use crate::exit::{Exit, Failure};
+use crate::output::{Format, Tone, paint, print_json, printable};
+use crate::session::Session;
+
+/// After this time the diff is still correct, but may be longer than necessary.
+const SEARCH_FOR: Duration = Duration::from_secs(2);
+
+struct Side {
+    name: String,
+    schema: Arc<dyn Schema>,
+    /// The references, metadata and rules, which a file does not have.
+    extras: Option<String>,
+}
+
+impl Side {
+    fn named(&self) -> Named<'_> {
+        Named { name: &self.name, schema: &*self.schema }
+    }
+}
+
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    subject: &str,
+    words: &[&str],
+) -> anyhow::Result<Exit> {
+    let (old, new) = match *words {
+        [old, new] => (old.to_owned(), new.to_owned()),
+        [word] if is_version(word) => (word.to_owned(), "latest".to_owned()),
+        [path] => ("latest".to_owned(), path.to_owned()),
+        _ => match registry::existing_numbers(registry, subject, options.has("deleted")).await?[..] {
+            [.., old, new] => (old.to_string(), new.to_string()),
+            _ => return Err(Failure::new(format!("'{subject}' has only one version")).advise("name a file to compare it with").into()),
+        },
+    };
+    let (old, new) = (side(options, registry, subject, &old).await?, side(options, registry, subject, &new).await?);
+    let diff = unified(&old, &new);
+    let mut found = Vec::new();
+    if session.format() != Format::Plain {
+        let (_, policy) = assessment::rules(registry, subject).await?;
+        found = breaks::between(old.named(), new.named(), Level::Full, policy)?;
+    }
+    if session.format() == Format::Json {
+        let result =
+            json!({"subject": subject, "old": old.name, "new": new.name, "diff": diff, "incompatibilities": breaks::to_json(&found)});
+        print_json(session, &result)?;
+        return Ok(Exit::SUCCESS);
+    }
+    if diff.is_empty() && !session.quiet() {
+        session.warn(format_args!("{} and {} have the same text", old.name, new.name));
+    }
+    for line in diff.lines() {
+        let tone = match line.chars().next() {
+            Some('+') => Tone::Good,
+            Some('-') => Tone::Bad,
+            Some('@') => Tone::Quiet,
+            _ => Tone::Normal,
+        };
+        let line = paint(line, tone, session.color());
+        writeln!(session.out, "{line}")?;
+    }
+    if !found.is_empty() {
+        writeln!(session.out)?;
+        breaks::print(session, &found)?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn is_version(word: &str) -> bool {
+    word == "latest" || word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+async fn side(options: &Options, registry: &Registry, subject: &str, word: &str) -> anyhow::Result<Side> {
+    if !is_version(word) {
+        return Ok(Side { name: word.to_owned(), schema: file::load(options, registry, subject, word).await?.parsed, extras: None });
+    }
+    let version = registry::fetch(registry, subject, options::version(word)?, options.has("deleted")).await?;
+    let mut extras = String::new();
+    for Reference { name, subject, version } in &version.schema.references {
+        extras.push_str(&format!("reference: {} is {}, version {version}\n", printable(name), printable(subject)));
+    }
+    for field in ["metadata", "ruleSet"] {
+        extras.extend(version.others.get(field).filter(|value| !value.is_null()).map(|value| format!("{field}: {value}\n")));
+    }
+    let name = format!("version {}", version.version.map_or_else(|| word.to_owned(), |number| number.to_string()));
+    Ok(Side { name, schema: registry.resolve(version).await?.parse()?, extras: Some(extras) })
+}
+
+fn unified(old: &Side, new: &Side) -> String {
+    let (old_extras, new_extras) = old.extras.as_deref().zip(new.extras.as_deref()).unwrap_or_default();
+    let text = |side: &Side, extras: &str| format!("{}\n{extras}", side.schema.pretty().trim_end());
+    let (before, after) = (text(old, old_extras), text(new, new_extras));
+    let diff = TextDiff::configure().timeout(SEARCH_FOR).diff_lines(before.as_str(), after.as_str());
+    diff.unified_diff().header(&printable(&old.name), &printable(&new.name)).to_string()
+}

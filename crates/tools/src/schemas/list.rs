@@ -1,0 +1,87 @@
+//! `ottla schemas list` prints the subjects, or the versions of one.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::io::Write;
+
+use ottla_serdes::internal::{Registry, Version};
+use serde_json::Value;
+
+use super::registry::{existing_numbers, found, numbers, summary};
+use crate::args::Options;
+use crate::exit::{Exit, Usage};
+use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, printable, text};
+use crate::session::Session;
+
+/// The number of requests that are under way at once.
+const AT_ONCE: usize = 8;
+
+/// A subject, one of its versions, and whether that is soft deleted.
+type Row = (String, Version, bool);
+
+pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, subject: Option<&str>) -> anyhow::Result<Exit> {
+    let (deleted, prefix) = (options.has("deleted"), options.value("prefix")?);
+    let rows: Vec<Row> = match subject {
+        Some(_) if prefix.is_some() => return Err(Usage::new("give a subject or --prefix, not both").into()),
+        Some(subject) => {
+            let all = existing_numbers(registry, subject, deleted).await?;
+            let live = if deleted { numbers(registry, subject, false).await? } else { all.clone() };
+            all.into_iter().map(|number| (subject.to_owned(), Version::Number(number), live.binary_search(&number).is_err())).collect()
+        }
+        None => {
+            let live: BTreeSet<String> = registry.subjects(prefix, false).await?.into_iter().collect();
+            let all = if deleted { registry.subjects(prefix, true).await?.into_iter().collect() } else { live.clone() };
+            all.iter().map(|subject| (subject.clone(), Version::Latest, !live.contains(subject))).collect()
+        }
+    };
+    if session.format() == Format::Plain {
+        for (name, version, _) in &rows {
+            writeln!(session.out, "{}", if subject.is_some() { version.to_string() } else { printable(name) })?;
+        }
+        return Ok(Exit::SUCCESS);
+    }
+    let entries = session.with_progress("Reading the schemas", describe(registry, rows)).await?;
+    if session.format() == Format::Json {
+        print_json(session, &Value::from(entries))?;
+    } else if !entries.is_empty() {
+        table(&entries, subject.is_some()).print(session)?;
+    } else if !session.quiet() {
+        let scope = prefix.map(|prefix| format!(" that begin with '{prefix}'")).unwrap_or_default();
+        session.warn(format_args!("{} has no subjects{scope}", registry.url()));
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the summary of each row. It leaves out what is deleted in the meantime.
+async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Value>> {
+    let (mut rows, mut asked, mut entries) = (rows.into_iter(), VecDeque::new(), Vec::new());
+    loop {
+        asked.extend(rows.by_ref().take(AT_ONCE - asked.len()).map(|row| tokio::spawn(entry(registry.clone(), row))));
+        let Some(next) = asked.pop_front() else { return Ok(entries) };
+        entries.extend(next.await??);
+    }
+}
+
+async fn entry(registry: Registry, (subject, mut version, is_deleted): Row) -> anyhow::Result<Option<Value>> {
+    // A deleted subject has no latest version.
+    if is_deleted && version == Version::Latest {
+        version = numbers(&registry, &subject, true).await?.pop().map_or(version, Version::Number);
+    }
+    let Some(schema) = found(registry.version(&subject, version, is_deleted).await)? else { return Ok(None) };
+    let mut entry = summary(&schema);
+    entry["subject"] = subject.into();
+    entry["deleted"] = is_deleted.into();
+    Ok(Some(entry))
+}
+
+fn table(entries: &[Value], of_versions: bool) -> Table {
+    let version = number(if of_versions { "VERSION" } else { "LATEST" });
+    let mut table = Table::new([text("SUBJECT").cut(Cut::Middle), version, number("ID"), text("FORMAT"), text("")]);
+    for entry in entries {
+        let is_deleted = entry["deleted"] == true;
+        let tone = if is_deleted { Tone::Quiet } else { Tone::Normal };
+        let cell = |field: &str| TableCell::toned(entry[field].as_str().map_or_else(|| entry[field].to_string(), str::to_owned), tone);
+        let state = TableCell::toned(if is_deleted { "deleted" } else { "" }, tone);
+        table.row([cell("subject"), cell("version"), cell("id"), cell("schemaType"), state]);
+    }
+    table
+}

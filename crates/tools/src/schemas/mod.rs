@@ -1,0 +1,87 @@
+//! `ottla schemas` reads and changes any Schema Registry, and checks a file against it.
+//!
+//! `options` defines the actions, and `registry` finds the registry and its subjects. `check` and
+//! `register` get a verdict from `assessment`, which `breaks` explains field by field.
+//!
+//! Invariant: a file is called compatible with a subject only if the registry has said so.
+
+mod assessment;
+mod breaks;
+mod check;
+mod delete;
+mod diff;
+mod file;
+mod list;
+mod options;
+mod register;
+mod registry;
+mod settings;
+mod show;
+
+use std::ffi::OsString;
+
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::Registry;
+
+use crate::args::{self, Options};
+use crate::exit::{Exit, Failure, Usage};
+use crate::session::{Session, runtime};
+
+pub(super) use options::{ACTIONS, command};
+pub(super) use registry::find as find_registry;
+
+pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
+    let words = args::utf8(words.iter().cloned())?;
+    session.hide_secrets_of(&words);
+    let options = Options::parse_among(crate::other_tools, command(), &words, false)?;
+    session.choose(&options);
+    if options.has("help") {
+        return crate::help(session, command(), true, true);
+    }
+    if options.has("version") {
+        // Users may take this flag for the version of a subject.
+        if !options.stray().is_empty() {
+            return Err(Usage::new("a version follows its subject without --version, as in 'ottla schemas show orders-value 2'").into());
+        }
+        return crate::version(session);
+    }
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+    session.warn_of_secrets(&options);
+    session.limit_waits(options.wait_limit()?);
+    session.log_to_stderr();
+    let (action, operands) = options::action(&options)?;
+    let result =
+        if options.has("against") { check::offline(session, &options, operands[0]) } else { online(session, &options, action, &operands) };
+    match result {
+        Err(error) if action == "check" => Ok(check::failed(session, &error)),
+        result => result,
+    }
+}
+
+fn online(session: &mut Session, options: &Options, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
+    let (registry, is_default) = registry::find(session, options)?;
+    session.set_cluster(Some(&registry.url().to_string()));
+    runtime()?.block_on(act(session, options, &registry, action, operands)).map_err(|error| {
+        if !(is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)))) {
+            return error;
+        }
+        Failure::new(error.to_string()).advise("name one with --schema-registry URL, or run 'ottla serve --with schema-registry'").into()
+    })
+}
+
+async fn act(session: &mut Session, options: &Options, registry: &Registry, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
+    let (first, second) = (operands.first().copied(), operands.get(1).copied());
+    // The operands that an action needs are there.
+    match action {
+        "show" => show::run(session, options, registry, first, second).await,
+        "register" => register::run(session, options, registry, operands[0]).await,
+        "check" => check::run(session, options, registry, operands[0]).await,
+        "diff" => diff::run(session, options, registry, operands[0], &operands[1..]).await,
+        "delete" => delete::run(session, options, registry, operands[0], second).await,
+        "config" => settings::config(session, options, registry, first).await,
+        "mode" => settings::mode(session, options, registry, first).await,
+        _ => list::run(session, options, registry, first).await,
+    }
+}

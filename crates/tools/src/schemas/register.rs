@@ -1,0 +1,75 @@
+//! `ottla schemas register FILE` adds a file to a subject, and its imports to subjects of their own.
+
+use std::io::Write;
+
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{Publication, Registry};
+use serde_json::json;
+
+use super::assessment::{Candidate, Verdict};
+use super::{check, file, registry};
+use crate::args::Options;
+use crate::exit::{Exit, Failure};
+use crate::output::{Format, or_missing, print_json, printable};
+use crate::session::Session;
+
+pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, path: &str) -> anyhow::Result<Exit> {
+    options.require("subject")?;
+    let (subject, is_dry) = (options.value("subject")?.unwrap_or_default(), options.has("dry-run"));
+    let schema = file::load(options, registry, subject, path).await?;
+    let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
+    // The assessment comes first, so that a file that breaks consumers leaves no imports behind.
+    let assessed = match registry::numbers(registry, subject, false).await {
+        Ok(versions) => candidate.assess(&versions, None).await.map(|assessment| (versions.is_empty(), assessment)),
+        Err(error) => Err(error.into()),
+    };
+    let (mut is_new_subject, mut exists, mut imports) = (false, false, Vec::new());
+    match assessed {
+        // Some users may register but not read.
+        Err(error) if !is_dry && matches!(error.downcast_ref(), Some(SerdesError::Registry { status: 403, .. })) => {}
+        Err(error) => return Err(error),
+        Ok((is_new, assessment)) => {
+            match &assessment.verdict {
+                Verdict::Incompatible => return check::conclude(session, path, Some(subject), &format!("'{subject}'"), &assessment),
+                Verdict::Closed(mode) => {
+                    let failure = Failure::new(format!("'{subject}' is in the mode {mode}, and takes no new version"));
+                    return Err(failure.advise("'ottla schemas mode' changes that").into());
+                }
+                Verdict::Registered(_) => exists = true,
+                Verdict::Unconfirmed if is_dry => session.warn("the registry lacks imports, so only the local rules were applied"),
+                Verdict::Compatible | Verdict::Unconfirmed => {}
+            }
+            (is_new_subject, imports) = (is_new, assessment.new_imports);
+        }
+    }
+    if is_new_subject
+        && !session.quiet()
+        && let Some(near) = registry::similar_subject(registry, subject).await
+    {
+        session.warn(format_args!("'{subject}' is a new subject; a similar one is '{near}'"));
+    }
+    let publication = if exists { Publication::LookUp } else { Publication::Register };
+    let registered =
+        if is_dry && !exists { None } else { Some(schema.publish(registry, subject, publication, candidate.normalize).await?) };
+    let (version, id) = registered.as_ref().map_or((None, None), |registered| (registered.version, registered.id));
+    if session.format() == Format::Json {
+        let guid = registered.and_then(|registered| registered.guid).map(|guid| guid.to_string());
+        let result = json!({"subject": subject, "version": version, "id": id, "guid": guid, "existed": exists, "newImports": imports, "dryRun": is_dry});
+        print_json(session, &result)?;
+        return Ok(Exit::SUCCESS);
+    }
+    for import in &imports {
+        writeln!(session.out, "{} the import {}.", if is_dry { "Would register" } else { "Registered" }, printable(import))?;
+    }
+    let target = format!("{}'{subject}'", if is_new_subject { "the new subject " } else { "" });
+    let (version, id) = (or_missing(&version), or_missing(&id));
+    let sentence = if exists {
+        format!("{path} is version {version} of {target} already, with the id {id}.")
+    } else if is_dry {
+        format!("Would register {path} under {target}.")
+    } else {
+        format!("Registered {path} as version {version} of {target}, with the id {id}.")
+    };
+    writeln!(session.out, "{}", printable(&sentence))?;
+    Ok(Exit::SUCCESS)
+}

@@ -1,0 +1,106 @@
+//! Finds the registry of a call and the versions of its subjects, and explains what it lacks.
+
+use std::collections::BTreeMap;
+
+use ottla_cli::schema_registry;
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{RegisteredSchema, Registry, URL, Version};
+use serde_json::{Value, json};
+
+use crate::args::Options;
+use crate::exit::Failure;
+use crate::session::Session;
+use crate::suggest;
+
+/// Where `ottla serve --with schema-registry` listens.
+const LOCAL: &str = "http://localhost:8081";
+
+/// Returns the registry, and whether it is the local one because nothing names another.
+pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(Registry, bool)> {
+    if let Some(registry) = schema_registry::find(session, options, &BTreeMap::new())? {
+        return Ok((registry, false));
+    }
+    // A user who names a cluster does not mean the local registry.
+    let has_profile = options.profile().or(session.variable("KAFKA_PROFILE")).is_some_and(|name| !name.trim().is_empty());
+    let mut own = BTreeMap::new();
+    if !has_profile && !options.has("command-config") {
+        own.extend([(URL, LOCAL), ("max.retries", "0")].map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+    Ok((schema_registry::require(session, options, &own)?, true))
+}
+
+/// Returns `None` if the registry lacks what was asked for.
+pub(super) fn found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
+    match answer {
+        Err(error) if error.is_not_found() => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Returns `None` if the registry does not offer a call, or not to this user.
+pub(super) fn offered<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
+    match answer {
+        Err(SerdesError::Registry { status: 403..=405 | 501, .. } | SerdesError::Protocol(_)) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Returns the numbers of a subject's versions in ascending order, and none for an unknown subject.
+pub(super) async fn numbers(registry: &Registry, subject: &str, deleted: bool) -> Result<Vec<i32>, SerdesError> {
+    let mut numbers = found(registry.versions(subject, deleted).await)?.unwrap_or_default();
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+/// Does the same as [`numbers`] for a subject that must exist.
+pub(super) async fn existing_numbers(registry: &Registry, subject: &str, deleted: bool) -> anyhow::Result<Vec<i32>> {
+    let numbers = numbers(registry, subject, deleted).await?;
+    if numbers.is_empty() { Err(unknown_subject(registry, subject).await.into()) } else { Ok(numbers) }
+}
+
+pub(super) async fn fetch(registry: &Registry, subject: &str, version: Version, deleted: bool) -> anyhow::Result<RegisteredSchema> {
+    if let Some(schema) = found(registry.version(subject, version, deleted).await)? {
+        return Ok(schema);
+    }
+    let numbers = existing_numbers(registry, subject, deleted).await?;
+    Err(Failure::new(format!("'{subject}' has no version {version}")).advise(format!("it has {}", named(&numbers))).into())
+}
+
+pub(super) async fn unknown_subject(registry: &Registry, subject: &str) -> Failure {
+    if numbers(registry, subject, true).await.is_ok_and(|numbers| !numbers.is_empty()) {
+        return Failure::new(format!("the subject '{subject}' was soft deleted")).advise("'ottla schemas list --deleted' still lists it");
+    }
+    let advice = match similar_subject(registry, subject).await {
+        Some(near) => format!("did you mean '{near}'?"),
+        None => "'ottla schemas list' lists the subjects".to_owned(),
+    };
+    Failure::new(format!("{} has no subject '{subject}'", registry.url())).advise(advice)
+}
+
+pub(super) async fn similar_subject(registry: &Registry, subject: &str) -> Option<String> {
+    let subjects = registry.subjects(None, false).await.ok()?;
+    let others = || subjects.iter().map(String::as_str).filter(|other| *other != subject);
+    // Users often type the topic for the subject of its values.
+    let of_topic = others().find(|other| other.strip_suffix("-value") == Some(subject));
+    of_topic.or_else(|| suggest::closest(subject, others())).map(str::to_owned)
+}
+
+/// Names ascending versions, as in `versions 1 to 3, 7`.
+pub(super) fn named(numbers: &[i32]) -> String {
+    let runs = numbers.chunk_by(|a, b| a.checked_add(1) == Some(*b)).map(|run| match run {
+        [first, _, .., last] => format!("{first} to {last}"),
+        _ => run.iter().map(i32::to_string).collect::<Vec<_>>().join(", "),
+    });
+    format!("version{} {}", if numbers.len() == 1 { "" } else { "s" }, runs.collect::<Vec<_>>().join(", "))
+}
+
+/// Returns the fields of JSON output that identify a schema.
+pub(super) fn summary(schema: &RegisteredSchema) -> Value {
+    json!({
+        "subject": schema.subject,
+        "version": schema.version,
+        "id": schema.id,
+        "guid": schema.guid.map(|guid| guid.to_string()),
+        "schemaType": schema.schema.schema_type.name(),
+    })
+}

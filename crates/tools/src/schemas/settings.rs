@@ -1,0 +1,134 @@
+//! `ottla schemas config` and `mode` show and set the level of compatibility and the mode.
+//!
+//! Invariant: a change of the whole registry needs `--global`, so that an empty variable in a script
+//! cannot cause one.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use ottla_serdes::internal::Registry;
+use serde_json::{Value, json};
+
+use super::delete::confirm_destruction;
+use super::options;
+use super::registry::{numbers, unknown_subject};
+use crate::args::Options;
+use crate::exit::{Exit, Failure, Usage};
+use crate::output::{Format, Table, TableCell, Tone, print_json, printable, text};
+use crate::session::Session;
+
+const LEVEL: &str = "compatibilityLevel";
+
+pub(super) async fn config(session: &mut Session, options: &Options, registry: &Registry, subject: Option<&str>) -> anyhow::Result<Exit> {
+    check_flags(options, subject, "level")?;
+    let mut own = registry.config(subject, false).await?;
+    check_subject(options, registry, subject, own.is_some()).await?;
+    if let Some(level) = options::level(options)? {
+        registry.set_level(subject, level).await?;
+        own = registry.config(subject, false).await?;
+    } else if options.has("reset")
+        && let Some(Value::Object(settings)) = own.take()
+    {
+        // Rules and metadata go with the level, and users may have no other copy of them.
+        session.announce("This removes", settings.iter().map(|(name, value)| format!("{name}={}", plain(value))))?;
+        let question = "Remove these settings?";
+        let is_only_level = settings.keys().all(|name| name == LEVEL);
+        let is_agreed = if is_only_level { session.confirm(question, false)? } else { confirm_destruction(session, options, question)? };
+        if !is_agreed {
+            return Ok(Exit::FAILURE);
+        }
+        registry.delete_config(subject).await?;
+    }
+    let effective = registry.config(subject, true).await?.unwrap_or_default();
+    print(session, subject, &effective, &own.unwrap_or_default(), LEVEL)
+}
+
+pub(super) async fn mode(session: &mut Session, options: &Options, registry: &Registry, subject: Option<&str>) -> anyhow::Result<Exit> {
+    check_flags(options, subject, "set")?;
+    let (new, force) = (options.value("set")?.map(str::to_ascii_uppercase), options.has("force"));
+    let imports = new.as_deref() == Some("IMPORT");
+    if force && !imports {
+        return Err(Usage::new("--force works only with --set IMPORT").into());
+    }
+    let mut own = registry.mode(subject, false).await?;
+    check_subject(options, registry, subject, own.is_some()).await?;
+    if let Some(new) = new {
+        if imports && !force && !agrees_to_import(session, options, registry, subject).await? {
+            return Ok(Exit::FAILURE);
+        }
+        registry.set_mode(subject, &new, force).await?;
+        own = Some(new);
+    } else if let Some(subject) = subject.filter(|_| options.has("reset") && own.is_some()) {
+        registry.delete_mode(subject).await?;
+        own = None;
+    }
+    let effective = registry.mode(subject, true).await?;
+    print(session, subject, &json!({"mode": effective}), &json!({"mode": own}), "mode")
+}
+
+/// `setter` is the flag with the new value.
+fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result<(), Usage> {
+    options.conflict(setter, &["reset"])?;
+    match subject {
+        Some(_) if options.has("global") => Err(Usage::new("give a subject or --global, not both")),
+        None if options.has("reset") => Err(Usage::new("--reset needs a SUBJECT")),
+        None if options.has(setter) && !options.has("global") => {
+            Err(Usage(format!("--{setter} needs a SUBJECT, or --global for the whole registry")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a mistyped subject, for which a registry would show and store settings all the same.
+async fn check_subject(options: &Options, registry: &Registry, subject: Option<&str>, has_settings: bool) -> anyhow::Result<()> {
+    let Some(subject) = subject.filter(|subject| !has_settings && !options.has("allow-new") && !is_context(subject)) else { return Ok(()) };
+    if numbers(registry, subject, true).await?.is_empty() {
+        let Failure { message, advice } = unknown_subject(registry, subject).await;
+        return Err(Failure { message: format!("{message} (--allow-new accepts that)"), advice }.into());
+    }
+    Ok(())
+}
+
+/// Returns whether a name stands for a whole context, as `:.staging:` does.
+fn is_context(name: &str) -> bool {
+    name.strip_prefix(":.").is_some_and(|rest| rest.split_once(':').is_none_or(|(_, subject)| subject.is_empty()))
+}
+
+/// Asks if there are soft deleted subjects, because a registry destroys them when an import begins.
+async fn agrees_to_import(session: &mut Session, options: &Options, registry: &Registry, scope: Option<&str>) -> anyhow::Result<bool> {
+    let live: BTreeSet<String> = registry.subjects(scope, false).await?.into_iter().collect();
+    let mut doomed = registry.subjects(scope, true).await?;
+    doomed.retain(|subject| !live.contains(subject) && scope.is_none_or(|scope| is_context(scope) || scope == subject));
+    if doomed.is_empty() {
+        return Ok(true);
+    }
+    session.announce("Without --force, the mode IMPORT destroys these soft deleted subjects", &doomed)?;
+    confirm_destruction(session, options, "Records with their ids become unreadable. Go on?")
+}
+
+fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Prints the settings that apply. A pipe gets only the value of `main`.
+fn print(session: &mut Session, subject: Option<&str>, effective: &Value, own: &Value, main: &str) -> anyhow::Result<Exit> {
+    let settings = || effective.as_object().into_iter().flatten();
+    let is_inherited = |name: &str| subject.is_some() && own[name] != effective[name];
+    match session.format() {
+        Format::Plain => writeln!(session.out, "{}", printable(&plain(&effective[main])))?,
+        Format::Json => {
+            let inherited: Vec<&String> = settings().map(|(name, _)| name).filter(|name| is_inherited(name)).collect();
+            print_json(session, &json!({"subject": subject, "settings": effective, "inherited": inherited}))?;
+        }
+        Format::Table => {
+            let mut table = Table::new([text("SETTING"), text("VALUE").whole(), text("SOURCE")]);
+            for (name, value) in settings() {
+                let source =
+                    if is_inherited(name) { TableCell::toned("inherited", Tone::Quiet) } else { subject.unwrap_or("global").into() };
+                table.row([TableCell::from(name), plain(value).into(), source]);
+            }
+            table.print(session)?;
+        }
+    }
+    Ok(Exit::SUCCESS)
+}

@@ -1,0 +1,77 @@
+//! `ottla schemas show` prints one schema. A pipe gets only the stored text, which is a valid file.
+
+use std::io::Write;
+
+use ottla_schema::identity::Guid;
+use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, SchemaId};
+use serde_json::{Value, json};
+
+use super::options;
+use super::registry::{fetch, found, offered, summary};
+use crate::args::Options;
+use crate::exit::{Exit, Failure, Usage};
+use crate::output::{Format, Tone, paint, print_json, printable};
+use crate::session::Session;
+
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    subject: Option<&str>,
+    version: Option<&str>,
+) -> anyhow::Result<Exit> {
+    let deleted = options.has("deleted");
+    let schema = match (options.value("id")?, subject) {
+        (Some(_), _) if version.is_some() => return Err(Usage::new("give a version or --id, not both").into()),
+        (Some(word), _) => {
+            let id = word.parse().ok().map(SchemaId::Id).or_else(|| Guid::parse(word).map(SchemaId::Guid));
+            let id = id.ok_or_else(|| Usage(format!("--id takes a number or a GUID, not '{word}'")))?;
+            let unknown = || Failure::new(format!("{} has no schema with the id {word}", registry.url()));
+            found(registry.schema(id, subject).await)?.ok_or_else(unknown)?
+        }
+        (None, Some(subject)) => fetch(registry, subject, options::version(version.unwrap_or("latest"))?, deleted).await?,
+        (None, None) => return Err(Usage::new("show needs a SUBJECT or --id").into()),
+    };
+    if session.format() == Format::Plain {
+        writeln!(session.out, "{}", schema.schema.text.trim_end_matches('\n'))?;
+        return Ok(Exit::SUCCESS);
+    }
+    let usages = match (options.has("id"), schema.id) {
+        (true, Some(id)) => offered(registry.usages(id, subject, deleted).await)?.unwrap_or_default(),
+        _ => schema.subject.clone().zip(schema.version).into_iter().collect(),
+    };
+    if session.format() == Format::Json {
+        let mut result = summary(&schema);
+        result["versions"] = usages.iter().map(|(subject, version)| json!({"subject": subject, "version": version})).collect();
+        result["references"] = schema.schema.references.iter().map(Reference::to_json).collect();
+        result["schema"] = Value::from(&*schema.schema.text);
+        for (field, value) in schema.others {
+            result[field] = value;
+        }
+        print_json(session, &result)?;
+        return Ok(Exit::SUCCESS);
+    }
+    for (label, text) in facts(&schema, &usages) {
+        let label = paint(&format!("{label:<10}"), Tone::Quiet, session.color());
+        writeln!(session.out, "{label} {}", printable(&text))?;
+    }
+    // A schema that cannot be parsed here is shown as it is stored.
+    let stored = schema.schema.text.to_string();
+    let text = registry.resolve(schema).await.and_then(|resolved| resolved.parse()).map_or(stored, |parsed| parsed.pretty());
+    writeln!(session.out, "\n{}", text.trim_end_matches('\n'))?;
+    Ok(Exit::SUCCESS)
+}
+
+fn facts(schema: &RegisteredSchema, usages: &[(String, i32)]) -> Vec<(&'static str, String)> {
+    let mut facts: Vec<_> = usages.iter().map(|(subject, version)| ("Subject", format!("{subject}, version {version}"))).collect();
+    facts.extend(schema.id.map(|id| ("Id", id.to_string())));
+    facts.extend(schema.guid.map(|guid| ("GUID", guid.to_string())));
+    facts.push(("Format", schema.schema.schema_type.to_string()));
+    for Reference { name, subject, version } in &schema.schema.references {
+        facts.push(("Reference", format!("{name} is {subject}, version {version}")));
+    }
+    for (label, field) in [("Metadata", "metadata"), ("Rules", "ruleSet")] {
+        facts.extend(schema.others.get(field).filter(|value| !value.is_null()).map(|value| (label, value.to_string())));
+    }
+    facts
+}

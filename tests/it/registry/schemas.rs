@@ -1,0 +1,185 @@
+//! `ottla schemas` against a real registry: what it prints, its exit codes, and what it leaves alone.
+
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{Registry, start};
+
+/// A user's folder, and the registry in that user's environment.
+struct User {
+    folder: TempDir,
+    url: String,
+}
+
+impl User {
+    fn of(registry: &Registry) -> User {
+        User { folder: tempfile::tempdir().unwrap(), url: registry.url.clone() }
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.folder.path().join(name), text).unwrap();
+    }
+
+    fn ottla(&self) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.env_clear().env("HOME", self.folder.path()).env("KAFKA_SCHEMA_REGISTRY_URL", &self.url);
+        command.current_dir(self.folder.path()).stdin(Stdio::null());
+        command
+    }
+
+    /// Runs `ottla schemas`, which must end with this code. Returns standard output, then standard error.
+    #[track_caller]
+    fn run(&self, line: &str, code: i32) -> String {
+        let output = self.ottla().arg("schemas").args(line.split_whitespace()).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line}: {said}");
+        said
+    }
+
+    #[track_caller]
+    fn says(&self, line: &str, code: i32, words: &str) {
+        let said = self.run(line, code);
+        assert!(said.contains(words), "{line}: {said}");
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str, code: i32) -> Value {
+        serde_json::from_str(&self.run(&format!("{line} --output json"), code)).unwrap()
+    }
+}
+
+/// Returns a record of strings. A name that ends in `?` has a default.
+fn order(names: &[&str]) -> String {
+    let field = |name: &&str| match name.strip_suffix('?') {
+        Some(name) => json!({"name": name, "type": "string", "default": ""}),
+        None => json!({"name": name, "type": "string"}),
+    };
+    json!({"type": "record", "name": "Order", "fields": names.iter().map(field).collect::<Vec<_>>()}).to_string()
+}
+
+#[test]
+fn schemas_are_registered_listed_shown_and_compared() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    user.write("one.avsc", &order(&["id"]));
+    user.write("two.avsc", &order(&["id", "note?"]));
+    user.says("register one.avsc --subject orders-value --dry-run", 0, "Would register one.avsc under the new subject");
+    assert_eq!(user.run("", 0), "");
+    user.says("register one.avsc --subject orders-value", 0, "as version 1 of the new subject 'orders-value', with the id 1.");
+    user.says("diff orders-value two.avsc", 0, "--- version 1\n+++ two.avsc\n");
+    user.says("register two.avsc --subject orders-value", 0, "as version 2 of 'orders-value', with the id 2.");
+    user.says("register one.avsc --subject orders-value", 0, "is version 1 of 'orders-value' already");
+
+    assert_eq!([user.run("", 0), user.run("list orders-value", 0), user.run("list --prefix x", 0)], ["orders-value\n", "1\n2\n", ""]);
+    let listed = user.json("list", 0);
+    assert_eq!((&listed[0]["version"], &listed[0]["schemaType"]), (&json!(2), &json!("AVRO")));
+    assert_eq!(user.run("show orders-value 1", 0), order(&["id"]) + "\n");
+    for id in ["2", listed[0]["guid"].as_str().unwrap()] {
+        assert_eq!(user.run(&format!("show --id {id}"), 0), order(&["id", "note?"]) + "\n");
+    }
+    user.says("show orders", 1, "did you mean 'orders-value'?");
+    user.says("show orders-value 3", 1, "it has versions 1, 2");
+    user.says("show orders-value --version 1", 2, "without --version");
+    assert!(user.run("diff orders-value", 0).lines().any(|line| line.starts_with('+') && line.contains("note")));
+
+    let complete =
+        |line: &str| String::from_utf8(user.ottla().args(["complete", "schemas-operands", line]).output().unwrap().stdout).unwrap();
+    assert_eq!([complete("ottla schemas show "), complete("ottla schemas check t")], ["orders-value\n", "two.avsc\n"]);
+}
+
+#[test]
+fn check_says_which_field_breaks_whom_and_changes_nothing() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    registry.register("orders-value", "AVRO", &order(&["id"]));
+    registry.register("orders-value", "AVRO", &order(&["id", "email?"]));
+    user.write("new.avsc", &order(&["id", "email"]));
+    let check = "check new.avsc --subject orders-value";
+    assert_eq!(user.run(check, 0), "new.avsc is compatible with 'orders-value' (BACKWARD).\n");
+    let broken = "new.avsc is incompatible with 'orders-value' (BACKWARD_TRANSITIVE).\n\
+                  Consumers that use new.avsc cannot read records written with version 1:\n  \
+                  Order.email: version 1 lacks this field, and new.avsc has no default for it\n";
+    assert_eq!(user.run(&format!("{check} --level backward_transitive"), 1), broken);
+
+    assert_eq!(user.run("config orders-value --level BACKWARD_TRANSITIVE", 0), "BACKWARD_TRANSITIVE\n");
+    assert_eq!(user.run(check, 1), broken);
+    assert_eq!(user.run(&format!("{check} --level NONE"), 1), broken, "the registry would refuse it");
+    assert_eq!(user.run("register new.avsc --subject orders-value", 1), broken);
+    assert_eq!(user.json(check, 1)["incompatibilities"][0]["field"], "Order.email");
+
+    user.says("check new.avsc --subject order-value", 5, "did you mean 'orders-value'?");
+    user.says("check new.avsc --subject order-value --allow-new", 0, "the new subject");
+    user.says("check new.avsc", 2, "--subject");
+    user.write("bad.avsc", "{");
+    user.says("check bad.avsc --subject orders-value", 4, "bad.avsc");
+    user.run("config orders-value --reset", 0);
+    user.run("mode orders-value --set readonly", 0);
+    user.says(check, 3, "is in the mode READONLY");
+    assert_eq!((registry.get("/subjects"), registry.get("/subjects/orders-value/versions")), (json!(["orders-value"]), json!([1, 2])));
+}
+
+#[test]
+fn check_against_a_file_needs_no_registry() {
+    let user = User { folder: tempfile::tempdir().unwrap(), url: "not a URL".to_owned() };
+    user.write("old.avsc", &order(&["id", "email"]));
+    user.write("new.avsc", &order(&["id"]));
+    user.run("check new.avsc --against old.avsc", 0);
+    user.says("check new.avsc --against old.avsc --level FULL", 1, "Consumers that use old.avsc cannot read records written with new.avsc");
+    user.says("check new.avsc --against gone.avsc", 4, "gone.avsc");
+    user.run("check new.avsc --subject orders-value", 3);
+
+    user.write("old.json", r#"{"type": "object", "properties": {"a\u001b[2J": {"type": "string"}}}"#);
+    user.write("new.json", r#"{"type": "object", "properties": {"a\u001b[2J": {"type": "integer"}}}"#);
+    let said = user.run("check new.json --against old.json", 1);
+    assert!(said.contains("[2J") && !said.contains('\u{1b}'), "{said}");
+}
+
+#[test]
+fn imports_become_references_unless_the_file_breaks_consumers() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    let money = |fields: &str| user.write("money.proto", &format!("syntax = \"proto3\"; message Money {{ {fields} }}"));
+    let order =
+        |fields: &str| user.write("order.proto", &format!("syntax = \"proto3\"; import \"money.proto\"; message Order {{ {fields} }}"));
+    money("int64 cents = 1;");
+    order("Money total = 1;");
+    user.says("register order.proto --subject orders-value", 0, "Registered the import money.proto.");
+    assert_eq!(user.json("show orders-value", 0)["references"], json!([{"name": "money.proto", "subject": "money.proto", "version": 1}]));
+    user.says("delete money.proto", 1, "version 1 of 'orders-value' refers to version 1 of 'money.proto'");
+
+    money("int64 cents = 1; string currency = 2;");
+    user.says("check order.proto --subject orders-value", 3, "once it has the new money.proto");
+    user.says("check order.proto --subject orders-value --reference money.proto=money.proto@1", 0, "already");
+    order("int32 total = 1; Money tax = 2;");
+    user.says("register order.proto --subject orders-value", 1, "Order.total");
+    assert_eq!(registry.get("/subjects/money.proto/versions"), json!([1]));
+}
+
+#[test]
+fn nothing_is_destroyed_without_both_steps_and_consent() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    registry.register("a", "AVRO", &order(&["id"]));
+    registry.register("a", "AVRO", &order(&["id", "note?"]));
+    registry.register("b", "AVRO", &order(&["id"]));
+    user.says("delete a --permanent --yes", 1, "delete without --permanent first");
+    user.says("delete a --dry-run", 0, "Would soft delete versions 1, 2 of 'a'.");
+    user.says("delete a", 0, "Soft deleted versions 1, 2 of 'a'.");
+    assert_eq!([user.run("list", 0), user.run("list --deleted", 0)], ["b\n", "a\nb\n"]);
+    user.says("delete a --permanent", 1, "add --yes");
+    user.says("mode a --set IMPORT", 1, "add --yes");
+    user.says("delete a --permanent --dry-run", 0, "because 'b' has it too\n  version 2: records with the id 2 become unreadable");
+    registry.get("/schemas/ids/2");
+    user.says("delete a --permanent --yes", 0, "Destroyed versions 1, 2 of 'a'.");
+    assert_eq!(registry.call("GET", "/schemas/ids/2", None).0, 404);
+
+    user.says("config --level NONE", 2, "--global");
+    user.says("config bb --level NONE", 1, "has no subject 'bb'");
+    assert_eq!(
+        [user.run("config", 0), user.run("config --global --level FULL", 0), user.run("mode b", 0)],
+        ["BACKWARD\n", "FULL\n", "READWRITE\n"]
+    );
+    assert_eq!(user.json("config b", 0)["settings"]["compatibilityLevel"], "FULL");
+}
