@@ -7,7 +7,8 @@
 //!   not belong to the leader epoch of the fetch.
 //! - An idle fetcher waits for the leader, which responds as soon as there are records.
 //!
-//! Differs: a partition that is assigned while a request waits at the leader is fetched at once,
+//! Differs: a partition that is assigned while a request waits at the leader is fetched at once.
+//! The fetcher asks the leader to respond now, or gives the request up and begins another session
 //! over another connection. In Kafka it waits for that response, by default up to 500 ms.
 
 use std::collections::{BTreeMap, HashMap};
@@ -22,7 +23,7 @@ use tracing::{debug, info};
 use super::copies::{Copies, Unsettled};
 use super::follower::{EpochEnd, backoff_ms};
 use super::host::Host;
-use super::leader_session::PartitionKey;
+use super::leader_session::{HURRY_EPOCH, PartitionKey};
 use super::partition::Partition;
 use crate::client::conn::Connection;
 use crate::client::nodes::{NodeConnections, Purpose};
@@ -40,6 +41,10 @@ const LONG_WORK_MS: u64 = 2;
 const TRUNCATIONS_AT_ONCE: usize = 32;
 /// At most so many connections of a fetcher wait for responses that it has given up.
 const MAX_LANES: u32 = 8;
+/// How long a new partition waits for the response to a request that the leader does not hold back.
+const PROMPT_RESPONSE_MS: u64 = 500;
+/// The number of replicas outside the ISR that one request adds to a session.
+const JOINING_AT_ONCE: usize = 250;
 
 /// The configs of fetchers; each field is named after its config.
 #[derive(Debug, Clone)]
@@ -105,6 +110,40 @@ impl Inbox {
     }
 }
 
+/// The replicas outside the ISR that a fetcher does not copy yet, with their leader epochs. No write
+/// waits for them, but writes would wait for a fetch that brings thousands of them into the ISR.
+#[derive(Default)]
+struct Backlog(BTreeMap<PartitionKey, (Arc<Partition>, i32)>);
+
+impl Backlog {
+    /// Returns the changes to make now, in their order. They add at most `limit` replicas that are
+    /// outside the ISR.
+    fn admit(&mut self, changes: BTreeMap<PartitionKey, Change>, broker_id: i32, limit: usize) -> Vec<(PartitionKey, Change)> {
+        let mut due = Vec::new();
+        for (key, change) in changes {
+            match change {
+                Change::Follow(partition, leader_epoch) if !partition.registration().isr.contains(&broker_id) => {
+                    self.0.insert(key, (partition, leader_epoch));
+                    due.push((key, Change::Leave));
+                }
+                change => {
+                    self.0.remove(&key);
+                    due.push((key, change));
+                }
+            }
+        }
+        for _ in 0..limit {
+            let Some((key, (partition, leader_epoch))) = self.0.pop_first() else { break };
+            due.push((key, Change::Follow(partition, leader_epoch)));
+        }
+        due
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 impl Fetchers {
     /// Returns no fetchers yet; they will run on the caller's runtime.
     pub fn new(host: Arc<Host>, connections: Arc<NodeConnections>, config: FetcherConfig) -> Fetchers {
@@ -119,10 +158,13 @@ impl Fetchers {
         if state.is_stopped {
             return;
         }
+        let (broker_id, image) = (self.context.host.broker_id, self.context.host.image());
+        let is_stopping = image.cluster.broker(broker_id).is_some_and(|own| own.in_controlled_shutdown);
         let mut changed: Vec<(FetcherKey, PartitionKey, Change)> = Vec::new();
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
-            let target = partition.leader_to_follow().map(|(leader, epoch)| ((leader, self.number_of(key)), epoch));
+            let leader = partition.leader_to_follow().filter(|_| is_worth_copying(partition, broker_id, is_stopping));
+            let target = leader.map(|(leader, epoch)| ((leader, self.number_of(key)), epoch));
             let known = state.assigned.get(&key).copied();
             if known == target {
                 continue;
@@ -170,6 +212,12 @@ impl Fetchers {
     }
 }
 
+/// A broker in controlled shutdown cannot join an ISR, and the leader would read such a partition for
+/// each of its fetches. Source: `ReplicaManager.applyLocalFollowersDelta`.
+fn is_worth_copying(partition: &Partition, broker_id: i32, is_stopping: bool) -> bool {
+    !is_stopping || partition.registration().isr.contains(&broker_id)
+}
+
 /// One task, which copies some partitions from one leader.
 struct Fetcher {
     leader: i32,
@@ -177,6 +225,7 @@ struct Fetcher {
     context: Arc<Context>,
     inbox: Arc<Inbox>,
     copies: Copies,
+    backlog: Backlog,
     /// The number of requests in a row that failed as a whole.
     failures: u32,
     /// Present while the leader is of no use.
@@ -186,7 +235,7 @@ struct Fetcher {
 impl Fetcher {
     fn new((leader, number): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
         let copies = Copies::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
-        Fetcher { leader, number, context, inbox, copies, failures: 0, troubles: None }
+        Fetcher { leader, number, context, inbox, copies, backlog: Backlog::default(), failures: 0, troubles: None }
     }
 
     async fn run(mut self) {
@@ -197,7 +246,7 @@ impl Fetcher {
             self.copies.synced().await;
             if self.copies.session.is_empty() {
                 self.copies.session.begin_again();
-                let pause = until_retry.unwrap_or(Duration::MAX);
+                let pause = if self.backlog.is_empty() { until_retry.unwrap_or(Duration::MAX) } else { Duration::from_millis(1) };
                 let _ = tokio::time::timeout(pause, inbox.more()).await;
                 continue;
             }
@@ -205,7 +254,7 @@ impl Fetcher {
             let response = tokio::select! {
                 biased;
                 response = self.send(&request) => response,
-                () = inbox.more() => {
+                () = self.out_of_patience(&request) => {
                     self.copies.session.begin_again();
                     continue;
                 }
@@ -217,9 +266,33 @@ impl Fetcher {
         }
     }
 
+    /// Returns when `request` should be given up, because a new partition has waited long enough for
+    /// its response. Apache Kafka and earlier versions of ottla cannot be hurried.
+    async fn out_of_patience(&self, request: &FetchRequest) {
+        self.inbox.more().await;
+        if request.max_wait_ms == 0 {
+            tokio::time::sleep(Duration::from_millis(PROMPT_RESPONSE_MS)).await;
+        } else if let Some(patience_ms) = self.copies.session.patience_ms() {
+            let hurried = Box::pin(async {
+                let replica_state = request.replica_state.clone();
+                let hurry =
+                    FetchRequest { replica_state, session_id: request.session_id, session_epoch: HURRY_EPOCH, ..Default::default() };
+                // Every leader refuses it, so the response says nothing.
+                let _ = self.send(&hurry).await;
+                std::future::pending::<()>().await;
+            });
+            let _ = tokio::time::timeout(Duration::from_millis(patience_ms), hurried).await;
+        }
+    }
+
     fn take_changes(&mut self) {
         let changes = std::mem::take(&mut *self.inbox.changes());
-        for (key, change) in changes {
+        if changes.is_empty() && self.backlog.is_empty() {
+            return;
+        }
+        // Without a session, each further request would name all partitions again.
+        let limit = if self.copies.session.is_denied() { usize::MAX } else { JOINING_AT_ONCE };
+        for (key, change) in self.backlog.admit(changes, self.context.host.broker_id, limit) {
             match change {
                 Change::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
                 Change::Leave => self.copies.leave(key),
@@ -230,6 +303,7 @@ impl Fetcher {
     fn request(&self, until_retry: Option<Duration>) -> FetchRequest {
         let Context { host, config, .. } = &*self.context;
         let max_wait = until_retry.unwrap_or(Duration::MAX).min(Duration::from_millis(config.replica_fetch_wait_max_ms));
+        let max_wait = if self.copies.session.is_opening() || !self.backlog.is_empty() { Duration::ZERO } else { max_wait };
         let replica_epoch = host.broker_epoch();
         let mut request = FetchRequest {
             replica_state: ReplicaState { replica_id: host.broker_id, replica_epoch, ..Default::default() },
@@ -382,3 +456,60 @@ impl Fetcher {
 }
 
 type Offsets = HashMap<PartitionKey, Result<i64, ErrorCode>>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::clock::SystemClock;
+    use crate::common::topic_partition::TopicPartition;
+    use crate::common::uuid::Uuid;
+    use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+
+    const TOPIC: Uuid = Uuid::from_u128(1000);
+
+    /// Returns broker 1's replica of a partition that broker 2 leads.
+    fn replica(index: i32, isr: &[i32]) -> Arc<Partition> {
+        let host = Arc::new(Host::new(1, SystemClock::shared(), 1000));
+        let registration = PartitionRegistration {
+            replicas: vec![1, 2],
+            directories: Vec::new(),
+            isr: isr.to_vec(),
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            leader: 2,
+            leader_recovery_state: LeaderRecoveryState::Recovered,
+            leader_epoch: 0,
+            partition_epoch: 0,
+        };
+        Arc::new(Partition::new(&host, TopicPartition::new("t", index), TOPIC, Arc::new(registration), None))
+    }
+
+    #[test]
+    fn only_replicas_outside_the_isr_wait_for_their_turn() {
+        let mut backlog = Backlog::default();
+        let mut followed = |changes: Vec<(i32, Change)>| -> Vec<(i32, i32)> {
+            let changes = changes.into_iter().map(|(index, change)| ((TOPIC, index), change)).collect();
+            let epoch = |(key, change): (PartitionKey, Change)| match change {
+                Change::Follow(_, leader_epoch) => Some((key.1, leader_epoch)),
+                Change::Leave => None,
+            };
+            backlog.admit(changes, 1, 1).into_iter().filter_map(epoch).collect()
+        };
+        let follow = |index: i32, isr: &[i32], leader_epoch: i32| (index, Change::Follow(replica(index, isr), leader_epoch));
+        let first = (0..5).map(|index| follow(index, &[2], 0)).chain([follow(5, &[1, 2], 0)]).collect();
+        assert_eq!(followed(first), [(5, 0), (0, 0)]);
+        // A later change replaces the one that waits.
+        assert_eq!(followed(vec![(1, Change::Leave), follow(2, &[2], 1), follow(3, &[1, 2], 1)]), [(3, 1), (2, 1)]);
+        assert_eq!(followed(Vec::new()), [(4, 0)]);
+        assert!(followed(Vec::new()).is_empty());
+    }
+
+    #[test]
+    fn a_stopping_broker_copies_while_it_is_in_the_isr() {
+        assert!(is_worth_copying(&replica(0, &[1, 2]), 1, true));
+        assert!(!is_worth_copying(&replica(0, &[2]), 1, true));
+        assert!(is_worth_copying(&replica(0, &[2]), 1, false));
+    }
+}
