@@ -104,6 +104,7 @@ async fn the_long_overview_has_every_command_once() {
     let tools = tools();
     let mut expected = vec!["certificates", "check", "completion", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
+    expected.push("schemas");
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();
