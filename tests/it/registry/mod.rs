@@ -4,6 +4,7 @@ mod client;
 mod console;
 mod leaders;
 mod running;
+mod schemas;
 mod serializers;
 
 use std::io::{BufRead, BufReader, Read, Write};
