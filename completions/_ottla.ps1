@@ -41,6 +41,111 @@ $ottlaPrograms = [ordered]@{
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
     }
+    'avro-console-consumer' = @{
+        About = 'Read Avro records and print them as JSON'
+        Operand = $null
+        Flags = [ordered]@{
+            '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
+            '--command-property' = @{ Help = 'A property of the consumer, which overrides --command-config; may be repeated'; Values = @() }
+            '--decode' = @{ Help = 'Whether to print records with a schema id as JSON [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--exit-at-end' = @{ Help = 'End after the records that exist at the start'; Values = $null }
+            '--filter-header' = @{ Help = 'Only records with such a header; NAME alone takes any value, ! before it means none'; Values = @() }
+            '--filter-key' = @{ Help = 'Only records whose key matches somewhere; with ! before it, those whose key does not'; Values = @() }
+            '--filter-value' = @{ Help = 'Only records whose value matches, as with --filter-key'; Values = @() }
+            '--format' = @{ Help = 'What to print of a record, as with kcat -f: ''%t [%p] %o: %k = %s\n'''; Values = @() }
+            '--formatter' = @{ Help = 'What prints the records [default: DefaultMessageFormatter]'; Values = @() }
+            '--formatter-config' = @{ Help = 'Properties file for the formatter; --formatter-property overrides it'; Values = 'files' }
+            '--formatter-property' = @{ Help = 'A property of the formatter; may be repeated'; Values = 'formatter-properties' }
+            '--from' = @{ Help = 'Start at the first record of this time or later'; Values = @() }
+            '--from-beginning' = @{ Help = 'Start at the first record instead of after the last; a group that has committed goes on from there'; Values = $null }
+            '--group' = @{ Help = 'Read as a member of this consumer group, and commit what was printed'; Values = 'groups' }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--include' = @{ Help = 'All topics whose whole name matches, including those created later'; Values = @() }
+            '--isolation-level' = @{ Help = 'read_committed leaves out records of open and aborted transactions [default: read_uncommitted]'; Values = @() }
+            '--key-deserializer' = @{ Help = 'How to read keys, such as long or string'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
+            '--max-messages' = @{ Help = 'End after this many records'; Values = @() }
+            '--offset' = @{ Help = 'Start --partition at this offset, or at ''earliest'' or ''latest'''; Values = @() }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--partition' = @{ Help = 'Only this partition of the topic'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
+            '--skip-message-on-error' = @{ Help = 'Go on after a record that cannot be printed'; Values = $null }
+            '--tail' = @{ Help = 'Start with the last N records'; Values = @() }
+            '--timeout-ms' = @{ Help = 'End when no record has come for this long'; Values = @() }
+            '--to' = @{ Help = 'Print only records before this time, then end'; Values = @() }
+            '--topic' = @{ Help = 'The topic'; Values = 'topics' }
+            '--value-deserializer' = @{ Help = 'How to read values, such as long or string'; Values = @() }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
+    'avro-console-producer' = @{
+        About = 'Send lines of JSON as Avro records'
+        Operand = $null
+        Flags = [ordered]@{
+            '--bare' = @{ Help = 'Write no schema id, even if a registry is known'; Values = $null }
+            '--batch-size' = @{ Help = 'How many bytes of a partition''s records to send together at most (batch.size)'; Values = @() }
+            '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
+            '--command-property' = @{ Help = 'A property of the producer, which overrides --command-config; may be repeated'; Values = @() }
+            '--compression-codec' = @{ Help = 'none, gzip, snappy, lz4 or zstd; gzip if left out (compression.type)'; Values = @('none', 'gzip', 'snappy', 'lz4', 'zstd') }
+            '--format' = @{ Help = 'How a line holds a record, as with kcat -f: ''%k:%s'''; Values = @() }
+            '--header' = @{ Help = 'A header added to every record; may be repeated'; Values = @() }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--input' = @{ Help = 'What standard input holds [default: lines]'; Values = @('lines', 'json') }
+            '--key' = @{ Help = 'The key of every record'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
+            '--key-schema-id' = @{ Help = 'The id of the keys'' schema'; Values = @() }
+            '--key-schema-version' = @{ Help = 'The version of the keys'' subject'; Values = @() }
+            '--key-subject' = @{ Help = 'The subject of the keys'' schema'; Values = @() }
+            '--max-block-ms' = @{ Help = 'How long to wait for metadata or for room in the buffer (max.block.ms)'; Values = @() }
+            '--max-memory-bytes' = @{ Help = 'How many bytes of unsent records to buffer at most (buffer.memory)'; Values = @() }
+            '--message-send-max-retries' = @{ Help = 'How often a failed request is sent again (retries)'; Values = @() }
+            '--metadata-expiry-ms' = @{ Help = 'How often to refresh metadata even when nothing has changed (metadata.max.age.ms)'; Values = @() }
+            '--no-register' = @{ Help = 'Fail if the registry does not have the schema file yet [default: register it]'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--partition' = @{ Help = 'The partition of every record [default: by key, else spread]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--reader-config' = @{ Help = 'Properties file for the line reader; --reader-property overrides it'; Values = 'files' }
+            '--reader-property' = @{ Help = 'How a line becomes a record, such as parse.key=true; may be repeated'; Values = 'reader-properties' }
+            '--repartition' = @{ Help = 'With --input json: choose partitions by key, in place of the records'' own'; Values = $null }
+            '--request-required-acks' = @{ Help = 'Which replicas must have a record before it counts as sent: all, 1 (the leader) or 0 (acks)'; Values = @('all', '1') }
+            '--request-timeout-ms' = @{ Help = 'How long to wait for an answer (request.timeout.ms)'; Values = @() }
+            '--retry-backoff-ms' = @{ Help = 'How long to wait before that (retry.backoff.ms)'; Values = @() }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
+            '--socket-buffer-size' = @{ Help = 'The send buffer of the sockets (send.buffer.bytes)'; Values = @() }
+            '--sync' = @{ Help = 'Send one record at a time and wait for each'; Values = $null }
+            '--timeout' = @{ Help = 'How long a record waits for others, to be sent together (linger.ms)'; Values = @() }
+            '--timestamp' = @{ Help = 'The timestamp of every record: milliseconds since 1970, a date and time, -2h [default: now]'; Values = @() }
+            '--tombstone' = @{ Help = 'Delete keys: each line is a key, sent with a null value (with --key: only that one, without input)'; Values = $null }
+            '--topic' = @{ Help = 'The topic to send to (with --input json: in place of the records'' own)'; Values = 'topics' }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
+            '--value-schema-id' = @{ Help = 'The id of the values'' schema; with --value-schema it needs no registry'; Values = @() }
+            '--value-schema-version' = @{ Help = 'The version of that subject [default: latest]'; Values = @() }
+            '--value-subject' = @{ Help = 'The subject of the values'' schema [default: TOPIC-value]'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
     'broker-api-versions' = @{
         About = 'Show which requests the brokers take, and at which versions'
         Operand = $null
@@ -221,6 +326,7 @@ $ottlaPrograms = [ordered]@{
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
             '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
             '--command-property' = @{ Help = 'A property of the consumer, which overrides --command-config; may be repeated'; Values = @() }
+            '--decode' = @{ Help = 'Whether to print records with a schema id as JSON [default: auto]'; Values = @('auto', 'always', 'never') }
             '--exit-at-end' = @{ Help = 'End after the records that exist at the start'; Values = $null }
             '--filter-header' = @{ Help = 'Only records with such a header; NAME alone takes any value, ! before it means none'; Values = @() }
             '--filter-key' = @{ Help = 'Only records whose key matches somewhere; with ! before it, those whose key does not'; Values = @() }
@@ -236,18 +342,27 @@ $ottlaPrograms = [ordered]@{
             '--include' = @{ Help = 'All topics whose whole name matches, including those created later'; Values = @() }
             '--isolation-level' = @{ Help = 'read_committed leaves out records of open and aborted transactions [default: read_uncommitted]'; Values = @() }
             '--key-deserializer' = @{ Help = 'How to read keys, such as long or string'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
             '--max-messages' = @{ Help = 'End after this many records'; Values = @() }
             '--offset' = @{ Help = 'Start --partition at this offset, or at ''earliest'' or ''latest'''; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partition' = @{ Help = 'Only this partition of the topic'; Values = @() }
             '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
             '--skip-message-on-error' = @{ Help = 'Go on after a record that cannot be printed'; Values = $null }
             '--tail' = @{ Help = 'Start with the last N records'; Values = @() }
             '--timeout-ms' = @{ Help = 'End when no record has come for this long'; Values = @() }
             '--to' = @{ Help = 'Print only records before this time, then end'; Values = @() }
             '--topic' = @{ Help = 'The topic'; Values = 'topics' }
             '--value-deserializer' = @{ Help = 'How to read values, such as long or string'; Values = @() }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -256,6 +371,7 @@ $ottlaPrograms = [ordered]@{
         About = 'Send records to a topic: each line of standard input is one'
         Operand = $null
         Flags = [ordered]@{
+            '--bare' = @{ Help = 'Write no schema id, even if a registry is known'; Values = $null }
             '--batch-size' = @{ Help = 'How many bytes of a partition''s records to send together at most (batch.size)'; Values = @() }
             '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
@@ -267,10 +383,16 @@ $ottlaPrograms = [ordered]@{
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--input' = @{ Help = 'What standard input holds [default: lines]'; Values = @('lines', 'json') }
             '--key' = @{ Help = 'The key of every record'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
+            '--key-schema-id' = @{ Help = 'The id of the keys'' schema'; Values = @() }
+            '--key-schema-version' = @{ Help = 'The version of the keys'' subject'; Values = @() }
+            '--key-subject' = @{ Help = 'The subject of the keys'' schema'; Values = @() }
             '--max-block-ms' = @{ Help = 'How long to wait for metadata or for room in the buffer (max.block.ms)'; Values = @() }
             '--max-memory-bytes' = @{ Help = 'How many bytes of unsent records to buffer at most (buffer.memory)'; Values = @() }
             '--message-send-max-retries' = @{ Help = 'How often a failed request is sent again (retries)'; Values = @() }
             '--metadata-expiry-ms' = @{ Help = 'How often to refresh metadata even when nothing has changed (metadata.max.age.ms)'; Values = @() }
+            '--no-register' = @{ Help = 'Fail if the registry does not have the schema file yet [default: register it]'; Values = $null }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--partition' = @{ Help = 'The partition of every record [default: by key, else spread]'; Values = @() }
             '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
@@ -281,12 +403,22 @@ $ottlaPrograms = [ordered]@{
             '--request-required-acks' = @{ Help = 'Which replicas must have a record before it counts as sent: all, 1 (the leader) or 0 (acks)'; Values = @('all', '1') }
             '--request-timeout-ms' = @{ Help = 'How long to wait for an answer (request.timeout.ms)'; Values = @() }
             '--retry-backoff-ms' = @{ Help = 'How long to wait before that (retry.backoff.ms)'; Values = @() }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
             '--socket-buffer-size' = @{ Help = 'The send buffer of the sockets (send.buffer.bytes)'; Values = @() }
             '--sync' = @{ Help = 'Send one record at a time and wait for each'; Values = $null }
             '--timeout' = @{ Help = 'How long a record waits for others, to be sent together (linger.ms)'; Values = @() }
             '--timestamp' = @{ Help = 'The timestamp of every record: milliseconds since 1970, a date and time, -2h [default: now]'; Values = @() }
             '--tombstone' = @{ Help = 'Delete keys: each line is a key, sent with a null value (with --key: only that one, without input)'; Values = $null }
             '--topic' = @{ Help = 'The topic to send to (with --input json: in place of the records'' own)'; Values = 'topics' }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
+            '--value-schema-id' = @{ Help = 'The id of the values'' schema; with --value-schema it needs no registry'; Values = @() }
+            '--value-schema-version' = @{ Help = 'The version of that subject [default: latest]'; Values = @() }
+            '--value-subject' = @{ Help = 'The subject of the values'' schema [default: TOPIC-value]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -299,6 +431,7 @@ $ottlaPrograms = [ordered]@{
             '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
             '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
             '--command-property' = @{ Help = 'A property of the consumer, which overrides --command-config; may be repeated'; Values = @() }
+            '--decode' = @{ Help = 'Whether to print records with a schema id as JSON [default: auto]'; Values = @('auto', 'always', 'never') }
             '--format' = @{ Help = 'What to print of a record, as with kafka-console-consumer: ''%t [%p] %o: %k = %s\n'''; Values = @() }
             '--formatter' = @{ Help = 'What prints the records [default: DefaultMessageFormatter]'; Values = @() }
             '--formatter-config' = @{ Help = 'Properties file for the formatter; --formatter-property overrides it'; Values = 'files' }
@@ -306,6 +439,8 @@ $ottlaPrograms = [ordered]@{
             '--group' = @{ Help = 'The share group [default: console-share-consumer]'; Values = 'groups' }
             '--help' = @{ Help = 'Print this help'; Values = $null }
             '--key-deserializer' = @{ Help = 'How to read keys, such as long or string'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
             '--max-messages' = @{ Help = 'End after this many records'; Values = @() }
             '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
             '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
@@ -313,9 +448,16 @@ $ottlaPrograms = [ordered]@{
             '--reject' = @{ Help = 'Reject the records that are printed, so that the group does not get them again [default: accept them]'; Values = $null }
             '--reject-message-on-error' = @{ Help = 'Reject a record that cannot be printed, and go on'; Values = $null }
             '--release' = @{ Help = 'Release the records that are printed, so that the group gets them again; that uses up one of their deliveries'; Values = $null }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
             '--timeout-ms' = @{ Help = 'End when no record has come for this long'; Values = @() }
             '--topic' = @{ Help = 'The topic'; Values = 'topics' }
             '--value-deserializer' = @{ Help = 'How to read values, such as long or string'; Values = @() }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -584,6 +726,111 @@ $ottlaPrograms = [ordered]@{
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
     }
+    'json-schema-console-consumer' = @{
+        About = 'Read JSON Schema records and print them'
+        Operand = $null
+        Flags = [ordered]@{
+            '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
+            '--command-property' = @{ Help = 'A property of the consumer, which overrides --command-config; may be repeated'; Values = @() }
+            '--decode' = @{ Help = 'Whether to print records with a schema id as JSON [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--exit-at-end' = @{ Help = 'End after the records that exist at the start'; Values = $null }
+            '--filter-header' = @{ Help = 'Only records with such a header; NAME alone takes any value, ! before it means none'; Values = @() }
+            '--filter-key' = @{ Help = 'Only records whose key matches somewhere; with ! before it, those whose key does not'; Values = @() }
+            '--filter-value' = @{ Help = 'Only records whose value matches, as with --filter-key'; Values = @() }
+            '--format' = @{ Help = 'What to print of a record, as with kcat -f: ''%t [%p] %o: %k = %s\n'''; Values = @() }
+            '--formatter' = @{ Help = 'What prints the records [default: DefaultMessageFormatter]'; Values = @() }
+            '--formatter-config' = @{ Help = 'Properties file for the formatter; --formatter-property overrides it'; Values = 'files' }
+            '--formatter-property' = @{ Help = 'A property of the formatter; may be repeated'; Values = 'formatter-properties' }
+            '--from' = @{ Help = 'Start at the first record of this time or later'; Values = @() }
+            '--from-beginning' = @{ Help = 'Start at the first record instead of after the last; a group that has committed goes on from there'; Values = $null }
+            '--group' = @{ Help = 'Read as a member of this consumer group, and commit what was printed'; Values = 'groups' }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--include' = @{ Help = 'All topics whose whole name matches, including those created later'; Values = @() }
+            '--isolation-level' = @{ Help = 'read_committed leaves out records of open and aborted transactions [default: read_uncommitted]'; Values = @() }
+            '--key-deserializer' = @{ Help = 'How to read keys, such as long or string'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
+            '--max-messages' = @{ Help = 'End after this many records'; Values = @() }
+            '--offset' = @{ Help = 'Start --partition at this offset, or at ''earliest'' or ''latest'''; Values = @() }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--partition' = @{ Help = 'Only this partition of the topic'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
+            '--skip-message-on-error' = @{ Help = 'Go on after a record that cannot be printed'; Values = $null }
+            '--tail' = @{ Help = 'Start with the last N records'; Values = @() }
+            '--timeout-ms' = @{ Help = 'End when no record has come for this long'; Values = @() }
+            '--to' = @{ Help = 'Print only records before this time, then end'; Values = @() }
+            '--topic' = @{ Help = 'The topic'; Values = 'topics' }
+            '--value-deserializer' = @{ Help = 'How to read values, such as long or string'; Values = @() }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
+    'json-schema-console-producer' = @{
+        About = 'Send lines that fit a JSON Schema'
+        Operand = $null
+        Flags = [ordered]@{
+            '--bare' = @{ Help = 'Write no schema id, even if a registry is known'; Values = $null }
+            '--batch-size' = @{ Help = 'How many bytes of a partition''s records to send together at most (batch.size)'; Values = @() }
+            '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
+            '--command-property' = @{ Help = 'A property of the producer, which overrides --command-config; may be repeated'; Values = @() }
+            '--compression-codec' = @{ Help = 'none, gzip, snappy, lz4 or zstd; gzip if left out (compression.type)'; Values = @('none', 'gzip', 'snappy', 'lz4', 'zstd') }
+            '--format' = @{ Help = 'How a line holds a record, as with kcat -f: ''%k:%s'''; Values = @() }
+            '--header' = @{ Help = 'A header added to every record; may be repeated'; Values = @() }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--input' = @{ Help = 'What standard input holds [default: lines]'; Values = @('lines', 'json') }
+            '--key' = @{ Help = 'The key of every record'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
+            '--key-schema-id' = @{ Help = 'The id of the keys'' schema'; Values = @() }
+            '--key-schema-version' = @{ Help = 'The version of the keys'' subject'; Values = @() }
+            '--key-subject' = @{ Help = 'The subject of the keys'' schema'; Values = @() }
+            '--max-block-ms' = @{ Help = 'How long to wait for metadata or for room in the buffer (max.block.ms)'; Values = @() }
+            '--max-memory-bytes' = @{ Help = 'How many bytes of unsent records to buffer at most (buffer.memory)'; Values = @() }
+            '--message-send-max-retries' = @{ Help = 'How often a failed request is sent again (retries)'; Values = @() }
+            '--metadata-expiry-ms' = @{ Help = 'How often to refresh metadata even when nothing has changed (metadata.max.age.ms)'; Values = @() }
+            '--no-register' = @{ Help = 'Fail if the registry does not have the schema file yet [default: register it]'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--partition' = @{ Help = 'The partition of every record [default: by key, else spread]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--reader-config' = @{ Help = 'Properties file for the line reader; --reader-property overrides it'; Values = 'files' }
+            '--reader-property' = @{ Help = 'How a line becomes a record, such as parse.key=true; may be repeated'; Values = 'reader-properties' }
+            '--repartition' = @{ Help = 'With --input json: choose partitions by key, in place of the records'' own'; Values = $null }
+            '--request-required-acks' = @{ Help = 'Which replicas must have a record before it counts as sent: all, 1 (the leader) or 0 (acks)'; Values = @('all', '1') }
+            '--request-timeout-ms' = @{ Help = 'How long to wait for an answer (request.timeout.ms)'; Values = @() }
+            '--retry-backoff-ms' = @{ Help = 'How long to wait before that (retry.backoff.ms)'; Values = @() }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
+            '--socket-buffer-size' = @{ Help = 'The send buffer of the sockets (send.buffer.bytes)'; Values = @() }
+            '--sync' = @{ Help = 'Send one record at a time and wait for each'; Values = $null }
+            '--timeout' = @{ Help = 'How long a record waits for others, to be sent together (linger.ms)'; Values = @() }
+            '--timestamp' = @{ Help = 'The timestamp of every record: milliseconds since 1970, a date and time, -2h [default: now]'; Values = @() }
+            '--tombstone' = @{ Help = 'Delete keys: each line is a key, sent with a null value (with --key: only that one, without input)'; Values = $null }
+            '--topic' = @{ Help = 'The topic to send to (with --input json: in place of the records'' own)'; Values = 'topics' }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
+            '--value-schema-id' = @{ Help = 'The id of the values'' schema; with --value-schema it needs no registry'; Values = @() }
+            '--value-schema-version' = @{ Help = 'The version of that subject [default: latest]'; Values = @() }
+            '--value-subject' = @{ Help = 'The subject of the values'' schema [default: TOPIC-value]'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
     'leader-election' = @{
         About = 'Elect leaders of partitions'
         Operand = $null
@@ -714,7 +961,116 @@ $ottlaPrograms = [ordered]@{
             '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
             '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
             '--read-only' = @{ Help = 'Refuse whatever would change the cluster'; Values = $null }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
             '--timeout' = @{ Help = 'The most time to wait for a broker, and for each call [default: as in Kafka]'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
+    'protobuf-console-consumer' = @{
+        About = 'Read Protobuf records and print them as JSON'
+        Operand = $null
+        Flags = [ordered]@{
+            '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
+            '--command-property' = @{ Help = 'A property of the consumer, which overrides --command-config; may be repeated'; Values = @() }
+            '--decode' = @{ Help = 'Whether to print records with a schema id as JSON [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--exit-at-end' = @{ Help = 'End after the records that exist at the start'; Values = $null }
+            '--filter-header' = @{ Help = 'Only records with such a header; NAME alone takes any value, ! before it means none'; Values = @() }
+            '--filter-key' = @{ Help = 'Only records whose key matches somewhere; with ! before it, those whose key does not'; Values = @() }
+            '--filter-value' = @{ Help = 'Only records whose value matches, as with --filter-key'; Values = @() }
+            '--format' = @{ Help = 'What to print of a record, as with kcat -f: ''%t [%p] %o: %k = %s\n'''; Values = @() }
+            '--formatter' = @{ Help = 'What prints the records [default: DefaultMessageFormatter]'; Values = @() }
+            '--formatter-config' = @{ Help = 'Properties file for the formatter; --formatter-property overrides it'; Values = 'files' }
+            '--formatter-property' = @{ Help = 'A property of the formatter; may be repeated'; Values = 'formatter-properties' }
+            '--from' = @{ Help = 'Start at the first record of this time or later'; Values = @() }
+            '--from-beginning' = @{ Help = 'Start at the first record instead of after the last; a group that has committed goes on from there'; Values = $null }
+            '--group' = @{ Help = 'Read as a member of this consumer group, and commit what was printed'; Values = 'groups' }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--include' = @{ Help = 'All topics whose whole name matches, including those created later'; Values = @() }
+            '--isolation-level' = @{ Help = 'read_committed leaves out records of open and aborted transactions [default: read_uncommitted]'; Values = @() }
+            '--key-deserializer' = @{ Help = 'How to read keys, such as long or string'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
+            '--max-messages' = @{ Help = 'End after this many records'; Values = @() }
+            '--offset' = @{ Help = 'Start --partition at this offset, or at ''earliest'' or ''latest'''; Values = @() }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--partition' = @{ Help = 'Only this partition of the topic'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
+            '--skip-message-on-error' = @{ Help = 'Go on after a record that cannot be printed'; Values = $null }
+            '--tail' = @{ Help = 'Start with the last N records'; Values = @() }
+            '--timeout-ms' = @{ Help = 'End when no record has come for this long'; Values = @() }
+            '--to' = @{ Help = 'Print only records before this time, then end'; Values = @() }
+            '--topic' = @{ Help = 'The topic'; Values = 'topics' }
+            '--value-deserializer' = @{ Help = 'How to read values, such as long or string'; Values = @() }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
+    'protobuf-console-producer' = @{
+        About = 'Send lines of JSON as Protobuf records'
+        Operand = $null
+        Flags = [ordered]@{
+            '--bare' = @{ Help = 'Write no schema id, even if a registry is known'; Values = $null }
+            '--batch-size' = @{ Help = 'How many bytes of a partition''s records to send together at most (batch.size)'; Values = @() }
+            '--bootstrap-server' = @{ Help = 'The brokers to connect to first'; Values = @() }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with client settings (security, timeouts), as for Kafka''s clients'; Values = 'files' }
+            '--command-property' = @{ Help = 'A property of the producer, which overrides --command-config; may be repeated'; Values = @() }
+            '--compression-codec' = @{ Help = 'none, gzip, snappy, lz4 or zstd; gzip if left out (compression.type)'; Values = @('none', 'gzip', 'snappy', 'lz4', 'zstd') }
+            '--format' = @{ Help = 'How a line holds a record, as with kcat -f: ''%k:%s'''; Values = @() }
+            '--header' = @{ Help = 'A header added to every record; may be repeated'; Values = @() }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--input' = @{ Help = 'What standard input holds [default: lines]'; Values = @('lines', 'json') }
+            '--key' = @{ Help = 'The key of every record'; Values = @() }
+            '--key-message' = @{ Help = 'The Protobuf message of the keys'; Values = @() }
+            '--key-schema' = @{ Help = 'The schema of the keys'; Values = 'files' }
+            '--key-schema-id' = @{ Help = 'The id of the keys'' schema'; Values = @() }
+            '--key-schema-version' = @{ Help = 'The version of the keys'' subject'; Values = @() }
+            '--key-subject' = @{ Help = 'The subject of the keys'' schema'; Values = @() }
+            '--max-block-ms' = @{ Help = 'How long to wait for metadata or for room in the buffer (max.block.ms)'; Values = @() }
+            '--max-memory-bytes' = @{ Help = 'How many bytes of unsent records to buffer at most (buffer.memory)'; Values = @() }
+            '--message-send-max-retries' = @{ Help = 'How often a failed request is sent again (retries)'; Values = @() }
+            '--metadata-expiry-ms' = @{ Help = 'How often to refresh metadata even when nothing has changed (metadata.max.age.ms)'; Values = @() }
+            '--no-register' = @{ Help = 'Fail if the registry does not have the schema file yet [default: register it]'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--partition' = @{ Help = 'The partition of every record [default: by key, else spread]'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--reader-config' = @{ Help = 'Properties file for the line reader; --reader-property overrides it'; Values = 'files' }
+            '--reader-property' = @{ Help = 'How a line becomes a record, such as parse.key=true; may be repeated'; Values = 'reader-properties' }
+            '--repartition' = @{ Help = 'With --input json: choose partitions by key, in place of the records'' own'; Values = $null }
+            '--request-required-acks' = @{ Help = 'Which replicas must have a record before it counts as sent: all, 1 (the leader) or 0 (acks)'; Values = @('all', '1') }
+            '--request-timeout-ms' = @{ Help = 'How long to wait for an answer (request.timeout.ms)'; Values = @() }
+            '--retry-backoff-ms' = @{ Help = 'How long to wait before that (retry.backoff.ms)'; Values = @() }
+            '--schema-path' = @{ Help = 'A folder with files that a schema imports; may be repeated'; Values = 'files' }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
+            '--socket-buffer-size' = @{ Help = 'The send buffer of the sockets (send.buffer.bytes)'; Values = @() }
+            '--sync' = @{ Help = 'Send one record at a time and wait for each'; Values = $null }
+            '--timeout' = @{ Help = 'How long a record waits for others, to be sent together (linger.ms)'; Values = @() }
+            '--timestamp' = @{ Help = 'The timestamp of every record: milliseconds since 1970, a date and time, -2h [default: now]'; Values = @() }
+            '--tombstone' = @{ Help = 'Delete keys: each line is a key, sent with a null value (with --key: only that one, without input)'; Values = $null }
+            '--topic' = @{ Help = 'The topic to send to (with --input json: in place of the records'' own)'; Values = 'topics' }
+            '--value-message' = @{ Help = 'The Protobuf message of the values [default: the first]'; Values = @() }
+            '--value-schema' = @{ Help = 'The schema of the values: an .avsc, .proto or .json file'; Values = 'files' }
+            '--value-schema-id' = @{ Help = 'The id of the values'' schema; with --value-schema it needs no registry'; Values = @() }
+            '--value-schema-version' = @{ Help = 'The version of that subject [default: latest]'; Values = @() }
+            '--value-subject' = @{ Help = 'The subject of the values'' schema [default: TOPIC-value]'; Values = @() }
             '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
@@ -798,6 +1154,82 @@ $ottlaPrograms = [ordered]@{
             '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
         }
     }
+    'schema-registry' = @{
+        About = 'Run a Schema Registry for a Kafka cluster'
+        Operand = 'files'
+        Flags = [ordered]@{
+            '--bootstrap-server' = @{ Help = 'The brokers that keep the schemas (default: localhost:9092)'; Values = @() }
+            '--from-environment' = @{ Help = 'Read the SCHEMA_REGISTRY_* variables of Confluent''s image, over the file'; Values = $null }
+            '--listeners' = @{ Help = 'Listen here, such as http://0.0.0.0:8081 (default: http://localhost:8081)'; Values = @() }
+            '--log-format' = @{ Help = 'Write log messages as lines of text (the default) or as one JSON object a line'; Values = @('text', 'json') }
+            '--override' = @{ Help = 'Set one property, over the file and the other options; may be repeated'; Values = @() }
+            '--port' = @{ Help = 'Listen on this port of localhost; 0 takes a free one and prints it'; Values = @() }
+            '--until-stdin-ends' = @{ Help = 'Stop when standard input ends: then the registry does not outlive the program that started it'; Values = $null }
+        }
+    }
+    'schema-registry-start' = @{
+        About = 'Run a Schema Registry with a properties file'
+        Operand = 'files'
+        Flags = [ordered]@{
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--daemon' = @{ Help = 'Leave the registry running, apart from this terminal, and come back when it is ready'; Values = $null }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'With -daemon: the most time to wait until the registry is ready [default: 60000]'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
+    'schema-registry-stop' = @{
+        About = 'Stop the registries that schema-registry-start runs on this machine'
+        Operand = $null
+        Flags = [ordered]@{
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--timeout' = @{ Help = 'Wait this long at most until the registries have ended [default: 20000]'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
+    'schemas' = @{
+        About = 'List, show, register, compare, check and delete schemas'
+        Operand = 'schemas-operands'
+        Flags = [ordered]@{
+            '--against' = @{ Help = 'Check against this earlier file, without a registry; may be repeated, the oldest first'; Values = 'files' }
+            '--allow-new' = @{ Help = 'Accept a subject that does not exist yet'; Values = $null }
+            '--color' = @{ Help = 'Colour the output [default: auto]'; Values = @('auto', 'always', 'never') }
+            '--command-config' = @{ Help = 'Properties file with schema.registry.url, the login and TLS'; Values = 'files' }
+            '--deleted' = @{ Help = 'Include what was soft deleted'; Values = $null }
+            '--dry-run' = @{ Help = 'Only say what register or delete would do'; Values = $null }
+            '--force' = @{ Help = 'Set the mode IMPORT although there are schemas'; Values = $null }
+            '--format' = @{ Help = 'The format of the file [default: by its extension]'; Values = @('avro', 'protobuf', 'json') }
+            '--global' = @{ Help = 'Change the config or mode of the whole registry'; Values = $null }
+            '--help' = @{ Help = 'Print this help'; Values = $null }
+            '--id' = @{ Help = 'Show the schema with this id, as records name it'; Values = @() }
+            '--include' = @{ Help = 'A folder with files that it imports, besides its own; may be repeated'; Values = 'files' }
+            '--level' = @{ Help = 'The level of compatibility that check demands, or that config sets'; Values = @('NONE', 'BACKWARD', 'BACKWARD_TRANSITIVE', 'FORWARD', 'FORWARD_TRANSITIVE', 'FULL', 'FULL_TRANSITIVE') }
+            '--normalize' = @{ Help = 'Let the registry normalize the schema'; Values = $null }
+            '--output' = @{ Help = 'How to print the result: Kafka''s text, a table, or JSON [default: a table on a terminal, else plain]'; Values = @('plain', 'table', 'json') }
+            '--permanent' = @{ Help = 'Destroy what was soft deleted; records with its ids become unreadable'; Values = $null }
+            '--prefix' = @{ Help = 'List only the subjects that begin with this'; Values = @() }
+            '--profile' = @{ Help = 'The cluster of this name (see ''ottla profile'') [default: KAFKA_PROFILE, or the one in use]'; Values = 'profiles' }
+            '--quiet' = @{ Help = 'Print no progress and no notices on standard error'; Values = $null }
+            '--reference' = @{ Help = 'Take this import from the registry, and not from a file; may be repeated'; Values = @() }
+            '--reset' = @{ Help = 'Remove the subject''s own config or mode, so that it inherits again'; Values = $null }
+            '--schema-registry' = @{ Help = 'The schema registry'; Values = @() }
+            '--schema-registry-ca' = @{ Help = 'PEM file with the authority that signed the schema registry''s certificate [default: the system''s]'; Values = 'files' }
+            '--schema-registry-password-file' = @{ Help = 'File with that user''s password'; Values = 'files' }
+            '--schema-registry-user' = @{ Help = 'The user of the schema registry'; Values = @() }
+            '--set' = @{ Help = 'Set the mode'; Values = @('READWRITE', 'READONLY', 'READONLY_OVERRIDE', 'IMPORT') }
+            '--subject' = @{ Help = 'The subject of the file, such as orders-value for the values of the topic orders'; Values = 'subjects' }
+            '--timeout' = @{ Help = 'The most time to wait for each call to the registry'; Values = @() }
+            '--version' = @{ Help = 'Print the version of Kafka that this tool is compatible with'; Values = $null }
+            '--yes' = @{ Help = 'Delete and overwrite without asking'; Values = $null }
+        }
+    }
     'serve' = @{
         About = 'Run a Kafka broker (and its controller) on this machine'
         Operand = 'files'
@@ -812,6 +1244,7 @@ $ottlaPrograms = [ordered]@{
             '--override' = @{ Help = 'Set one property, over the file and the other options; may be repeated'; Values = @() }
             '--secure' = @{ Help = 'Require TLS, a login and ACLs; certificates and passwords are made in DIR (default: beside the data)'; Values = 'files' }
             '--until-stdin-ends' = @{ Help = 'Stop when standard input ends: then the node does not outlive the program that started it'; Values = $null }
+            '--with' = @{ Help = 'Also run these services: schema-registry, or all. NAME=PORT or NAME=HOST:PORT says where one listens, and --override NAME.KEY=VALUE sets its properties'; Values = @() }
         }
     }
     'server-start' = @{
@@ -1139,7 +1572,7 @@ $ottlaPrograms = [ordered]@{
     }
 }
 
-Register-ArgumentCompleter -Native -CommandName 'ottla', 'kafka-acls', 'kafka-broker-api-versions', 'kafka-client-compatibility', 'kafka-client-metrics', 'kafka-cluster', 'kafka-configs', 'kafka-console-consumer', 'kafka-console-producer', 'kafka-console-share-consumer', 'kafka-consumer-groups', 'kafka-consumer-perf-test', 'kafka-delegation-tokens', 'kafka-delete-records', 'kafka-dump-log', 'kafka-e2e-latency', 'kafka-features', 'kafka-get-offsets', 'kafka-groups', 'kafka-leader-election', 'kafka-log-dirs', 'kafka-metadata-quorum', 'kafka-metadata-shell', 'kafka-producer-perf-test', 'kafka-reassign-partitions', 'kafka-replica-verification', 'kafka-run-class', 'kafka-server-start', 'kafka-server-stop', 'kafka-share-consumer-perf-test', 'kafka-share-groups', 'kafka-storage', 'kafka-streams-application-reset', 'kafka-streams-groups', 'kafka-topics', 'kafka-transactions', 'kafka-verifiable-consumer', 'kafka-verifiable-producer', 'kafka-verifiable-share-consumer' -ScriptBlock {
+Register-ArgumentCompleter -Native -CommandName 'ottla', 'kafka-acls', 'kafka-avro-console-consumer', 'kafka-avro-console-producer', 'kafka-broker-api-versions', 'kafka-client-compatibility', 'kafka-client-metrics', 'kafka-cluster', 'kafka-configs', 'kafka-console-consumer', 'kafka-console-producer', 'kafka-console-share-consumer', 'kafka-consumer-groups', 'kafka-consumer-perf-test', 'kafka-delegation-tokens', 'kafka-delete-records', 'kafka-dump-log', 'kafka-e2e-latency', 'kafka-features', 'kafka-get-offsets', 'kafka-groups', 'kafka-json-schema-console-consumer', 'kafka-json-schema-console-producer', 'kafka-leader-election', 'kafka-log-dirs', 'kafka-metadata-quorum', 'kafka-metadata-shell', 'kafka-producer-perf-test', 'kafka-protobuf-console-consumer', 'kafka-protobuf-console-producer', 'kafka-reassign-partitions', 'kafka-replica-verification', 'kafka-run-class', 'schema-registry-start', 'schema-registry-stop', 'kafka-server-start', 'kafka-server-stop', 'kafka-share-consumer-perf-test', 'kafka-share-groups', 'kafka-storage', 'kafka-streams-application-reset', 'kafka-streams-groups', 'kafka-topics', 'kafka-transactions', 'kafka-verifiable-consumer', 'kafka-verifiable-producer', 'kafka-verifiable-share-consumer' -ScriptBlock {
     param($wordToComplete, $commandAst, $cursorPosition)
     $offer = {
         param($candidates, $prefix, $word)

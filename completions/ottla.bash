@@ -104,6 +104,101 @@ _ottla_acls() {
     _ottla_offer $'--add\n--allow-host\n--allow-principal\n--bootstrap-controller\n--bootstrap-server\n--cluster\n--color\n--command-config\n--consumer\n--delegation-token\n--deny-host\n--deny-principal\n--dry-run\n--explain\n--force\n--group\n--help\n--host\n--idempotent\n--list\n--operation\n--output\n--principal\n--producer\n--profile\n--quiet\n--remove\n--resource-pattern-type\n--timeout\n--topic\n--transactional-id\n--user-principal\n--version\n--yes'
 }
 
+_ottla_avro_console_consumer() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --bootstrap-server) :; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --command-property) :; return ;;
+        --decode) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --filter-header) :; return ;;
+        --filter-key) :; return ;;
+        --filter-value) :; return ;;
+        --format) :; return ;;
+        --formatter) :; return ;;
+        --formatter-config) _ottla_offer_files -f; return ;;
+        --formatter-property) _ottla_offer "$(_ottla_names formatter-properties)"; compopt -o nospace 2>/dev/null; return ;;
+        --from) :; return ;;
+        --group) _ottla_offer "$(_ottla_names groups)"; return ;;
+        --include) :; return ;;
+        --isolation-level) :; return ;;
+        --key-deserializer) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
+        --max-messages) :; return ;;
+        --offset) :; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --partition) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
+        --tail) :; return ;;
+        --timeout-ms) :; return ;;
+        --to) :; return ;;
+        --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
+        --value-deserializer) :; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--decode\n--exit-at-end\n--filter-header\n--filter-key\n--filter-value\n--format\n--formatter\n--formatter-config\n--formatter-property\n--from\n--from-beginning\n--group\n--help\n--include\n--isolation-level\n--key-deserializer\n--key-message\n--key-schema\n--max-messages\n--offset\n--output\n--partition\n--profile\n--quiet\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--skip-message-on-error\n--tail\n--timeout-ms\n--to\n--topic\n--value-deserializer\n--value-message\n--value-schema\n--version\n--yes'
+}
+
+_ottla_avro_console_producer() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --batch-size) :; return ;;
+        --bootstrap-server) :; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --command-property) :; return ;;
+        --compression-codec) [[ $cur != -* ]] && { _ottla_offer $'none\ngzip\nsnappy\nlz4\nzstd'; return; } ;;
+        --format) :; return ;;
+        --header) :; return ;;
+        --input) _ottla_offer $'lines\njson'; return ;;
+        --key) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
+        --key-schema-id) :; return ;;
+        --key-schema-version) :; return ;;
+        --key-subject) :; return ;;
+        --max-block-ms) :; return ;;
+        --max-memory-bytes) :; return ;;
+        --message-send-max-retries) :; return ;;
+        --metadata-expiry-ms) :; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --partition) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --reader-config) _ottla_offer_files -f; return ;;
+        --reader-property) _ottla_offer "$(_ottla_names reader-properties)"; compopt -o nospace 2>/dev/null; return ;;
+        --request-required-acks) _ottla_offer $'all\n1'; return ;;
+        --request-timeout-ms) :; return ;;
+        --retry-backoff-ms) :; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
+        --socket-buffer-size) :; return ;;
+        --timeout) :; return ;;
+        --timestamp) :; return ;;
+        --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
+        --value-schema-id) :; return ;;
+        --value-schema-version) :; return ;;
+        --value-subject) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--bare\n--batch-size\n--bootstrap-server\n--color\n--command-config\n--command-property\n--compression-codec\n--format\n--header\n--help\n--input\n--key\n--key-message\n--key-schema\n--key-schema-id\n--key-schema-version\n--key-subject\n--max-block-ms\n--max-memory-bytes\n--message-send-max-retries\n--metadata-expiry-ms\n--no-register\n--output\n--partition\n--profile\n--quiet\n--reader-config\n--reader-property\n--repartition\n--request-required-acks\n--request-timeout-ms\n--retry-backoff-ms\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--socket-buffer-size\n--sync\n--timeout\n--timestamp\n--tombstone\n--topic\n--value-message\n--value-schema\n--value-schema-id\n--value-schema-version\n--value-subject\n--version\n--yes'
+}
+
 _ottla_broker_api_versions() {
     local cur flag after_equals quote kept
     _ottla_words
@@ -264,6 +359,7 @@ _ottla_console_consumer() {
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --command-config) _ottla_offer_files -f; return ;;
         --command-property) :; return ;;
+        --decode) _ottla_offer $'auto\nalways\nnever'; return ;;
         --filter-header) :; return ;;
         --filter-key) :; return ;;
         --filter-value) :; return ;;
@@ -276,19 +372,28 @@ _ottla_console_consumer() {
         --include) :; return ;;
         --isolation-level) :; return ;;
         --key-deserializer) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
         --max-messages) :; return ;;
         --offset) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --partition) :; return ;;
         --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
         --tail) :; return ;;
         --timeout-ms) :; return ;;
         --to) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --value-deserializer) :; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--exit-at-end\n--filter-header\n--filter-key\n--filter-value\n--format\n--formatter\n--formatter-config\n--formatter-property\n--from\n--from-beginning\n--group\n--help\n--include\n--isolation-level\n--key-deserializer\n--max-messages\n--offset\n--output\n--partition\n--profile\n--quiet\n--skip-message-on-error\n--tail\n--timeout-ms\n--to\n--topic\n--value-deserializer\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--decode\n--exit-at-end\n--filter-header\n--filter-key\n--filter-value\n--format\n--formatter\n--formatter-config\n--formatter-property\n--from\n--from-beginning\n--group\n--help\n--include\n--isolation-level\n--key-deserializer\n--key-message\n--key-schema\n--max-messages\n--offset\n--output\n--partition\n--profile\n--quiet\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--skip-message-on-error\n--tail\n--timeout-ms\n--to\n--topic\n--value-deserializer\n--value-message\n--value-schema\n--version\n--yes'
 }
 
 _ottla_console_producer() {
@@ -305,6 +410,11 @@ _ottla_console_producer() {
         --header) :; return ;;
         --input) _ottla_offer $'lines\njson'; return ;;
         --key) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
+        --key-schema-id) :; return ;;
+        --key-schema-version) :; return ;;
+        --key-subject) :; return ;;
         --max-block-ms) :; return ;;
         --max-memory-bytes) :; return ;;
         --message-send-max-retries) :; return ;;
@@ -317,13 +427,23 @@ _ottla_console_producer() {
         --request-required-acks) _ottla_offer $'all\n1'; return ;;
         --request-timeout-ms) :; return ;;
         --retry-backoff-ms) :; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
         --socket-buffer-size) :; return ;;
         --timeout) :; return ;;
         --timestamp) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
+        --value-schema-id) :; return ;;
+        --value-schema-version) :; return ;;
+        --value-subject) :; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--batch-size\n--bootstrap-server\n--color\n--command-config\n--command-property\n--compression-codec\n--format\n--header\n--help\n--input\n--key\n--max-block-ms\n--max-memory-bytes\n--message-send-max-retries\n--metadata-expiry-ms\n--output\n--partition\n--profile\n--quiet\n--reader-config\n--reader-property\n--repartition\n--request-required-acks\n--request-timeout-ms\n--retry-backoff-ms\n--socket-buffer-size\n--sync\n--timeout\n--timestamp\n--tombstone\n--topic\n--version\n--yes'
+    _ottla_offer $'--bare\n--batch-size\n--bootstrap-server\n--color\n--command-config\n--command-property\n--compression-codec\n--format\n--header\n--help\n--input\n--key\n--key-message\n--key-schema\n--key-schema-id\n--key-schema-version\n--key-subject\n--max-block-ms\n--max-memory-bytes\n--message-send-max-retries\n--metadata-expiry-ms\n--no-register\n--output\n--partition\n--profile\n--quiet\n--reader-config\n--reader-property\n--repartition\n--request-required-acks\n--request-timeout-ms\n--retry-backoff-ms\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--socket-buffer-size\n--sync\n--timeout\n--timestamp\n--tombstone\n--topic\n--value-message\n--value-schema\n--value-schema-id\n--value-schema-version\n--value-subject\n--version\n--yes'
 }
 
 _ottla_console_share_consumer() {
@@ -334,21 +454,31 @@ _ottla_console_share_consumer() {
         --color) _ottla_offer $'auto\nalways\nnever'; return ;;
         --command-config) _ottla_offer_files -f; return ;;
         --command-property) :; return ;;
+        --decode) _ottla_offer $'auto\nalways\nnever'; return ;;
         --format) :; return ;;
         --formatter) :; return ;;
         --formatter-config) _ottla_offer_files -f; return ;;
         --formatter-property) _ottla_offer "$(_ottla_names formatter-properties)"; compopt -o nospace 2>/dev/null; return ;;
         --group) _ottla_offer "$(_ottla_names groups)"; return ;;
         --key-deserializer) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
         --max-messages) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
         --timeout-ms) :; return ;;
         --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
         --value-deserializer) :; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
     esac
     [[ -n $after_equals ]] && return
-    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--format\n--formatter\n--formatter-config\n--formatter-property\n--group\n--help\n--key-deserializer\n--max-messages\n--output\n--profile\n--quiet\n--reject\n--reject-message-on-error\n--release\n--timeout-ms\n--topic\n--value-deserializer\n--version\n--yes'
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--decode\n--format\n--formatter\n--formatter-config\n--formatter-property\n--group\n--help\n--key-deserializer\n--key-message\n--key-schema\n--max-messages\n--output\n--profile\n--quiet\n--reject\n--reject-message-on-error\n--release\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--timeout-ms\n--topic\n--value-deserializer\n--value-message\n--value-schema\n--version\n--yes'
 }
 
 _ottla_consumer_groups() {
@@ -567,6 +697,101 @@ _ottla_health() {
     _ottla_offer $'--bootstrap-server\n--can-stop\n--color\n--command-config\n--fail-on-warning\n--help\n--output\n--profile\n--quiet\n--timeout\n--version\n--wait\n--yes'
 }
 
+_ottla_json_schema_console_consumer() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --bootstrap-server) :; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --command-property) :; return ;;
+        --decode) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --filter-header) :; return ;;
+        --filter-key) :; return ;;
+        --filter-value) :; return ;;
+        --format) :; return ;;
+        --formatter) :; return ;;
+        --formatter-config) _ottla_offer_files -f; return ;;
+        --formatter-property) _ottla_offer "$(_ottla_names formatter-properties)"; compopt -o nospace 2>/dev/null; return ;;
+        --from) :; return ;;
+        --group) _ottla_offer "$(_ottla_names groups)"; return ;;
+        --include) :; return ;;
+        --isolation-level) :; return ;;
+        --key-deserializer) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
+        --max-messages) :; return ;;
+        --offset) :; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --partition) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
+        --tail) :; return ;;
+        --timeout-ms) :; return ;;
+        --to) :; return ;;
+        --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
+        --value-deserializer) :; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--decode\n--exit-at-end\n--filter-header\n--filter-key\n--filter-value\n--format\n--formatter\n--formatter-config\n--formatter-property\n--from\n--from-beginning\n--group\n--help\n--include\n--isolation-level\n--key-deserializer\n--key-message\n--key-schema\n--max-messages\n--offset\n--output\n--partition\n--profile\n--quiet\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--skip-message-on-error\n--tail\n--timeout-ms\n--to\n--topic\n--value-deserializer\n--value-message\n--value-schema\n--version\n--yes'
+}
+
+_ottla_json_schema_console_producer() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --batch-size) :; return ;;
+        --bootstrap-server) :; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --command-property) :; return ;;
+        --compression-codec) [[ $cur != -* ]] && { _ottla_offer $'none\ngzip\nsnappy\nlz4\nzstd'; return; } ;;
+        --format) :; return ;;
+        --header) :; return ;;
+        --input) _ottla_offer $'lines\njson'; return ;;
+        --key) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
+        --key-schema-id) :; return ;;
+        --key-schema-version) :; return ;;
+        --key-subject) :; return ;;
+        --max-block-ms) :; return ;;
+        --max-memory-bytes) :; return ;;
+        --message-send-max-retries) :; return ;;
+        --metadata-expiry-ms) :; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --partition) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --reader-config) _ottla_offer_files -f; return ;;
+        --reader-property) _ottla_offer "$(_ottla_names reader-properties)"; compopt -o nospace 2>/dev/null; return ;;
+        --request-required-acks) _ottla_offer $'all\n1'; return ;;
+        --request-timeout-ms) :; return ;;
+        --retry-backoff-ms) :; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
+        --socket-buffer-size) :; return ;;
+        --timeout) :; return ;;
+        --timestamp) :; return ;;
+        --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
+        --value-schema-id) :; return ;;
+        --value-schema-version) :; return ;;
+        --value-subject) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--bare\n--batch-size\n--bootstrap-server\n--color\n--command-config\n--command-property\n--compression-codec\n--format\n--header\n--help\n--input\n--key\n--key-message\n--key-schema\n--key-schema-id\n--key-schema-version\n--key-subject\n--max-block-ms\n--max-memory-bytes\n--message-send-max-retries\n--metadata-expiry-ms\n--no-register\n--output\n--partition\n--profile\n--quiet\n--reader-config\n--reader-property\n--repartition\n--request-required-acks\n--request-timeout-ms\n--retry-backoff-ms\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--socket-buffer-size\n--sync\n--timeout\n--timestamp\n--tombstone\n--topic\n--value-message\n--value-schema\n--value-schema-id\n--value-schema-version\n--value-subject\n--version\n--yes'
+}
+
 _ottla_leader_election() {
     local cur flag after_equals quote kept
     _ottla_words
@@ -683,11 +908,110 @@ _ottla_profile() {
         --command-property) :; return ;;
         --output) _ottla_offer $'plain\ntable\njson'; return ;;
         --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
         --timeout) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer "$(_ottla_names profile-operands)"; return; }
-    _ottla_offer $'--ask-first\n--bootstrap-server\n--color\n--command-config\n--command-property\n--help\n--none\n--output\n--profile\n--quiet\n--read-only\n--timeout\n--version\n--yes'
+    _ottla_offer $'--ask-first\n--bootstrap-server\n--color\n--command-config\n--command-property\n--help\n--none\n--output\n--profile\n--quiet\n--read-only\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--timeout\n--version\n--yes'
+}
+
+_ottla_protobuf_console_consumer() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --bootstrap-server) :; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --command-property) :; return ;;
+        --decode) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --filter-header) :; return ;;
+        --filter-key) :; return ;;
+        --filter-value) :; return ;;
+        --format) :; return ;;
+        --formatter) :; return ;;
+        --formatter-config) _ottla_offer_files -f; return ;;
+        --formatter-property) _ottla_offer "$(_ottla_names formatter-properties)"; compopt -o nospace 2>/dev/null; return ;;
+        --from) :; return ;;
+        --group) _ottla_offer "$(_ottla_names groups)"; return ;;
+        --include) :; return ;;
+        --isolation-level) :; return ;;
+        --key-deserializer) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
+        --max-messages) :; return ;;
+        --offset) :; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --partition) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
+        --tail) :; return ;;
+        --timeout-ms) :; return ;;
+        --to) :; return ;;
+        --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
+        --value-deserializer) :; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--bootstrap-server\n--color\n--command-config\n--command-property\n--decode\n--exit-at-end\n--filter-header\n--filter-key\n--filter-value\n--format\n--formatter\n--formatter-config\n--formatter-property\n--from\n--from-beginning\n--group\n--help\n--include\n--isolation-level\n--key-deserializer\n--key-message\n--key-schema\n--max-messages\n--offset\n--output\n--partition\n--profile\n--quiet\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--skip-message-on-error\n--tail\n--timeout-ms\n--to\n--topic\n--value-deserializer\n--value-message\n--value-schema\n--version\n--yes'
+}
+
+_ottla_protobuf_console_producer() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --batch-size) :; return ;;
+        --bootstrap-server) :; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --command-property) :; return ;;
+        --compression-codec) [[ $cur != -* ]] && { _ottla_offer $'none\ngzip\nsnappy\nlz4\nzstd'; return; } ;;
+        --format) :; return ;;
+        --header) :; return ;;
+        --input) _ottla_offer $'lines\njson'; return ;;
+        --key) :; return ;;
+        --key-message) :; return ;;
+        --key-schema) _ottla_offer_files -f; return ;;
+        --key-schema-id) :; return ;;
+        --key-schema-version) :; return ;;
+        --key-subject) :; return ;;
+        --max-block-ms) :; return ;;
+        --max-memory-bytes) :; return ;;
+        --message-send-max-retries) :; return ;;
+        --metadata-expiry-ms) :; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --partition) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --reader-config) _ottla_offer_files -f; return ;;
+        --reader-property) _ottla_offer "$(_ottla_names reader-properties)"; compopt -o nospace 2>/dev/null; return ;;
+        --request-required-acks) _ottla_offer $'all\n1'; return ;;
+        --request-timeout-ms) :; return ;;
+        --retry-backoff-ms) :; return ;;
+        --schema-path) _ottla_offer_files -d; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
+        --socket-buffer-size) :; return ;;
+        --timeout) :; return ;;
+        --timestamp) :; return ;;
+        --topic) _ottla_offer "$(_ottla_names topics)"; return ;;
+        --value-message) :; return ;;
+        --value-schema) _ottla_offer_files -f; return ;;
+        --value-schema-id) :; return ;;
+        --value-schema-version) :; return ;;
+        --value-subject) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--bare\n--batch-size\n--bootstrap-server\n--color\n--command-config\n--command-property\n--compression-codec\n--format\n--header\n--help\n--input\n--key\n--key-message\n--key-schema\n--key-schema-id\n--key-schema-version\n--key-subject\n--max-block-ms\n--max-memory-bytes\n--message-send-max-retries\n--metadata-expiry-ms\n--no-register\n--output\n--partition\n--profile\n--quiet\n--reader-config\n--reader-property\n--repartition\n--request-required-acks\n--request-timeout-ms\n--retry-backoff-ms\n--schema-path\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--socket-buffer-size\n--sync\n--timeout\n--timestamp\n--tombstone\n--topic\n--value-message\n--value-schema\n--value-schema-id\n--value-schema-version\n--value-subject\n--version\n--yes'
 }
 
 _ottla_quickstart() {
@@ -759,6 +1083,74 @@ _ottla_run_class() {
     _ottla_offer $'--color\n--help\n--output\n--quiet\n--timeout\n--version\n--yes'
 }
 
+_ottla_schema_registry() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --bootstrap-server) :; return ;;
+        --listeners) :; return ;;
+        --log-format) _ottla_offer $'text\njson'; return ;;
+        --override) :; return ;;
+        --port) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    [[ $cur != -* ]] && { _ottla_offer_files -f; return; }
+    _ottla_offer $'--bootstrap-server\n--from-environment\n--listeners\n--log-format\n--override\n--port\n--until-stdin-ends'
+}
+
+_ottla_schema_registry_start() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --timeout) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    [[ $cur != -* ]] && { _ottla_offer_files -f; return; }
+    _ottla_offer $'--color\n--daemon\n--help\n--output\n--quiet\n--timeout\n--version\n--yes'
+}
+
+_ottla_schema_registry_stop() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --timeout) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    _ottla_offer $'--color\n--help\n--output\n--quiet\n--timeout\n--version\n--yes'
+}
+
+_ottla_schemas() {
+    local cur flag after_equals quote kept
+    _ottla_words
+    case $flag in
+        --against) _ottla_offer_files -f; return ;;
+        --color) _ottla_offer $'auto\nalways\nnever'; return ;;
+        --command-config) _ottla_offer_files -f; return ;;
+        --format) _ottla_offer $'avro\nprotobuf\njson'; return ;;
+        --id) :; return ;;
+        --include) _ottla_offer_files -d; return ;;
+        --level) _ottla_offer $'NONE\nBACKWARD\nBACKWARD_TRANSITIVE\nFORWARD\nFORWARD_TRANSITIVE\nFULL\nFULL_TRANSITIVE'; return ;;
+        --output) _ottla_offer $'plain\ntable\njson'; return ;;
+        --prefix) :; return ;;
+        --profile) _ottla_offer "$(_ottla_names profiles)"; return ;;
+        --reference) :; return ;;
+        --schema-registry) :; return ;;
+        --schema-registry-ca) _ottla_offer_files -f; return ;;
+        --schema-registry-password-file) _ottla_offer_files -f; return ;;
+        --schema-registry-user) :; return ;;
+        --set) _ottla_offer $'READWRITE\nREADONLY\nREADONLY_OVERRIDE\nIMPORT'; return ;;
+        --subject) _ottla_offer "$(_ottla_names subjects)"; return ;;
+        --timeout) :; return ;;
+    esac
+    [[ -n $after_equals ]] && return
+    [[ $cur != -* ]] && { _ottla_offer "$(_ottla_names schemas-operands)"; return; }
+    _ottla_offer $'--against\n--allow-new\n--color\n--command-config\n--deleted\n--dry-run\n--force\n--format\n--global\n--help\n--id\n--include\n--level\n--normalize\n--output\n--permanent\n--prefix\n--profile\n--quiet\n--reference\n--reset\n--schema-registry\n--schema-registry-ca\n--schema-registry-password-file\n--schema-registry-user\n--set\n--subject\n--timeout\n--version\n--yes'
+}
+
 _ottla_serve() {
     local cur flag after_equals quote kept
     _ottla_words
@@ -770,10 +1162,11 @@ _ottla_serve() {
         --nodes) :; return ;;
         --override) :; return ;;
         --secure) [[ $cur != -* ]] && { _ottla_offer_files -d; return; } ;;
+        --with) :; return ;;
     esac
     [[ -n $after_equals ]] && return
     [[ $cur != -* ]] && { _ottla_offer_files -f; return; }
-    _ottla_offer $'--config\n--data\n--ephemeral\n--insecure\n--listen\n--log-format\n--nodes\n--override\n--secure\n--until-stdin-ends'
+    _ottla_offer $'--config\n--data\n--ephemeral\n--insecure\n--listen\n--log-format\n--nodes\n--override\n--secure\n--until-stdin-ends\n--with'
 }
 
 _ottla_server_start() {
@@ -1032,11 +1425,13 @@ _ottla_verifiable_share_consumer() {
 _ottla() {
     if [[ $COMP_CWORD -eq 1 ]]; then
         local cur=${COMP_WORDS[1]} quote= kept=0
-        _ottla_offer $'acls\nbroker-api-versions\ncertificates\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nhealth\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nquickstart\nreassign-partitions\nreplica-verification\nrun-class\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
+        _ottla_offer $'acls\navro-console-consumer\navro-console-producer\nbroker-api-versions\ncertificates\ncheck\nclient-compatibility\nclient-metrics\ncluster\ncompletion\nconfigs\nconsole-consumer\nconsole-producer\nconsole-share-consumer\nconsumer-groups\nconsumer-perf-test\ndelegation-tokens\ndelete-records\ndump-log\ne2e-latency\nenvironment\nfeatures\nget-offsets\ngroups\nhealth\njson-schema-console-consumer\njson-schema-console-producer\nleader-election\nlinks\nlog-dirs\nmetadata-quorum\nmetadata-shell\nproducer-perf-test\nprofile\nprotobuf-console-consumer\nprotobuf-console-producer\nquickstart\nreassign-partitions\nreplica-verification\nrun-class\nschema-registry\nschema-registry-start\nschema-registry-stop\nschemas\nserve\nserver-start\nserver-stop\nshare-consumer-perf-test\nshare-groups\nstorage\nstreams-application-reset\nstreams-groups\ntopics\ntransactions\nverifiable-consumer\nverifiable-producer\nverifiable-share-consumer'
         return
     fi
     case ${COMP_WORDS[1]} in
         acls|kafka-acls) _ottla_acls ;;
+        avro-console-consumer|kafka-avro-console-consumer) _ottla_avro_console_consumer ;;
+        avro-console-producer|kafka-avro-console-producer) _ottla_avro_console_producer ;;
         broker-api-versions|kafka-broker-api-versions) _ottla_broker_api_versions ;;
         certificates) _ottla_certificates ;;
         check) _ottla_check ;;
@@ -1059,6 +1454,8 @@ _ottla() {
         get-offsets|kafka-get-offsets) _ottla_get_offsets ;;
         groups|kafka-groups) _ottla_groups ;;
         health) _ottla_health ;;
+        json-schema-console-consumer|kafka-json-schema-console-consumer) _ottla_json_schema_console_consumer ;;
+        json-schema-console-producer|kafka-json-schema-console-producer) _ottla_json_schema_console_producer ;;
         leader-election|kafka-leader-election) _ottla_leader_election ;;
         links) _ottla_links ;;
         log-dirs|kafka-log-dirs) _ottla_log_dirs ;;
@@ -1066,10 +1463,16 @@ _ottla() {
         metadata-shell|kafka-metadata-shell) _ottla_metadata_shell ;;
         producer-perf-test|kafka-producer-perf-test) _ottla_producer_perf_test ;;
         profile) _ottla_profile ;;
+        protobuf-console-consumer|kafka-protobuf-console-consumer) _ottla_protobuf_console_consumer ;;
+        protobuf-console-producer|kafka-protobuf-console-producer) _ottla_protobuf_console_producer ;;
         quickstart) _ottla_quickstart ;;
         reassign-partitions|kafka-reassign-partitions) _ottla_reassign_partitions ;;
         replica-verification|kafka-replica-verification) _ottla_replica_verification ;;
         run-class|kafka-run-class) _ottla_run_class ;;
+        schema-registry) _ottla_schema_registry ;;
+        schema-registry-start|schema-registry-start) _ottla_schema_registry_start ;;
+        schema-registry-stop|schema-registry-stop) _ottla_schema_registry_stop ;;
+        schemas) _ottla_schemas ;;
         serve) _ottla_serve ;;
         server-start|kafka-server-start) _ottla_server_start ;;
         server-stop|kafka-server-stop) _ottla_server_stop ;;
@@ -1088,6 +1491,8 @@ _ottla() {
 
 complete -F _ottla ottla
 complete -F _ottla_acls kafka-acls kafka-acls.sh
+complete -F _ottla_avro_console_consumer kafka-avro-console-consumer kafka-avro-console-consumer.sh
+complete -F _ottla_avro_console_producer kafka-avro-console-producer kafka-avro-console-producer.sh
 complete -F _ottla_broker_api_versions kafka-broker-api-versions kafka-broker-api-versions.sh
 complete -F _ottla_client_compatibility kafka-client-compatibility kafka-client-compatibility.sh
 complete -F _ottla_client_metrics kafka-client-metrics kafka-client-metrics.sh
@@ -1105,14 +1510,20 @@ complete -F _ottla_e2e_latency kafka-e2e-latency kafka-e2e-latency.sh
 complete -F _ottla_features kafka-features kafka-features.sh
 complete -F _ottla_get_offsets kafka-get-offsets kafka-get-offsets.sh
 complete -F _ottla_groups kafka-groups kafka-groups.sh
+complete -F _ottla_json_schema_console_consumer kafka-json-schema-console-consumer kafka-json-schema-console-consumer.sh
+complete -F _ottla_json_schema_console_producer kafka-json-schema-console-producer kafka-json-schema-console-producer.sh
 complete -F _ottla_leader_election kafka-leader-election kafka-leader-election.sh
 complete -F _ottla_log_dirs kafka-log-dirs kafka-log-dirs.sh
 complete -F _ottla_metadata_quorum kafka-metadata-quorum kafka-metadata-quorum.sh
 complete -F _ottla_metadata_shell kafka-metadata-shell kafka-metadata-shell.sh
 complete -F _ottla_producer_perf_test kafka-producer-perf-test kafka-producer-perf-test.sh
+complete -F _ottla_protobuf_console_consumer kafka-protobuf-console-consumer kafka-protobuf-console-consumer.sh
+complete -F _ottla_protobuf_console_producer kafka-protobuf-console-producer kafka-protobuf-console-producer.sh
 complete -F _ottla_reassign_partitions kafka-reassign-partitions kafka-reassign-partitions.sh
 complete -F _ottla_replica_verification kafka-replica-verification kafka-replica-verification.sh
 complete -F _ottla_run_class kafka-run-class kafka-run-class.sh
+complete -F _ottla_schema_registry_start schema-registry-start schema-registry-start.sh
+complete -F _ottla_schema_registry_stop schema-registry-stop schema-registry-stop.sh
 complete -F _ottla_server_start kafka-server-start kafka-server-start.sh
 complete -F _ottla_server_stop kafka-server-stop kafka-server-stop.sh
 complete -F _ottla_share_consumer_perf_test kafka-share-consumer-perf-test kafka-share-consumer-perf-test.sh
