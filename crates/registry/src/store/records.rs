@@ -51,7 +51,7 @@ impl Key {
         let fields = Fields::of(key, "the key")?;
         let required = |name: &str| fields.text(name)?.ok_or_else(|| format!("the key has no '{name}'"));
         let subject = || required("subject").map(|subject| names::normalize(&subject));
-        // Only null is the top level. Confluent's registry keeps "" apart from it, and never uses it.
+        // The top level has no subject, or null. Confluent's registry keeps "" apart from it.
         let scope = || match fields.get("subject") {
             None => Ok(String::new()),
             Some(_) => Some(subject()?).filter(|scope| !scope.is_empty()).ok_or_else(|| "the key's subject is empty".to_owned()),
@@ -75,10 +75,8 @@ impl Key {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let quoted = |text: &str| Value::from(text).to_string();
         let scoped = |key_type: &str, scope: &str| {
-            format!(
-                r#"{{"keytype":"{key_type}","subject":{},"magic":0}}"#,
-                if scope.is_empty() { "null".to_owned() } else { quoted(scope) }
-            )
+            let subject = if scope.is_empty() { String::new() } else { format!(r#""subject":{},"#, quoted(scope)) };
+            format!(r#"{{"keytype":"{key_type}",{subject}"magic":0}}"#)
         };
         to_bytes(match self {
             Key::Schema { subject, version } => {

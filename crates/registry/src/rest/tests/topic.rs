@@ -24,7 +24,7 @@ async fn records_have_confluents_bytes() {
             r#"{"keytype":"SCHEMA","subject":":.c:s","version":1,"magic":1} {"subject":":.c:s","version":1,"id":1,"schemaType":"AVRO","#,
             r#""metadata":{"properties":{"a":"1"}},"schema":"\"int\"","deleted":false}"#
         ),
-        r#"{"keytype":"CONFIG","subject":null,"magic":0} {"normalize":true,"compatibilityLevel":"FULL"}"#,
+        r#"{"keytype":"CONFIG","magic":0} {"normalize":true,"compatibilityLevel":"FULL"}"#,
         r#"{"keytype":"MODE","subject":"\uD83D\uDE00","magic":0} {"subject":"\uD83D\uDE00","mode":"READONLY"}"#,
         r#"{"keytype":"DELETE_SUBJECT","subject":":.c:s","magic":0} {"subject":":.c:s","version":1}"#,
         r#"{"keytype":"NOOP","magic":0,"highestIdOf":".c"} {"id":1}"#,
