@@ -5,11 +5,20 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_schema::identity::Guid;
+use ottla_wire::internal::java::hash;
 
 use super::version::{Content, Version};
 
 /// The versions of a subject by their numbers, with the soft-deleted ones.
 pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
+
+/// Orders the versions that hold one id: by the subject's bucket in a Java map, as Confluent's
+/// registry lists them, and then by subject and number. The first one answers for the id.
+type Rank = (usize, Arc<str>, i32);
+
+fn rank(subject: &Arc<str>, number: i32) -> Rank {
+    (hash::bucket::<str>(subject, hash::DEFAULT_CAPACITY), subject.clone(), number)
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Context {
@@ -21,8 +30,8 @@ pub(crate) struct Context {
     pub(crate) marked_id: i32,
     /// By qualified name. No entry is empty.
     pub(super) subjects: BTreeMap<Arc<str>, Versions>,
-    /// The versions that hold each id, by subject and number. No entry is empty.
-    ids: HashMap<i32, BTreeMap<(Arc<str>, i32), Arc<Version>>>,
+    /// The versions that hold each id. No entry is empty.
+    ids: HashMap<i32, BTreeMap<Rank, Arc<Version>>>,
     /// The content that versions of one GUID and id share, and how many they are.
     guids: BTreeMap<(Guid, i32), (Arc<Content>, usize)>,
 }
@@ -40,7 +49,7 @@ impl Context {
         }
         let version = Arc::new(version);
         self.highest_id = self.highest_id.max(version.id);
-        self.ids.entry(version.id).or_default().insert((version.subject.clone(), version.number), version.clone());
+        self.ids.entry(version.id).or_default().insert(rank(&version.subject, version.number), version.clone());
         self.subjects.entry(version.subject.clone()).or_default().insert(version.number, version);
     }
 
@@ -51,7 +60,7 @@ impl Context {
             self.subjects.remove(subject);
         }
         if let Some(holders) = self.ids.get_mut(&version.id) {
-            holders.remove(&(version.subject.clone(), number));
+            holders.remove(&rank(&version.subject, number));
             if holders.is_empty() {
                 self.ids.remove(&version.id);
             }
@@ -74,7 +83,7 @@ impl Context {
         self.ids.len()
     }
 
-    /// Returns the versions that hold an id, sorted by subject and number.
+    /// Returns the versions that hold an id. Those of one subject follow each other.
     pub(crate) fn holders(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
         self.ids.get(&id).into_iter().flat_map(BTreeMap::values)
     }
@@ -83,7 +92,7 @@ impl Context {
     /// is one.
     pub(crate) fn holder_in(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
         let (subject, _) = self.subjects.get_key_value(subject)?;
-        let holders = self.ids.get(&id)?.range((subject.clone(), i32::MIN)..=(subject.clone(), i32::MAX));
+        let holders = self.ids.get(&id)?.range(rank(subject, i32::MIN)..=rank(subject, i32::MAX));
         holders.map(|(_, version)| version).max_by_key(|version| !version.deleted)
     }
 

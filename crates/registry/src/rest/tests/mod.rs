@@ -80,6 +80,15 @@ async fn responses_have_confluents_order_of_fields() {
 }
 
 #[tokio::test]
+async fn the_subjects_of_an_id_have_confluents_order() {
+    let registry = Registry::start(Topic::of(&[]));
+    for subject in ["a1", "b1", "c1"] {
+        registry.register(subject, 0).await;
+    }
+    assert_eq!(registry.ask("GET /schemas/ids/1/subjects").await, json!(["a1", "c1", "b1"]));
+}
+
+#[tokio::test]
 async fn media_types_are_negotiated() {
     let registry = Registry::start(Topic::of(&[]));
     let v1 = "application/vnd.schemaregistry.v1+json";
