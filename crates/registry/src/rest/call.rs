@@ -132,7 +132,7 @@ impl Call {
 
     pub(super) fn json(&self) -> Result<Value> {
         let body = self.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.body);
-        match serde_json::Deserializer::from_slice(body).into_iter().next() {
+        match (!body.trim_ascii().is_empty()).then(|| serde_json::from_slice::<Value>(body)) {
             None | Some(Ok(Value::Null)) => Err(ApiError::new(422, "The request must have a JSON object as its body")),
             Some(Ok(json)) => Ok(json),
             Some(Err(error)) => Err(ApiError::bad_request(format!("The body is not valid JSON: {error}"))),

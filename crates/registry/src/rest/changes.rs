@@ -91,7 +91,12 @@ pub(super) fn delete_context(schemas: Schemas<'_>, call: &Call, plan: &mut Plan)
 pub(super) fn update_config(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
     let body = call.json()?;
     let config = scopes::update_config(&schemas.read(), &call.scope(), fields(&body)?, plan)?;
-    Ok(object(config.to_fields(REQUESTED_LEVEL)).to_string())
+    let mut answer = object(config.to_fields(REQUESTED_LEVEL));
+    // An empty text removes a field as null does, but clients expect it back.
+    for name in ["alias", "aliasForDeks", "compatibilityGroup"].into_iter().filter(|name| body[*name] == "") {
+        answer[name] = json!("");
+    }
+    Ok(answer.to_string())
 }
 
 pub(super) fn delete_config(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {

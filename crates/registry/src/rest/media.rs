@@ -21,9 +21,9 @@ pub(super) fn negotiate(headers: &HeaderMap) -> Result<&'static str> {
         let weight = parts.find_map(|part| part.strip_prefix("q=")?.parse::<f32>().ok()).unwrap_or(1.0);
         let exact = TYPES.iter().position(|known| known.eq_ignore_ascii_case(name));
         let index = exact.or(["*", "*/*", "application/*"].contains(&name).then_some(0))?;
-        (weight > 0.0).then_some((-(weight * 1000.0) as i32, exact.is_none(), index))
+        (weight > 0.0).then_some((-(weight * 1000.0) as i32, index))
     });
-    offers.min().map(|(_, _, index)| TYPES[index]).ok_or_else(|| ApiError::new(406, "HTTP 406 Not Acceptable"))
+    offers.min().map(|(_, index)| TYPES[index]).ok_or_else(|| ApiError::new(406, "HTTP 406 Not Acceptable"))
 }
 
 pub(super) fn check_content_type(headers: &HeaderMap) -> Result<()> {

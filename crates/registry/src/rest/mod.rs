@@ -86,8 +86,13 @@ fn refusal(error: &ApiError) -> Response {
 fn list_methods(method: &Method, routes: &[(&str, Route)]) -> Response {
     let methods = routes.iter().map(|(name, _)| if *name == "GET" { "HEAD, GET" } else { name });
     let methods = methods.chain(["OPTIONS"]).collect::<Vec<_>>().join(", ");
-    let mut response =
-        if method == Method::OPTIONS { success(String::new()) } else { refusal(&ApiError::new(405, "HTTP 405 Method Not Allowed")) };
+    let mut response = if method == Method::OPTIONS {
+        let mut response = success(methods.clone());
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        response
+    } else {
+        refusal(&ApiError::new(405, "HTTP 405 Method Not Allowed"))
+    };
     response.headers_mut().extend(HeaderValue::from_str(&methods).ok().map(|methods| (ALLOW, methods)));
     response
 }

@@ -299,6 +299,7 @@ impl Store {
         self.with_level(match (self.configs.get(scope), self.configs.get("")) {
             (Some(own), Some(top)) => own.clone().inherit(top),
             (Some(own), None) => own.clone(),
+            (None, Some(top)) if names::context_of(scope) == GLOBAL_CONTEXT => Config::default().inherit(top),
             (None, _) => inherited(&self.configs, scope).cloned().unwrap_or_default(),
         })
     }

@@ -93,7 +93,8 @@ async fn media_types_are_negotiated() {
     let registry = Registry::start(Topic::of(&[]));
     let v1 = "application/vnd.schemaregistry.v1+json";
     for (header, value, status, media_type) in [
-        ("accept", "application/json, */*", 200, "application/json"),
+        ("accept", "application/json, */*", 200, v1),
+        ("accept", "application/json, */*;q=0.5", 200, "application/json"),
         ("accept", "text/html, *; q=.2, */*; q=.2", 200, v1),
         ("accept", "text/html", 406, v1),
         ("content-type", "application/json; charset=UTF-8", 200, v1),
@@ -102,6 +103,19 @@ async fn media_types_are_negotiated() {
         let response = send(&registry.router, hyper::Request::put("/config").header(header, value).body(Bytes::from("{}")).unwrap()).await;
         assert_eq!((response.status().as_u16(), response.headers()["content-type"].to_str().unwrap()), (status, media_type), "{value}");
     }
+}
+
+#[tokio::test]
+async fn options_lists_the_methods() {
+    assert_eq!(Registry::start(Topic::of(&[])).text("OPTIONS /subjects").await, "HEAD, GET, OPTIONS");
+}
+
+#[tokio::test]
+async fn the_global_context_inherits_from_the_top_level() {
+    let registry = Registry::start(Topic::of(&[]));
+    registry.ask(r#"PUT /config {"compatibility":"NONE","normalize":true}"#).await;
+    let config = registry.ask("GET /config/:.__GLOBAL:?defaultToGlobal=true").await;
+    assert_eq!(config, json!({"normalize": true, "compatibilityLevel": "BACKWARD"}));
 }
 
 #[tokio::test]
