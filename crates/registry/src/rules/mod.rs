@@ -12,3 +12,4 @@ pub(crate) mod parser;
 pub(crate) mod plan;
 pub(crate) mod register;
 pub(crate) mod scopes;
+mod strict;

@@ -7,6 +7,7 @@ use ottla_schema::identity::Reference;
 use ottla_schema::{Dependency, Schema, SchemaError, SchemaType, Strictness, limits};
 
 use super::error::{ApiError, Result};
+use super::strict;
 use crate::store::version::{Content, Version};
 use crate::store::{Store, names};
 
@@ -53,6 +54,7 @@ impl<'a> Schemas<'a> {
         let (config, imports) = (store.config(subject), store.mode(subject).imports());
         let is_new = purpose == Purpose::Register && !imports;
         let validates = is_new && config.validate_new_schemas.unwrap_or(store.settings().validate_new_schemas);
+        let validates_fields = is_new && config.validate_fields.unwrap_or(store.settings().validate_fields);
         for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
             reference.version = store.version(&names::beside(subject, &reference.subject), -1, false).map_or(-1, |latest| latest.number);
         }
@@ -61,6 +63,10 @@ impl<'a> Schemas<'a> {
         // Of the formats, only Avro has checks that `validateNewSchemas` turns off.
         let is_strict = validates || is_new && content.schema_type != SchemaType::Avro.name();
         let mut schema = self.parse(subject, &content, if is_strict { Strictness::New } else { Strictness::Stored }, !validates)?;
+        if validates_fields {
+            let dependencies = resolve(&self.read(), subject, &content.references, true).map_err(|cause| invalid(&content, &cause))?;
+            strict::check(&*schema, &dependencies).map_err(|error| invalid(&content, &error.to_string()))?;
+        }
         if (normalize || config.normalize == Some(true)) && !imports {
             content.text = schema.normalized().map_err(|error| invalid(&content, &error.to_string()))?.into();
             content.references.sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));

@@ -8,7 +8,7 @@ pub(crate) struct Settings {
     pub(crate) default_level: Level,
     /// `mode.mutability`: whether requests may change modes.
     pub(crate) mode_mutability: bool,
-    /// `schema.validate.fields`: whether fields are held against `confluent:reserved`.
+    /// `schema.validate.fields`: whether fields get the stricter checks of `validateFields`.
     pub(crate) validate_fields: bool,
     /// `schema.validate.new.schemas`: whether Avro's names and defaults are checked.
     pub(crate) validate_new_schemas: bool,

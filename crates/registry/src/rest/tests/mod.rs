@@ -119,6 +119,23 @@ async fn the_global_context_inherits_from_the_top_level() {
 }
 
 #[tokio::test]
+async fn validate_fields_wants_the_import_of_a_protobuf_type() {
+    let registry = Registry::start(Topic::of(&[]));
+    let register = |subject: &str, text: &str, references: Value| {
+        let body = json!({"schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; {text}"), "references": references});
+        format!("POST /subjects/{subject}/versions {body}")
+    };
+    let references = json!([{"name": "d.proto", "subject": "d", "version": 1}]);
+    let message = "message M { map<string, D> d = 1; }";
+    registry.ask(&register("d", "message D {}", json!([]))).await;
+    assert_eq!(registry.ask(&register("lenient", message, references.clone())).await["id"], 2);
+    registry.ask(r#"PUT /config {"validateFields":true}"#).await;
+    assert_eq!(registry.ask(&register("s", message, references.clone())).await, 42201);
+    assert_eq!(registry.ask(&register("s", &format!("import \"d.proto\"; {message}"), references)).await["id"], 3);
+    assert_eq!(registry.ask(&register("e", "enum E { A = 0; }", json!([]))).await["id"], 4);
+}
+
+#[tokio::test]
 async fn rules_are_merged_inherited_and_validated() {
     let registry = Registry::start(Topic::of(&[]));
     let rules = |name: &str, mode: &str| json!({"domainRules": [{"name": name, "type": "CEL", "mode": mode}]});
