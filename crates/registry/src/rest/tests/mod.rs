@@ -80,11 +80,21 @@ async fn responses_have_confluents_order_of_fields() {
 }
 
 #[tokio::test]
+async fn the_subjects_of_an_id_have_confluents_order() {
+    let registry = Registry::start(Topic::of(&[]));
+    for subject in ["a1", "b1", "c1"] {
+        registry.register(subject, 0).await;
+    }
+    assert_eq!(registry.ask("GET /schemas/ids/1/subjects").await, json!(["a1", "c1", "b1"]));
+}
+
+#[tokio::test]
 async fn media_types_are_negotiated() {
     let registry = Registry::start(Topic::of(&[]));
     let v1 = "application/vnd.schemaregistry.v1+json";
     for (header, value, status, media_type) in [
-        ("accept", "application/json, */*", 200, "application/json"),
+        ("accept", "application/json, */*", 200, v1),
+        ("accept", "application/json, */*;q=0.5", 200, "application/json"),
         ("accept", "text/html, *; q=.2, */*; q=.2", 200, v1),
         ("accept", "text/html", 406, v1),
         ("content-type", "application/json; charset=UTF-8", 200, v1),
@@ -93,6 +103,36 @@ async fn media_types_are_negotiated() {
         let response = send(&registry.router, hyper::Request::put("/config").header(header, value).body(Bytes::from("{}")).unwrap()).await;
         assert_eq!((response.status().as_u16(), response.headers()["content-type"].to_str().unwrap()), (status, media_type), "{value}");
     }
+}
+
+#[tokio::test]
+async fn options_lists_the_methods() {
+    assert_eq!(Registry::start(Topic::of(&[])).text("OPTIONS /subjects").await, "HEAD, GET, OPTIONS");
+}
+
+#[tokio::test]
+async fn the_global_context_inherits_from_the_top_level() {
+    let registry = Registry::start(Topic::of(&[]));
+    registry.ask(r#"PUT /config {"compatibility":"NONE","normalize":true}"#).await;
+    let config = registry.ask("GET /config/:.__GLOBAL:?defaultToGlobal=true").await;
+    assert_eq!(config, json!({"normalize": true, "compatibilityLevel": "BACKWARD"}));
+}
+
+#[tokio::test]
+async fn validate_fields_wants_the_import_of_a_protobuf_type() {
+    let registry = Registry::start(Topic::of(&[]));
+    let register = |subject: &str, text: &str, references: Value| {
+        let body = json!({"schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; {text}"), "references": references});
+        format!("POST /subjects/{subject}/versions {body}")
+    };
+    let references = json!([{"name": "d.proto", "subject": "d", "version": 1}]);
+    let message = "message M { map<string, D> d = 1; }";
+    registry.ask(&register("d", "message D {}", json!([]))).await;
+    assert_eq!(registry.ask(&register("lenient", message, references.clone())).await["id"], 2);
+    registry.ask(r#"PUT /config {"validateFields":true}"#).await;
+    assert_eq!(registry.ask(&register("s", message, references.clone())).await, 42201);
+    assert_eq!(registry.ask(&register("s", &format!("import \"d.proto\"; {message}"), references)).await["id"], 3);
+    assert_eq!(registry.ask(&register("e", "enum E { A = 0; }", json!([]))).await["id"], 4);
 }
 
 #[tokio::test]
