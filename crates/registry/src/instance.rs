@@ -1,7 +1,6 @@
 //! One instance of the registry, as the REST API sees it: it writes if it leads, and otherwise
 //! passes the request on to the leader.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
@@ -24,6 +23,9 @@ use crate::writer::{RENEWAL, Writer};
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause before a request is sent again to a leader that could not be reached.
 const FORWARD_PAUSE: Duration = Duration::from_millis(250);
+/// How long a leader relies on having caught up. It is less than a session, so a leader that was
+/// frozen and replaced catches up before it answers.
+const TRUST: Duration = Duration::from_millis(500);
 /// The headers that concern only one connection.
 const OF_CONNECTION: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
 
@@ -31,8 +33,8 @@ pub(crate) struct Instance {
     pub(crate) topic: Topic,
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) writer: Mutex<Writer>,
-    /// The last term in which this instance has led and caught up. Terms begin at 1.
-    pub(crate) informed_term: AtomicU64,
+    /// In which term and when this instance has last caught up as the leader.
+    pub(crate) informed: std::sync::Mutex<Option<(u64, Instant)>>,
     pub(crate) client: HttpClient,
     /// The URL at which the other instances reach this one.
     pub(crate) url: String,
@@ -133,9 +135,12 @@ impl Backend<Store> for Instance {
             _ => None,
         };
         Box::pin(async move {
-            // A leader has answered all changes of its term itself, so it needs to ask only once.
-            if term != Some(self.informed_term.load(Ordering::Acquire)) && self.topic.catch_up().await {
-                self.informed_term.store(term.unwrap_or(0), Ordering::Release);
+            // A leader has answered all changes of its term itself, so it seldom needs to ask.
+            let now = Instant::now();
+            let informed = *self.informed.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_informed = informed.is_some_and(|(known, at)| Some(known) == term && now < at + TRUST);
+            if !is_informed && self.topic.catch_up().await {
+                *self.informed.lock().unwrap_or_else(PoisonError::into_inner) = term.map(|term| (term, now));
             }
         })
     }

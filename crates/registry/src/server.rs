@@ -63,7 +63,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         topic,
         leader,
         writer: Mutex::new(Writer::new(config.write_timeout)),
-        informed_term: AtomicU64::new(0),
+        informed: std::sync::Mutex::new(None),
         client: HttpClient::new(config.forwarding_tls, config.forwarding),
         url: identity.url(),
         cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),

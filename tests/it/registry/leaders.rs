@@ -1,6 +1,8 @@
 //! Several instances on one topic, while they and their broker are killed and frozen.
 
 use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::TcpStream;
 
 use ottla::protocol::batch::{BatchBuilder, Batches};
 use ottla::protocol::compression::Compression;
@@ -76,7 +78,11 @@ fn a_leader_that_wakes_up_gives_no_id_twice() {
     let waiting = std::thread::spawn(move || register(&url, "late"));
     eventually("the other leads", || leads(new).then_some(()));
     ids.insert("c".to_owned(), register(&new.url, "c"));
+    let mut asking = TcpStream::connect(old.url.trim_start_matches("http://")).expect("connected");
+    asking.write_all(format!("GET /schemas/ids/{} HTTP/1.0\r\n\r\n", ids["c"]).as_bytes()).expect("sent");
     old.signal(Signal::CONT);
+    let answer = std::io::read_to_string(asking).expect("a response");
+    assert_eq!(answer.split(' ').nth(1), Some("200"), "{answer}");
     ids.insert("late".to_owned(), waiting.join().expect("an id"));
     check(&broker, &ids);
 }
