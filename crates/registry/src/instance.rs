@@ -5,7 +5,7 @@ use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::header::{self, HeaderName};
+use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{Request, Response};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_client::{HttpClient, HttpErrorKind};
@@ -28,6 +28,8 @@ const FORWARD_PAUSE: Duration = Duration::from_millis(250);
 const TRUST: Duration = Duration::from_millis(500);
 /// The headers that concern only one connection.
 const OF_CONNECTION: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
+/// The header in which an instance tells its leader for which cluster and topic a change is meant.
+const MEANT_FOR: &str = "x-schemas-topic";
 
 pub(crate) struct Instance {
     pub(crate) topic: Topic,
@@ -88,10 +90,22 @@ impl Instance {
         Ok(OwnTurn { topic: &self.topic, writer, stamp })
     }
 
+    fn topic_header(&self) -> Option<HeaderValue> {
+        HeaderValue::from_str(&format!("{}/{}", self.cluster_id, self.topic.name())).ok()
+    }
+
+    /// Returns whether the request comes from an instance of another registry.
+    pub(crate) fn is_misdirected(&self, request: &Request<Bytes>) -> bool {
+        request.headers().get(MEANT_FOR).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
+    }
+
     /// Sends a request to the leader. If nothing could be sent, it goes to the next leader, which
     /// may be this instance.
     async fn pass_on(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
         OF_CONNECTION.iter().for_each(|name| _ = request.headers_mut().remove(name));
+        if let Some(topic) = self.topic_header() {
+            request.headers_mut().insert(MEANT_FOR, topic);
+        }
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
         let (mut url, mut leader, deadline) = (url.to_owned(), self.leader.clone(), Instant::now() + PATIENCE);
         loop {

@@ -144,6 +144,11 @@ impl Registry {
 impl Api for Registry {
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
         Box::pin(async move {
+            if self.instance.is_misdirected(&request) {
+                let message = "The leader keeps its schemas in another topic; give each registry its own schema.registry.group.id, and \
+                               each instance its own host.name";
+                return self.refusal(StatusCode::INTERNAL_SERVER_ERROR, message);
+            }
             // A router is always ready for a call.
             let Ok(response) = self.router.clone().call(request.map(axum::body::Body::from)).await;
             let (head, body) = response.into_parts();

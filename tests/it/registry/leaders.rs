@@ -57,6 +57,17 @@ fn a_follower_passes_changes_on_and_knows_them_at_once() {
 }
 
 #[test]
+fn a_change_never_lands_in_the_topic_of_another_registry_in_the_group() {
+    let (broker, leader) = start();
+    leader.register("a", "AVRO", &schema("a"));
+    let stranger = Registry::start(&broker, &["kafkastore.topic=other", "leader.eligibility=false"]);
+    eventually("the leader refuses", || {
+        stranger.call("DELETE", "/subjects/a", None).1["message"].as_str()?.contains("schema.registry.group.id").then_some(())
+    });
+    assert_eq!(leader.get("/subjects"), json!(["a"]));
+}
+
+#[test]
 fn a_killed_instance_takes_its_place_again_before_its_session_ends() {
     let broker = Broker::start();
     let listeners = format!("listeners=http://{}", free_address());
