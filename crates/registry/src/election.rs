@@ -6,6 +6,7 @@
 //! [`crate::writer`] keeps the topic right when two instances think that they do.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -62,6 +63,11 @@ impl Identity {
         }
     }
 
+    /// Returns whether no other machine can reach the instance.
+    fn is_on_loopback(&self) -> bool {
+        self.host.eq_ignore_ascii_case("localhost") || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    }
+
     fn to_json(&self) -> Value {
         let Identity { scheme, host, port, is_eligible, is_leader } = self;
         json!({"host": host, "port": port, "master_eligibility": is_eligible, "scheme": scheme, "version": 1, "leader": is_leader})
@@ -86,12 +92,13 @@ impl Identity {
 }
 
 /// Returns the assignment for all members. The eligible one with the smallest URL leads, unless
-/// `is_sticky` and exactly one leads already.
+/// `is_sticky` and exactly one leads already. One on loopback comes last, because it may run on a
+/// laptop that was pointed at the cluster.
 fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
     let eligible = || members.iter().filter(|(_, identity)| identity.is_eligible);
     let leader = match eligible().filter(|(_, identity)| is_sticky && identity.is_leader).collect::<Vec<_>>()[..] {
         [only] => Some(only),
-        _ => eligible().min_by_key(|(_, identity)| identity.url()),
+        _ => eligible().min_by_key(|(_, identity)| (identity.is_on_loopback(), identity.url())),
     };
     let urls: BTreeSet<String> = members.iter().map(|(_, identity)| identity.url()).collect();
     let error = if urls.len() < members.len() { DUPLICATE_URLS } else { 0 };
@@ -247,5 +254,12 @@ mod tests {
         assert_eq!(Identity::from_json(&elect(&members, false)["master_identity"]).as_ref(), Some(&members[2].1));
         assert_eq!(elect(&members[1..2], false), json!({"error": 0, "master": null, "master_identity": null, "version": 1}));
         assert_eq!(elect(&[member("a", true, false), member("a", false, false)], false)["error"], DUPLICATE_URLS);
+    }
+
+    #[test]
+    fn a_member_on_loopback_leads_only_if_no_other_can() {
+        let members = [member("localhost", true, false), member("127.0.0.1", true, false), member("registry", true, false)];
+        assert_eq!(elect(&members, false)["master"], "registry");
+        assert_eq!(elect(&members[..2], false)["master"], "127.0.0.1");
     }
 }
