@@ -20,6 +20,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, error, info};
 
+/// Why there is no leader while it is [`Leader::Pending`].
+pub(crate) const ELECTING: &str = "the instances are electing their leader; if this lasts, check that the topic __consumer_offsets is \
+                                   available, which needs as many brokers as offsets.topic.replication.factor says";
 /// The error of an assignment if two members have the same URL.
 const DUPLICATE_URLS: i64 = 1;
 /// The pause before a member that was refused tries to join again.

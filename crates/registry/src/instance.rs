@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::backend::{Backend, Record, Turn, WriteError};
-use crate::election::Leader;
+use crate::election::{ELECTING, Leader};
 use crate::rules::plan::Plan;
 use crate::store::Store;
 use crate::topic::{Stamp, Topic};
@@ -83,7 +83,11 @@ impl Instance {
         let term = match elected.ok().and_then(Result::ok).map(|leader| leader.clone()) {
             Some(Leader::This { term }) => term,
             Some(Leader::Other { url }) => return Err(WriteError::NotLeader(url)),
-            _ => return Err(WriteError::UnknownLeader),
+            Some(_) => return Err(WriteError::UnknownLeader),
+            None => {
+                tracing::warn!("a change has failed, because {ELECTING}");
+                return Err(WriteError::UnknownLeader);
+            }
         };
         let mut writer = timeout_at(deadline, self.writer.lock()).await.map_err(|_| WriteError::Timeout)?;
         let stamp = writer.settle(&self.topic, term).await?;

@@ -25,7 +25,7 @@ use tracing::{debug, warn};
 
 use crate::config::listeners::Endpoint;
 use crate::config::{BOOTSTRAP_SERVERS, Config};
-use crate::election::{Candidate, Identity, Leader};
+use crate::election::{Candidate, ELECTING, Identity, Leader};
 use crate::instance::Instance;
 use crate::rest;
 use crate::topic::Topic;
@@ -203,7 +203,7 @@ impl Observed for Registry {
     fn unready(&self) -> Option<String> {
         let trouble = self.instance.topic.progress.borrow().trouble.clone();
         trouble.or_else(|| match &*self.instance.leader.borrow() {
-            Leader::Pending => Some("the instances are electing their leader".to_owned()),
+            Leader::Pending => Some(ELECTING.to_owned()),
             Leader::Nobody(reason) => Some(reason.clone()),
             Leader::This { .. } | Leader::Other { .. } => None,
         })

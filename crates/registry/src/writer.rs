@@ -78,7 +78,7 @@ impl Writer {
                 self.settled = settled.map(|(term, _)| (term, Instant::now()));
                 Ok(())
             }
-            _ => Err(WriteError::Failed("another instance has written at the same time; try again".to_owned())),
+            _ => Err(WriteError::Failed("the topic has changed meanwhile, probably through another instance; try again".to_owned())),
         }
     }
 }
