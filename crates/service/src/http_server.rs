@@ -34,6 +34,8 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the requests in progress may take when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The server stops reading a refused body when nothing arrives for this long.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A REST API.
@@ -103,6 +105,12 @@ pub fn serve(api: Arc<dyn Api>, options: Options, listeners: Vec<Listener>, stop
         server.stopping.send_replace(true);
         let _ = timeout(STOP_TIMEOUT, async { while accepting.join_next().await.is_some() {} }).await;
     })
+}
+
+/// Reads the rest of a refused body. Many clients send all of it before they look at the response,
+/// and would only see a broken connection.
+async fn discard(mut body: Incoming) {
+    while let Ok(Some(Ok(_))) = timeout(DISCARD_TIMEOUT, body.frame()).await {}
 }
 
 impl Server {
@@ -193,11 +201,17 @@ impl Server {
         if is_probe || path == "/metrics" {
             return endpoint::answer(&*self.api, &Guard::default(), true, &request).await;
         }
-        let (head, body) = request.into_parts();
+        let (head, mut body) = request.into_parts();
         let late = |_| (StatusCode::REQUEST_TIMEOUT, "The body of the request did not arrive in time".to_owned());
-        let (body, memory) = match timeout(self.options.limits.read_timeout, self.read(body)).await.map_err(late).and_then(|read| read) {
+        let read = timeout(self.options.limits.read_timeout, self.read(&mut body)).await.map_err(late).and_then(|read| read);
+        let (body, memory) = match read {
             Ok(read) => read,
-            Err((status, message)) => return self.api.refusal(status, &message).map(Full::new),
+            Err((status, message)) => {
+                if status != StatusCode::REQUEST_TIMEOUT {
+                    tokio::spawn(timeout(self.options.limits.read_timeout, discard(body)));
+                }
+                return self.api.refusal(status, &message).map(Full::new);
+            }
         };
         let request = Request::from_parts(head, body);
         if request.method().is_safe() {
@@ -231,7 +245,7 @@ impl Server {
 
     /// Returns a body with its share of the memory. The share grows as bytes arrive, so a client
     /// cannot reserve memory by announcing a length.
-    async fn read(&self, mut body: Incoming) -> Result<(Bytes, Option<OwnedSemaphorePermit>), (StatusCode, String)> {
+    async fn read(&self, body: &mut Incoming) -> Result<(Bytes, Option<OwnedSemaphorePermit>), (StatusCode, String)> {
         let limit = self.options.limits.body_bytes;
         let too_large = || (StatusCode::PAYLOAD_TOO_LARGE, format!("The body of the request is larger than {limit} bytes"));
         if body.size_hint().lower() > limit as u64 {

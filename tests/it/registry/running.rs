@@ -78,6 +78,19 @@ fn a_large_body_is_refused_before_it_is_sent() {
 }
 
 #[test]
+fn a_client_that_sends_all_of_a_large_body_first_gets_the_refusal_too() {
+    let (_broker, registry) = start();
+    let mut stream = TcpStream::connect(registry.url.trim_start_matches("http://")).expect("connected");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let body = "x".repeat(20 << 20);
+    let request = format!("POST /subjects/a/versions HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(request.as_bytes()).expect("sent");
+    let mut status = [0; 12];
+    std::io::Read::read_exact(&mut stream, &mut status).expect("a response");
+    assert_eq!(&status, b"HTTP/1.1 413");
+}
+
+#[test]
 fn serve_runs_the_registry_beside_one_node_or_several() {
     for more in [&["--with", "schema-registry"][..], &["--with", "all", "--nodes", "2"]] {
         let mut serve =
