@@ -1,12 +1,11 @@
 //! One instance of the registry, as the REST API sees it: it writes if it leads, and otherwise
 //! passes the request on to the leader.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::header::{self, HeaderName};
+use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{Request, Response};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_client::{HttpClient, HttpErrorKind};
@@ -14,7 +13,7 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::backend::{Backend, Record, Turn, WriteError};
-use crate::election::Leader;
+use crate::election::{ELECTING, Leader};
 use crate::rules::plan::Plan;
 use crate::store::Store;
 use crate::topic::{Stamp, Topic};
@@ -24,15 +23,20 @@ use crate::writer::{RENEWAL, Writer};
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause before a request is sent again to a leader that could not be reached.
 const FORWARD_PAUSE: Duration = Duration::from_millis(250);
+/// How long a leader relies on having caught up. It is less than a session, so a leader that was
+/// frozen and replaced catches up before it answers.
+const TRUST: Duration = Duration::from_millis(500);
 /// The headers that concern only one connection.
 const OF_CONNECTION: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
+/// The header in which an instance tells its leader for which cluster and topic a change is meant.
+const MEANT_FOR: &str = "x-schemas-topic";
 
 pub(crate) struct Instance {
     pub(crate) topic: Topic,
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) writer: Mutex<Writer>,
-    /// The last term in which this instance has led and caught up. Terms begin at 1.
-    pub(crate) informed_term: AtomicU64,
+    /// In which term and when this instance has last caught up as the leader.
+    pub(crate) informed: std::sync::Mutex<Option<(u64, Instant)>>,
     pub(crate) client: HttpClient,
     /// The URL at which the other instances reach this one.
     pub(crate) url: String,
@@ -79,17 +83,33 @@ impl Instance {
         let term = match elected.ok().and_then(Result::ok).map(|leader| leader.clone()) {
             Some(Leader::This { term }) => term,
             Some(Leader::Other { url }) => return Err(WriteError::NotLeader(url)),
-            _ => return Err(WriteError::UnknownLeader),
+            Some(_) => return Err(WriteError::UnknownLeader),
+            None => {
+                tracing::warn!("a change has failed, because {ELECTING}");
+                return Err(WriteError::UnknownLeader);
+            }
         };
         let mut writer = timeout_at(deadline, self.writer.lock()).await.map_err(|_| WriteError::Timeout)?;
         let stamp = writer.settle(&self.topic, term).await?;
         Ok(OwnTurn { topic: &self.topic, writer, stamp })
     }
 
+    fn topic_header(&self) -> Option<HeaderValue> {
+        HeaderValue::from_str(&format!("{}/{}", self.cluster_id, self.topic.name())).ok()
+    }
+
+    /// Returns whether the request comes from an instance of another registry.
+    pub(crate) fn is_misdirected(&self, request: &Request<Bytes>) -> bool {
+        request.headers().get(MEANT_FOR).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
+    }
+
     /// Sends a request to the leader. If nothing could be sent, it goes to the next leader, which
     /// may be this instance.
     async fn pass_on(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
         OF_CONNECTION.iter().for_each(|name| _ = request.headers_mut().remove(name));
+        if let Some(topic) = self.topic_header() {
+            request.headers_mut().insert(MEANT_FOR, topic);
+        }
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
         let (mut url, mut leader, deadline) = (url.to_owned(), self.leader.clone(), Instant::now() + PATIENCE);
         loop {
@@ -133,9 +153,12 @@ impl Backend<Store> for Instance {
             _ => None,
         };
         Box::pin(async move {
-            // A leader has answered all changes of its term itself, so it needs to ask only once.
-            if term != Some(self.informed_term.load(Ordering::Acquire)) && self.topic.catch_up().await {
-                self.informed_term.store(term.unwrap_or(0), Ordering::Release);
+            // A leader has answered all changes of its term itself, so it seldom needs to ask.
+            let now = Instant::now();
+            let informed = *self.informed.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_informed = informed.is_some_and(|(known, at)| Some(known) == term && now < at + TRUST);
+            if !is_informed && self.topic.catch_up().await {
+                *self.informed.lock().unwrap_or_else(PoisonError::into_inner) = term.map(|term| (term, now));
             }
         })
     }

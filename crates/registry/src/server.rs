@@ -25,7 +25,7 @@ use tracing::{debug, warn};
 
 use crate::config::listeners::Endpoint;
 use crate::config::{BOOTSTRAP_SERVERS, Config};
-use crate::election::{Candidate, Identity, Leader};
+use crate::election::{Candidate, ELECTING, Identity, Leader};
 use crate::instance::Instance;
 use crate::rest;
 use crate::topic::Topic;
@@ -63,7 +63,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         topic,
         leader,
         writer: Mutex::new(Writer::new(config.write_timeout)),
-        informed_term: AtomicU64::new(0),
+        informed: std::sync::Mutex::new(None),
         client: HttpClient::new(config.forwarding_tls, config.forwarding),
         url: identity.url(),
         cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),
@@ -144,6 +144,11 @@ impl Registry {
 impl Api for Registry {
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
         Box::pin(async move {
+            if self.instance.is_misdirected(&request) {
+                let message = "The leader keeps its schemas in another topic; give each registry its own schema.registry.group.id, and \
+                               each instance its own host.name";
+                return self.refusal(StatusCode::INTERNAL_SERVER_ERROR, message);
+            }
             // A router is always ready for a call.
             let Ok(response) = self.router.clone().call(request.map(axum::body::Body::from)).await;
             let (head, body) = response.into_parts();
@@ -198,7 +203,7 @@ impl Observed for Registry {
     fn unready(&self) -> Option<String> {
         let trouble = self.instance.topic.progress.borrow().trouble.clone();
         trouble.or_else(|| match &*self.instance.leader.borrow() {
-            Leader::Pending => Some("the instances are electing their leader".to_owned()),
+            Leader::Pending => Some(ELECTING.to_owned()),
             Leader::Nobody(reason) => Some(reason.clone()),
             Leader::This { .. } | Leader::Other { .. } => None,
         })
