@@ -18,6 +18,7 @@
 
 mod commands;
 mod former;
+mod later;
 mod misplaced;
 mod pasted;
 mod rewrite;

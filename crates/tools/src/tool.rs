@@ -59,3 +59,36 @@ pub(crate) fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsStr
     session.limit_waits(options.wait_limit()?);
     (tool.run)(session, &options)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BUILT_IN, TOOLS};
+
+    /// Each line has a tool and its flags, with brackets around what users may leave out.
+    const RELEASED: &str = include_str!("../../../tests/released/abbreviations.txt");
+
+    #[test]
+    fn a_released_abbreviation_keeps_its_meaning() {
+        for line in RELEASED.lines() {
+            let (name, flags) = line.split_once(' ').unwrap();
+            let command = match TOOLS.iter().find(|tool| tool.name == name) {
+                Some(tool) => (tool.command)(),
+                None => BUILT_IN.iter().map(|it| (it.command)()).find(|command| command.get_name() == name).unwrap(),
+            };
+            for flag in flags.split(' ') {
+                let (shortest, long) = (flag.find('[').unwrap(), flag.replace(['[', ']'], ""));
+                // The error for a missing or surplus value names the flag that was understood.
+                let is_bare = command.get_arguments().any(|arg| arg.get_long() == Some(long.as_str()) && !arg.get_action().takes_values());
+                let meaning = |typed: &str| {
+                    let word = format!("--{typed}{}", if is_bare { "=x" } else { "" });
+                    Options::parse(command.clone(), &[word], false).map(|options| options.occurrences(&[long.as_str()]).len())
+                };
+                let expected = meaning(&long);
+                for typed in (shortest..long.len()).map(|length| &long[..length]) {
+                    assert_eq!(meaning(typed), expected, "{name} --{typed}: list the new flag in crates/cli/src/args/later.rs");
+                }
+            }
+        }
+    }
+}

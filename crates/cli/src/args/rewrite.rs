@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use clap::{Arg, Command};
 
 use super::former::{self, Read};
-use super::{OtherTools, Takes, WAIT_LIMIT, misplaced, pasted, takes};
+use super::{OtherTools, Takes, later, misplaced, pasted, takes};
 use crate::exit::Usage;
 use crate::suggest;
 
@@ -42,10 +42,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
         return Err(Usage::new("'--=' names no option"));
     }
     let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
-    if candidates.len() > 1 {
-        // A tool's own flag goes first, so that `--t` stays short for `--topic`.
-        candidates.retain(|arg| arg.get_id() != WAIT_LIMIT);
-    }
+    later::keep_oldest(command, &mut candidates);
     match candidates[..] {
         [arg] => Ok(arg),
         // `-h` asks for help even if another flag begins with this letter.

@@ -88,8 +88,8 @@ pub(super) fn command() -> Command {
             file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
             value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
                 .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long or string").alias("key"),
-            value("value-deserializer", "CLASS", "How to read values, such as long or string").alias("value")
+            value("key-deserializer", "CLASS", "How to read keys, such as long or string"),
+            value("value-deserializer", "CLASS", "How to read values, such as long or string")
                 .long_help(format!("How to read values: {}", super::deserializer::names())),
             flag("skip-message-on-error", "Go on after a record that cannot be printed"),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),

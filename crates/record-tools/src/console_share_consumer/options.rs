@@ -59,8 +59,8 @@ pub(super) fn command() -> Command {
             file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
             value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
                 .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long or string").alias("key"),
-            value("value-deserializer", "CLASS", "How to read values, such as long or string").alias("value")
+            value("key-deserializer", "CLASS", "How to read keys, such as long or string"),
+            value("value-deserializer", "CLASS", "How to read values, such as long or string")
                 .long_help(format!("How to read values: {}", deserializer::names())),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
         ])

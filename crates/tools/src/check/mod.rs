@@ -65,16 +65,6 @@ pub(super) fn command() -> Command {
             args::value("override", "NAME=VALUE", "With --config: a property that goes before the file's; may be repeated"),
         ]),
     )
-    .mut_args(with_abbreviations)
-}
-
-/// Keeps the meaning of abbreviations that are older than `--config` and `--override`.
-fn with_abbreviations(arg: Arg) -> Arg {
-    match arg.get_long() {
-        Some("color") => arg.aliases(["c", "co"]),
-        Some("output") => arg.alias("o"),
-        _ => arg,
-    }
 }
 
 /// Runs `ottla check DIR…`.

@@ -1,0 +1,28 @@
+//! The flags that were added to tools after a release.
+//!
+//! Invariant: an abbreviation keeps its meaning, because it stands for the oldest flags that begin
+//! with it. `tests/released/abbreviations.txt` has those of the last release.
+
+use clap::{Arg, Command};
+
+use super::WAIT_LIMIT;
+
+/// Each addition, the oldest first: a part of the tools' names, and the ids of the flags. An id
+/// that ends with `*` stands for all that begin so.
+const ADDITIONS: [(&str, &[&str]); 4] = [
+    ("", &[WAIT_LIMIT]),
+    ("check", &["config", "override"]),
+    ("profile", &["schema-*"]),
+    ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
+];
+
+/// Keeps the oldest of these flags.
+pub(super) fn keep_oldest(command: &Command, flags: &mut Vec<&Arg>) {
+    let addition = |arg: &Arg| {
+        let id = arg.get_id().as_str();
+        let is_listed = |listed: &&str| listed.strip_suffix('*').map_or(*listed == id, |beginning| id.starts_with(beginning));
+        ADDITIONS.iter().position(|(tools, ids)| command.get_name().contains(*tools) && ids.iter().any(is_listed))
+    };
+    let oldest = flags.iter().copied().map(addition).min();
+    flags.retain(|arg| Some(addition(arg)) == oldest);
+}
