@@ -4,7 +4,8 @@
 //! and in its files, `--profile`, `KAFKA_PROFILE` or `KAFKA_SCHEMA_REGISTRY_URL` (which must agree),
 //! the profile in use.
 //!
-//! Invariant: a profile's login and certificates go only to the profile's own registry.
+//! Invariant: a profile's login and certificates go only to the profile's own registry, and a login
+//! that stands beside a URL goes only to that URL.
 
 use std::collections::BTreeMap;
 
@@ -48,20 +49,22 @@ pub fn args() -> [Arg; 4] {
 /// the tool has them. `own` are further properties, such as a formatter's, which take precedence
 /// over those. Changes through the registry obey the guards of the profiles.
 pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Option<Registry>> {
-    let mut given = client_properties(options)?;
+    let mut layers = client_properties(options)?;
+    layers.extend([own.clone(), flag_properties(options)?]);
+    let (given, is_withheld) = merge(layers);
     let named_brokers = options.value_if_defined("bootstrap-server")?.or(options.value_if_defined("broker-list")?);
     let named_brokers = named_brokers.or_else(|| BOOTSTRAP_PROPERTIES.iter().find_map(|key| given.get(*key).map(String::as_str)));
     let variable = |name| session.variable(name).filter(|value| !value.trim().is_empty() && !session.compat());
     let choice = Choice::read(session, session.asked_profile())?;
     let profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
-    overlay(&mut given, own.clone());
-    overlay(&mut given, flag_properties(options)?);
     let Some((properties, notice)) = choose(given, variable(VARIABLE), profile.as_ref())? else {
         return match FLAGS.iter().find(|flag| !options.values_if_defined(flag).is_empty()) {
             Some(flag) => Err(Usage(format!("--{flag} needs --schema-registry URL")).into()),
             None => Ok(None),
         };
     };
+    let withheld = || "the login among the properties belongs to another schema registry, and is not sent to this one".to_owned();
+    let notice = notice.or_else(|| (is_withheld && !has_login(&properties)).then(withheld));
     let mut config = RegistryConfig::new(&properties)?;
     config.call_limit = session.wait_limit();
     for warning in config.warnings.iter().chain(&notice) {
@@ -121,19 +124,35 @@ pub fn check_profile(session: &mut Session, options: &Options, properties: Prope
     Ok(())
 }
 
-/// Returns the properties of the tool's client. The tool itself warns of mistakes in them.
-fn client_properties(options: &Options) -> anyhow::Result<Properties> {
+/// Returns the properties of the tool's client: those of each file, then the typed ones. The tool
+/// itself warns of mistakes in them.
+fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
     let values = |flags: &[&str]| flags.iter().flat_map(|flag| options.values_if_defined(flag)).collect::<Vec<_>>();
-    let mut properties = Properties::new();
+    let mut layers = Vec::new();
     for path in values(&["consumer.config", "consumer-config", "producer.config", "command-config"]) {
-        overlay(&mut properties, read_properties(path)?);
+        layers.push(read_properties(path)?);
     }
     let mut typed = Properties::new();
     for (key, value) in values(&["consumer-property", "producer-property", "command-property"]).iter().filter_map(|it| it.split_once('=')) {
         typed.insert(key.to_owned(), value.to_owned());
     }
-    overlay(&mut properties, typed);
-    Ok(properties)
+    layers.push(typed);
+    Ok(layers)
+}
+
+/// Lets each layer take precedence over those before it. Also returns whether a login was left out,
+/// because a later layer names another registry.
+fn merge(layers: Vec<Properties>) -> (Properties, bool) {
+    let (mut merged, mut is_withheld) = (Properties::new(), false);
+    for layer in layers {
+        let own = urls(&merged);
+        if !own.is_empty() && !urls(&layer).iter().all(|url| own.iter().any(|own| own.covers(url))) {
+            is_withheld |= has_login(&merged);
+            merged.retain(|key, _| !serdes::is_login_property(key));
+        }
+        overlay(&mut merged, layer);
+    }
+    (merged, is_withheld)
 }
 
 const TRUSTSTORE: &str = "schema.registry.ssl.truststore.";
@@ -224,6 +243,18 @@ mod tests {
             assert_eq!(chosen("schema.registry.url=https://other", None, "basic.auth.user.info=ann:p", by), "https://other");
             assert_eq!(chosen("schema.registry.url=https://own", None, "schema.registry.url=https://ann:p@own", by), "ann:p https://own");
         }
+    }
+
+    #[test]
+    fn a_files_login_goes_only_to_the_registry_that_the_file_names() {
+        let login = |file: &str, url: &str| {
+            let typed = Properties::from([(URL.to_owned(), url.to_owned())]);
+            let (merged, is_withheld) = merge(vec![crate::common::properties::parse(file).unwrap(), typed]);
+            (merged.contains_key(USER_INFO), is_withheld)
+        };
+        assert_eq!(login(PROFILE, "https://other"), (false, true));
+        assert_eq!(login(PROFILE, "https://own:443"), (true, false));
+        assert_eq!(login("basic.auth.user.info=ann:p", "https://other"), (true, false));
     }
 
     #[test]
