@@ -60,10 +60,15 @@ impl Decoder {
                 None => Ok(Decoded::Miss(framed.id)),
             },
             (Source::Local(reader), None) => reader.read(None, &[], bytes, out),
-            // A bare Avro record can begin with a zero or a one too.
-            (Source::Local(reader), Some(framed)) => reader
-                .framed(&framed, self.options.message.is_none(), out)
-                .or_else(|error| reader.read(None, &[], bytes, out).map_err(|_| error)),
+            // A bare Avro record can begin with a zero or a one too, and may fit in both ways.
+            (Source::Local(reader), Some(framed)) => {
+                let follows_path = self.options.message.is_none();
+                if framed.is_likely() {
+                    reader.framed(&framed, follows_path, out).or_else(|error| reader.read(None, &[], bytes, out).map_err(|_| error))
+                } else {
+                    reader.read(None, &[], bytes, out).or_else(|error| reader.framed(&framed, follows_path, out).map_err(|_| error))
+                }
+            }
         }
     }
 
@@ -108,5 +113,26 @@ impl Reader {
             return Err(invalid_record(error));
         }
         Ok(Decoded::Json { id, schema_type: self.schema_type })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_schema::Strictness;
+
+    use super::*;
+
+    #[test]
+    fn a_bare_record_that_also_fits_after_five_bytes_is_read_whole() {
+        let text = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long"},{"name":"s","type":"string"}]}"#;
+        let schema = ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored).unwrap();
+        let decoder = Decoder::local(&*schema, Part::Value, CodecOptions::default()).unwrap();
+        // The letter d is also the length 50, and so many letters follow it.
+        let note = format!("the d{}", "x".repeat(50));
+        for prefix in [&b""[..], &b"\0\0\0\0\x07"[..]] {
+            let mut out = Vec::new();
+            decoder.decode("t", &[], &[prefix, &[0, 110][..], note.as_bytes()].concat(), &mut out).unwrap();
+            assert_eq!(String::from_utf8(out).unwrap(), format!(r#"{{"a":0,"s":"{note}"}}"#));
+        }
     }
 }

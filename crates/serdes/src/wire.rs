@@ -80,6 +80,12 @@ impl<'a> Framed<'a> {
         (!matches!(id, SchemaId::Id(..0))).then_some(Framed { id, after_id, apart: header.map(|_| bytes) })
     }
 
+    /// Returns whether a writer is likely to have meant the id. Registries count from 1 or 100,001,
+    /// and clients put a GUID into a header.
+    pub(crate) fn is_likely(&self) -> bool {
+        self.apart.is_some() || matches!(self.id, SchemaId::Id(1..0x10_0000))
+    }
+
     /// Returns the data of an Avro or JSON record.
     pub(crate) fn data(&self) -> &'a [u8] {
         self.apart.unwrap_or(self.after_id)
