@@ -15,11 +15,11 @@ use crate::writers::{self, Writers};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decoded {
     /// The id is `None` for a bare record that a local schema has read.
-    Json { id: Option<SchemaId>, schema_type: SchemaType },
+    Json { id: Option<SchemaId> },
     /// The bytes do not name a schema.
     NoSchema,
-    /// Await [`Decoder::fetch`] for this id, and decode again.
-    Miss(SchemaId),
+    /// Await [`Decoder::fetch`] for the id that is [`Decoder::missing`], and decode again.
+    Miss,
 }
 
 /// Decodes either the keys or the values of any topics.
@@ -57,7 +57,7 @@ impl Decoder {
             (Source::Registry(..), None) => Ok(Decoded::NoSchema),
             (Source::Registry(_, writers), Some(framed)) => match writers.get(topic, framed.id) {
                 Some(reader) => reader?.framed(&framed, true, out).map_err(|error| error.about(format_args!("schema {}", framed.id))),
-                None => Ok(Decoded::Miss(framed.id)),
+                None => Ok(Decoded::Miss),
             },
             (Source::Local(reader), None) => reader.read(None, &[], bytes, out),
             // A bare Avro record can begin with a zero or a one too, and may fit in both ways.
@@ -112,7 +112,7 @@ impl Reader {
             out.truncate(before);
             return Err(invalid_record(error));
         }
-        Ok(Decoded::Json { id, schema_type: self.schema_type })
+        Ok(Decoded::Json { id })
     }
 }
 

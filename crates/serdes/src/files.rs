@@ -18,7 +18,7 @@ use crate::error::{Result, SerdesError, excerpt, invalid_schema};
 use crate::local::{Import, LocalSchema};
 
 /// Returns the text of a schema's file, in whatever encoding it was saved.
-pub fn read_schema_file(path: &Path) -> Result<String> {
+fn read_schema_file(path: &Path) -> Result<String> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(limits::TEXT_BYTES as u64 + 1).read_to_end(&mut bytes)) {
         Ok(length) if length > limits::TEXT_BYTES => {
@@ -234,7 +234,9 @@ mod tests {
         }
         let includes: Vec<PathBuf> = includes.iter().map(|name| folder.path().join(name)).collect();
         let schema = load_schema(&folder.path().join(files[0].0), None, &includes, References::default());
-        schema.map(|schema| schema.imports().map(str::to_owned).collect()).map_err(|error| error.to_string())
+        schema
+            .map(|schema| schema.dependencies().into_iter().map(|dependency| dependency.name).collect())
+            .map_err(|error| error.to_string())
     }
 
     fn record(name: &str, field_type: &str) -> String {

@@ -7,7 +7,7 @@ pub use crate::decoder::{Decoded, Decoder};
 pub use crate::encoder::{Encoder, IdPlace};
 pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version};
 pub use crate::error::Boxed;
-pub use crate::files::{load_schema, read_schema_file};
+pub use crate::files::load_schema;
 pub use crate::local::{LocalSchema, Publication};
 pub use crate::registry::{ChangeGuard, Registry};
 pub use crate::subject::{in_context_of, strategy_of_class, subject_name};

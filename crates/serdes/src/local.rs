@@ -62,11 +62,6 @@ impl LocalSchema {
         dependencies(&self.registered, &self.imports)
     }
 
-    /// Returns the names of the local schemas that this one needs, directly or not.
-    pub fn imports(&self) -> impl Iterator<Item = &str> {
-        self.imports.iter().map(|import| import.name.as_str())
-    }
-
     /// Returns the version of `subject` that has this schema.
     pub fn publish<'a>(
         &'a self,

@@ -57,8 +57,8 @@ impl Decoding {
             self.texts[at].clear();
             let part = PARTS[at].name();
             match decoder.decode(record.topic, record.headers, bytes, &mut self.texts[at]) {
-                Ok(Decoded::Json { id, .. }) => self.shown[at] = Shown::Json(id),
-                Ok(Decoded::Miss(_)) => return false,
+                Ok(Decoded::Json { id }) => self.shown[at] = Shown::Json(id),
+                Ok(Decoded::Miss) => return false,
                 Ok(Decoded::NoSchema) if self.tolerance == Tolerance::Mixed => {}
                 Ok(Decoded::NoSchema) => self.problem = Some(format!("its {part} has no schema id")),
                 Err(error) => self.problem = Some(format!("its {part} cannot be decoded: {error}")),
