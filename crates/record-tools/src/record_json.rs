@@ -208,11 +208,16 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Recor
     let mut record = RecordRead::default();
     let mut has_value = false;
     let mut was_decoded = [false; 2];
+    let is_exported = fields.iter().any(|(field, _)| field == "offset");
+    let mut holds_bytes = [false; 2];
     let mut seen = [false; FIELDS.len()];
     for (field, value) in fields {
         let name = KCATS.iter().find(|(kcats, _)| *kcats == field).map_or(field.as_str(), |(_, ours)| *ours);
         if FIELDS.iter().position(|known| *known == name).is_some_and(|place| std::mem::replace(&mut seen[place], true)) {
             return Err(RecordJsonError::Invalid { line, field: name.to_owned(), reason: "it is there twice".to_owned() });
+        }
+        if let Some(part) = ["key", "value"].iter().position(|part| *part == name) {
+            holds_bytes[part] = !is_json(&value) && (value.is_object() || (value.is_string() && is_exported));
         }
         match name {
             "topic" => record.topic = Some(at.text(&field, value)?),
@@ -240,6 +245,11 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Recor
             "broker" => _ = at.number::<i32>(&field, value, -1)?,
             _ => return Err(RecordJsonError::Unknown { line, field: excerpt(&field) }),
         }
+    }
+    // A lenient schema would take the text that stands for the bytes as data.
+    if let Some(part) = (0..2).find(|part| by_schema[*part] && holds_bytes[*part] && !was_decoded[*part]) {
+        let reason = "it was exported as bytes; send it without a schema, or export it with --decode always".to_owned();
+        return Err(RecordJsonError::Invalid { line, field: ["key", "value"][part].to_owned(), reason });
     }
     // A schema can have null as a value, which is not a deletion.
     for (part, _) in [&mut record.key, &mut record.value].into_iter().zip(was_decoded).filter(|(_, was_decoded)| *was_decoded) {
@@ -404,6 +414,18 @@ mod tests {
 
     fn error(text: &str) -> String {
         read(text.as_bytes(), 7).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn exported_bytes_are_not_encoded_a_second_time() {
+        let value =
+            |text: &str| super::read(text.as_bytes(), 1, [false, true]).map(|record| record.value).map_err(|error| error.to_string());
+        for text in [r#"{"offset":0,"value":"\u0000a"}"#, r#"{"value":{"base64":"AA=="}}"#] {
+            assert!(value(text).unwrap_err().starts_with("line 1: value: it was exported as bytes"), "{text}");
+        }
+        for text in [r#"{"offset":0,"key":"k","value":"a","valueSchemaId":1}"#, r#"{"value":"a"}"#] {
+            assert_eq!(value(text), Ok(Some(Bytes::from_static(b"\"a\""))), "{text}");
+        }
     }
 
     #[test]
