@@ -146,6 +146,9 @@ impl Schemas {
             choices[at] = choice.filter(|_| !is_serialized);
         }
         schema_options::refuse_unsupported(properties)?;
+        if choices[1].is_none() && !deletes && schema_options::has_registry_flag(options) && !session.quiet() {
+            session.warn("only the keys have a schema, so the values are sent as they are; --value-subject names theirs");
+        }
         Ok(Some(Schemas { choices, key_size, format, registry, folders, normalize }))
     }
 
