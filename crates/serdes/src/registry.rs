@@ -109,7 +109,25 @@ impl Registry {
     /// Returns the version of the subject that has this schema.
     pub async fn look_up(&self, subject: &str, schema: &SchemaText, normalize: bool) -> Result<RegisteredSchema> {
         let path = with_query(format!("/subjects/{}", segment(subject)?), &[flag("normalize", normalize)]);
-        self.understood(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))
+        let found =
+            self.understood(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))?;
+        self.confine(subject, found).await
+    }
+
+    /// Turns an answer from another context into "not found". A registry searches all contexts for
+    /// what a subject of the default one lacks, although each context has its own ids.
+    pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
+        Box::pin(async move {
+            let Some(other) = found.subject.clone().filter(|other| other.starts_with(":.") && other != subject) else { return Ok(found) };
+            // An alias, or a context in the URL, also leads to another name. The list of versions
+            // follows only those.
+            if let Some(number) = self.versions(subject, true).await?.pop()
+                && self.version(subject, Version::Number(number), true).await?.subject.as_ref() == Some(&other)
+            {
+                return Ok(found);
+            }
+            Err(SerdesError::Registry { status: 404, error_code: 40403, message: excerpt(&format!("only {other} has this schema")) })
+        })
     }
 
     /// Adds the schema to the subject unless it is there, and returns its version.

@@ -183,3 +183,19 @@ fn nothing_is_destroyed_without_both_steps_and_consent() {
     );
     assert_eq!(user.json("config b", 0)["settings"]["compatibilityLevel"], "FULL");
 }
+
+#[test]
+fn a_subject_of_another_context_does_not_stand_in() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    user.write("new.avsc", &order(&["id", "email"]));
+    registry.register("a", "AVRO", &order(&["id"]));
+    registry.register(":.staging:a", "AVRO", &order(&["id", "email"]));
+    registry.register(":.staging:b", "AVRO", &order(&["id", "email"]));
+    user.says("check new.avsc --subject a", 1, "Order.email");
+    user.says("show b", 1, "has no subject 'b'");
+    user.says("register new.avsc --subject b", 0, "Registered new.avsc as version 1");
+    assert_eq!(registry.get("/subjects/b/versions"), json!([1]));
+    let staging = User { folder: user.folder, url: format!("{}/contexts/.staging", registry.url) };
+    staging.says("check new.avsc --subject a", 0, "is version 1 of 'a' already");
+}

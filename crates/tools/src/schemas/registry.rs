@@ -59,7 +59,9 @@ pub(super) async fn existing_numbers(registry: &Registry, subject: &str, deleted
 }
 
 pub(super) async fn fetch(registry: &Registry, subject: &str, version: Version, deleted: bool) -> anyhow::Result<RegisteredSchema> {
-    if let Some(schema) = found(registry.version(subject, version, deleted).await)? {
+    if let Some(answer) = found(registry.version(subject, version, deleted).await)?
+        && let Some(schema) = found(registry.confine(subject, answer).await)?
+    {
         return Ok(schema);
     }
     let numbers = existing_numbers(registry, subject, deleted).await?;
