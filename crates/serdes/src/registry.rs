@@ -251,10 +251,11 @@ impl Registry {
     }
 
     async fn setting(&self, root: &str, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
-        match self.get(with_query(scoped(root, subject)?, &[flag("defaultToGlobal", inherited && subject.is_some())])).await {
+        match self.get(with_query(scoped(root, subject)?, &[flag("defaultToGlobal", inherited)])).await {
             // Some registries ignore `defaultToGlobal`.
             Err(error) if error.is_not_found() && subject.is_some() && inherited => self.get(root.to_owned()).await.map(Some),
-            Err(error) if error.is_not_found() && subject.is_some() => Ok(None),
+            // With a context in the URL, the top level may have no setting either.
+            Err(error) if error.is_not_found() && !inherited => Ok(None),
             answer => answer.map(Some),
         }
     }

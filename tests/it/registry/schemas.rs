@@ -199,3 +199,23 @@ fn a_subject_of_another_context_does_not_stand_in() {
     let staging = User { folder: user.folder, url: format!("{}/contexts/.staging", registry.url) };
     staging.says("check new.avsc --subject a", 0, "is version 1 of 'a' already");
 }
+
+#[test]
+fn another_name_for_a_subject_gets_the_same_warnings() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    registry.register("a", "AVRO", &order(&["id"]));
+    assert_eq!(registry.call("PUT", "/config/nick", Some(&json!({"alias": "a"}))).0, 200);
+    user.says("delete nick", 0, "Soft deleted version 1 of 'a'.");
+    user.says("delete nick --permanent --dry-run", 0, "become unreadable");
+    user.says("mode :.:a --set IMPORT", 1, "add --yes");
+    user.says("config :.: --level NONE", 2, "--global");
+    user.says("register a.avsc --subject :.staging:", 2, "is a context");
+
+    registry.register(":.staging:b", "AVRO", &order(&["id"]));
+    let staging = User { folder: user.folder, url: format!("{}/contexts/.staging", registry.url) };
+    staging.run("delete b", 0);
+    staging.says("delete b --permanent --dry-run", 0, "become unreadable");
+    staging.says("mode b --set IMPORT", 1, "add --yes");
+    assert_eq!(staging.run("config", 0), "BACKWARD\n");
+}

@@ -17,6 +17,8 @@ use crate::session::Session;
 
 /// A version that is about to be deleted.
 struct Doomed {
+    /// The name under which the registry keeps the subject. The user may have typed an alias.
+    subject: String,
     number: i32,
     id: Option<i32>,
     /// Another subject that keeps the id readable after a permanent deletion.
@@ -37,7 +39,7 @@ pub(super) async fn run(
     for &number in &chosen {
         doomed.push(examine(registry, subject, number, permanent, version.is_none()).await?);
     }
-    let what = format!("{} of '{subject}'", named(&chosen));
+    let what = format!("{} of '{}'", named(&chosen), doomed[0].subject);
     let lines: Vec<String> = doomed.iter().map(|version| consequence(version, permanent)).collect();
     if !is_dry {
         let is_agreed = if permanent {
@@ -108,20 +110,22 @@ async fn choose(registry: &Registry, subject: &str, version: Option<Version>, pe
 /// Finds out what the deletion of a version means, and refuses one to which a schema refers.
 async fn examine(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<Doomed> {
     let version = Version::Number(number);
+    let schema = registry.version(subject, version, permanent).await?;
+    let (id, own) = (schema.id, schema.subject.unwrap_or_else(|| subject.to_owned()));
     for referrer in offered(registry.referenced_by(subject, version).await)?.unwrap_or_default() {
         let usages = offered(registry.usages(referrer, Some(subject), false).await)?.unwrap_or_default();
-        if let Some((other, its_number)) = usages.iter().find(|(other, _)| !(with_subject && other == subject)) {
+        if let Some((other, its_number)) = usages.iter().find(|(other, _)| !(with_subject && *other == own)) {
             let failure = Failure::new(format!("version {its_number} of '{other}' refers to version {number} of '{subject}'"));
             return Err(failure.advise("delete that one first").into());
         }
     }
-    let id = registry.version(subject, version, permanent).await?.id;
     let usages = match id.filter(|_| permanent) {
         Some(id) => offered(registry.usages(id, Some(subject), true).await)?.unwrap_or_default(),
         None => Vec::new(),
     };
-    let keeps = |(other, its_number): &(String, i32)| other != subject || (!with_subject && *its_number != number);
-    Ok(Doomed { number, id, kept_by: usages.into_iter().find(keeps).map(|(other, _)| other) })
+    let keeps = |(other, its_number): &(String, i32)| *other != own || (!with_subject && *its_number != number);
+    let kept_by = usages.into_iter().find(keeps).map(|(other, _)| other);
+    Ok(Doomed { subject: own, number, id, kept_by })
 }
 
 fn consequence(version: &Doomed, permanent: bool) -> String {

@@ -20,6 +20,9 @@ pub(super) fn load_local(options: &Options, path: &str) -> anyhow::Result<LocalS
 }
 
 pub(super) async fn load(options: &Options, registry: &Registry, subject: &str, path: &str) -> anyhow::Result<LocalSchema> {
+    if registry::is_context(subject) {
+        return Err(Usage(format!("'{subject}' is a context; add the name of the subject, as in :.staging:orders-value")).into());
+    }
     let mut direct = Vec::new();
     for text in options.values("reference") {
         let (name, target) =

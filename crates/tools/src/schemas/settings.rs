@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::delete::confirm_destruction;
 use super::options;
-use super::registry::{numbers, unknown_subject};
+use super::registry::{is_context, numbers, unknown_subject, without_context};
 use crate::args::Options;
 use crate::exit::{Exit, Failure, Usage};
 use crate::output::{Format, Table, TableCell, Tone, print_json, printable, text};
@@ -71,6 +71,9 @@ fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result
     options.conflict(setter, &["reset"])?;
     match subject {
         Some(_) if options.has("global") => Err(Usage::new("give a subject or --global, not both")),
+        Some(name) if matches!(name.trim_start_matches(":.:"), "" | ":.") => {
+            Err(Usage(format!("'{name}' names no subject and no context; --global stands for the whole registry")))
+        }
         None if options.has("reset") => Err(Usage::new("--reset needs a SUBJECT")),
         None if options.has(setter) && !options.has("global") => {
             Err(Usage(format!("--{setter} needs a SUBJECT, or --global for the whole registry")))
@@ -89,16 +92,13 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
     Ok(())
 }
 
-/// Returns whether a name stands for a whole context, as `:.staging:` does.
-fn is_context(name: &str) -> bool {
-    name.strip_prefix(":.").is_some_and(|rest| rest.split_once(':').is_none_or(|(_, subject)| subject.is_empty()))
-}
-
 /// Asks if there are soft deleted subjects, because a registry destroys them when an import begins.
 async fn agrees_to_import(session: &mut Session, options: &Options, registry: &Registry, scope: Option<&str>) -> anyhow::Result<bool> {
     let live: BTreeSet<String> = registry.subjects(scope, false).await?.into_iter().collect();
     let mut doomed = registry.subjects(scope, true).await?;
-    doomed.retain(|subject| !live.contains(subject) && scope.is_none_or(|scope| is_context(scope) || scope == subject));
+    // The answer is from the right context, which the user may have named in the URL.
+    let is_meant = |subject: &str| scope.is_none_or(|scope| is_context(scope) || without_context(scope) == without_context(subject));
+    doomed.retain(|subject| !live.contains(subject) && is_meant(subject));
     if doomed.is_empty() {
         return Ok(true);
     }
