@@ -219,3 +219,12 @@ fn another_name_for_a_subject_gets_the_same_warnings() {
     staging.says("mode b --set IMPORT", 1, "add --yes");
     assert_eq!(staging.run("config", 0), "BACKWARD\n");
 }
+
+#[test]
+fn a_subject_without_a_name_does_not_hide_the_others() {
+    let (_broker, registry) = start();
+    registry.register(":.:", "AVRO", &order(&["id"]));
+    registry.register("a", "AVRO", &order(&["id"]));
+    let listed = User::of(&registry).json("list", 0);
+    assert_eq!([&listed[0]["subject"], &listed[0]["id"], &listed[1]["id"]], [&json!(""), &Value::Null, &json!(1)]);
+}

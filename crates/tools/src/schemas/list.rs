@@ -3,13 +3,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Write;
 
-use ottla_serdes::internal::{Registry, Version};
-use serde_json::Value;
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
+use serde_json::{Value, json};
 
-use super::registry::{existing_numbers, found, numbers, summary};
+use super::registry::{existing_numbers, found, numbers, offered, summary};
 use crate::args::Options;
 use crate::exit::{Exit, Usage};
-use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, printable, text};
+use crate::output::{Cut, Format, Table, TableCell, Tone, number, or_missing, print_json, printable, text};
 use crate::session::Session;
 
 /// The number of requests that are under way at once.
@@ -61,13 +62,22 @@ async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Val
     }
 }
 
-async fn entry(registry: Registry, (subject, mut version, is_deleted): Row) -> anyhow::Result<Option<Value>> {
+async fn read(registry: &Registry, subject: &str, mut version: Version, is_deleted: bool) -> Result<Option<RegisteredSchema>, SerdesError> {
     // A deleted subject has no latest version.
     if is_deleted && version == Version::Latest {
-        version = numbers(&registry, &subject, true).await?.pop().map_or(version, Version::Number);
+        version = numbers(registry, subject, true).await?.pop().map_or(version, Version::Number);
     }
-    let Some(schema) = found(registry.version(&subject, version, is_deleted).await)? else { return Ok(None) };
-    let mut entry = summary(&schema);
+    found(registry.version(subject, version, is_deleted).await)
+}
+
+async fn entry(registry: Registry, (subject, version, is_deleted): Row) -> anyhow::Result<Option<Value>> {
+    let mut entry = match offered(read(&registry, &subject, version, is_deleted).await) {
+        Ok(Some(Some(schema))) => summary(&schema),
+        Ok(Some(None)) => return Ok(None),
+        // The user may not read it, or its name fits in no path. That must not hide the rest.
+        Ok(None) | Err(SerdesError::Config(_)) => json!({"subject": null, "version": null, "id": null, "guid": null, "schemaType": null}),
+        Err(error) => return Err(error.into()),
+    };
     entry["subject"] = subject.into();
     entry["deleted"] = is_deleted.into();
     Ok(Some(entry))
@@ -79,7 +89,8 @@ fn table(entries: &[Value], of_versions: bool) -> Table {
     for entry in entries {
         let is_deleted = entry["deleted"] == true;
         let tone = if is_deleted { Tone::Quiet } else { Tone::Normal };
-        let cell = |field: &str| TableCell::toned(entry[field].as_str().map_or_else(|| entry[field].to_string(), str::to_owned), tone);
+        let cell =
+            |field: &str| TableCell::toned(entry[field].as_str().map_or_else(|| or_missing(&entry[field].as_i64()), str::to_owned), tone);
         let state = TableCell::toned(if is_deleted { "deleted" } else { "" }, tone);
         table.row([cell("subject"), cell("version"), cell("id"), cell("schemaType"), state]);
     }

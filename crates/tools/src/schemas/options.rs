@@ -113,7 +113,8 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
         )));
     };
     let operands: Vec<&str> = words.collect();
-    let usage = format!("ottla schemas {} {}", action.name, action.operands.join(" "));
+    let subject = if action.flags.contains(&"subject") { " --subject SUBJECT" } else { "" };
+    let usage = format!("ottla schemas {} {}{subject}", action.name, action.operands.join(" "));
     if let Some(extra) = operands.get(action.operands.len()) {
         return Err(Usage(format!("unexpected argument '{extra}': {usage}")));
     }
