@@ -50,22 +50,27 @@ struct Resolution<'a> {
 
 impl<'a> Resolution<'a> {
     /// Rewrites one value, or skips it if nothing `wants` it.
-    fn value(&mut self, written: TypeId, wants: Option<TypeId>, depth: usize) -> Step {
+    fn value(&mut self, id: TypeId, wants: Option<TypeId>, depth: usize) -> Step {
         self.count(1, depth)?;
         let (writer, reader) = (self.writer, self.reader);
-        let written = &writer.all[written];
+        let written = &writer.all[id];
         if let Type::Union(branches) = written {
             let branch = self.choice(branches, "branch")?;
             return self.value(*branch, wants, depth + 1);
         }
-        let wanted = match wants.map(|id| &reader.all[id]) {
+        let wants = match wants.map(|id| &reader.all[id]) {
             Some(Type::Union(branches)) => Some(self.branch(written, branches)?),
-            // As in Java, only a union compares the names of types.
             Some(wanted) if closeness(written, wanted).is_none() => {
                 return Err(format!("{} cannot be read as {}", written.name(), wanted.name()));
             }
-            wanted => wanted,
+            _ => wants,
         };
+        if let Some(scale) = writer.scales.get(&id)
+            && let Some(other) = wants.and_then(|id| reader.scales.get(&id)).filter(|other| *other != scale)
+        {
+            return Err(format!("a decimal with the scale {scale} cannot be read with the scale {other}"));
+        }
+        let wanted = wants.map(|id| &reader.all[id]);
         match (written, wanted) {
             (Type::Record(name, fields), Some(Type::Record(_, wanted))) => self.record(name, fields, wanted, depth),
             (Type::Record(_, fields), _) => fields.all.iter().try_for_each(|field| self.value(field.type_id, None, depth + 1)),
@@ -78,13 +83,13 @@ impl<'a> Resolution<'a> {
     }
 
     /// Chooses the branch of the reader's union, and writes its index.
-    fn branch(&mut self, written: &Type, branches: &[TypeId]) -> Step<&'a Type> {
+    fn branch(&mut self, written: &Type, branches: &[TypeId]) -> Step<TypeId> {
         let reader = self.reader;
-        let rank = |(index, id): (usize, &TypeId)| Some((closeness(written, &reader.all[*id]).filter(|rank| *rank < OTHER_NAME)?, index));
+        let rank = |(index, id): (usize, &TypeId)| Some((closeness(written, &reader.all[*id])?, index));
         let best = branches.iter().enumerate().filter_map(rank).min();
         let (_, index) = best.ok_or_else(|| format!("the reader's union has no branch for {}", written.name()))?;
         write_long(index as i64, self.out);
-        Ok(&reader.all[branches[index]])
+        Ok(branches[index])
     }
 
     fn scalar(&mut self, written: &Type, wanted: Option<&Type>) -> Step {
@@ -278,9 +283,6 @@ impl<'a> Resolution<'a> {
     }
 }
 
-/// The [`closeness`] of two types of one kind whose names have nothing in common.
-const OTHER_NAME: u8 = 3;
-
 /// Returns how well `wanted` fits a value of `written`: 0 is best, and `None` is not at all.
 fn closeness(written: &Type, wanted: &Type) -> Option<u8> {
     match (written, wanted) {
@@ -289,7 +291,7 @@ fn closeness(written: &Type, wanted: &Type) -> Option<u8> {
         | (Type::Enum(name, _), Type::Enum(other, _))
         | (Type::Record(name, _), Type::Record(other, _)) => {
             let matches = [name.full == other.full, other.aliases.contains(&name.full), name.simple == other.simple];
-            Some(matches.iter().position(|matches| *matches).map_or(OTHER_NAME, |rank| rank as u8))
+            matches.iter().position(|matches| *matches).map(|rank| rank as u8)
         }
         (Type::Int, Type::Long)
         | (Type::Int | Type::Long, Type::Float)
@@ -336,6 +338,15 @@ mod tests {
         let [paid, refunded] = ["Paid", "Refunded"].map(|name| record(name, r#"{"name": "cents", "type": "long"}"#));
         assert_eq!(resolved(&refunded, &format!("[{paid}, {refunded}]"), &[8]).unwrap(), [2, 8]);
         assert_eq!(resolved(&refunded, &format!("[{paid}]"), &[8]).unwrap_err(), "the reader's union has no branch for Refunded");
+        assert_eq!(resolved(&refunded, &paid, &[8]).unwrap_err(), "Refunded cannot be read as Paid");
+    }
+
+    #[test]
+    fn a_decimal_is_not_read_with_another_scale() {
+        let [cents, mills] =
+            [2, 3].map(|scale| format!(r#"{{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": {scale}}}"#));
+        assert_eq!(resolved(&cents, &format!(r#"["null", {cents}]"#), &[2, 7]).unwrap(), [2, 2, 7]);
+        assert_eq!(resolved(&cents, &mills, &[2, 7]).unwrap_err(), "a decimal with the scale 2 cannot be read with the scale 3");
     }
 
     #[test]

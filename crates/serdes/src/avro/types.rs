@@ -81,6 +81,8 @@ pub(super) struct Field {
 pub(crate) struct Types {
     pub(super) all: Vec<Type>,
     pub(super) root: TypeId,
+    /// The scale of each type that is a decimal.
+    pub(super) scales: BTreeMap<TypeId, u64>,
 }
 
 impl Types {
@@ -89,9 +91,9 @@ impl Types {
         let json: Value = serde_json::from_str(text).map_err(invalid_schema)?;
         // They stand in the order of `PRIMITIVES`.
         let all = vec![Type::Null, Type::Boolean, Type::Int, Type::Long, Type::Float, Type::Double, Type::Bytes, Type::String];
-        let mut parser = Parser { all, named: HashMap::new() };
+        let mut parser = Parser { all, named: HashMap::new(), scales: BTreeMap::new() };
         let root = parser.parse(&json, "").ok_or_else(|| invalid_schema("the Avro schema uses a type before it defines it"))?;
-        Ok(Types { all: parser.all, root })
+        Ok(Types { all: parser.all, root, scales: parser.scales })
     }
 
     /// Returns whether the schema is `bytes`. Other clients write such a record without its length.
@@ -103,6 +105,7 @@ impl Types {
 struct Parser {
     all: Vec<Type>,
     named: HashMap<String, TypeId>,
+    scales: BTreeMap<TypeId, u64>,
 }
 
 impl Parser {
@@ -118,19 +121,27 @@ impl Parser {
                 Some("array") => Type::Array(self.parse(&json["items"], namespace)?),
                 Some("map") => Type::Map(self.parse(&json["values"], namespace)?),
                 Some(kind @ ("record" | "error" | "enum" | "fixed")) => return self.parse_named(kind, json, namespace),
+                Some("bytes") => Type::Bytes,
                 _ => return self.parse(&json["type"], namespace),
             },
         };
+        Some(self.add(parsed, json))
+    }
+
+    fn add(&mut self, parsed: Type, json: &Value) -> TypeId {
+        let id = self.all.len();
         self.all.push(parsed);
-        Some(self.all.len() - 1)
+        if json["logicalType"] == "decimal" {
+            self.scales.insert(id, json["scale"].as_u64().unwrap_or(0));
+        }
+        id
     }
 
     fn parse_named(&mut self, kind: &str, json: &Value, namespace: &str) -> Option<TypeId> {
         let name = full(json["name"].as_str()?, json["namespace"].as_str().unwrap_or(namespace));
         let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
         // A record's fields may refer to the record, so it gets its place first.
-        let id = self.all.len();
-        self.all.push(Type::Null);
+        let id = self.add(Type::Null, json);
         self.named.insert(name.clone(), id);
         let aliases = strings(&json["aliases"]).map(|alias| full(alias, namespace)).collect();
         let names = Name { full: name.clone(), simple: simple(&name).to_owned(), aliases };
