@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use ottla::client::{ClientConfig, ClientKind, Consumer, Producer, ProducerRecord};
-use ottla::serdes::{Deserializer, RegistryClient, Schema, Serializer};
+use ottla::serdes::{Deserializer, RegistryClient, Schema, SerdesError, Serializer};
 use serde::{Deserialize, Serialize};
 
 const ORDER: &str = r#"{
@@ -58,9 +58,12 @@ async fn main() -> anyhow::Result<()> {
             match deserializer.deserialize(&record.topic, &record.headers, record.value.as_deref()).await {
                 Ok(Some(order)) => println!("{order:?}"),
                 Ok(None) => println!("a tombstone"),
-                // The record may be fine, so it must not be skipped.
-                Err(error) if error.is_retriable() => return Err(error.into()),
-                Err(error) => eprintln!("skipping offset {} of partition {}: {error}", record.offset, record.partition),
+                Err(error) if error.is_not_found() || matches!(error, SerdesError::Record(_) | SerdesError::Schema(_)) => {
+                    eprintln!("skipping offset {} of partition {}: {error}", record.offset, record.partition);
+                }
+                // The registry is down or refuses the login. The record may be fine, so it must not
+                // be skipped.
+                Err(error) => return Err(error.into()),
             }
         }
         records = consumer.poll(Duration::from_secs(1)).await?;
