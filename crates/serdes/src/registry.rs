@@ -109,7 +109,25 @@ impl Registry {
     /// Returns the version of the subject that has this schema.
     pub async fn look_up(&self, subject: &str, schema: &SchemaText, normalize: bool) -> Result<RegisteredSchema> {
         let path = with_query(format!("/subjects/{}", segment(subject)?), &[flag("normalize", normalize)]);
-        self.understood(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))
+        let found =
+            self.understood(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))?;
+        self.confine(subject, found).await
+    }
+
+    /// Turns an answer from another context into "not found". A registry searches all contexts for
+    /// what a subject of the default one lacks, although each context has its own ids.
+    pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
+        Box::pin(async move {
+            let Some(other) = found.subject.clone().filter(|other| other.starts_with(":.") && other != subject) else { return Ok(found) };
+            // An alias, or a context in the URL, also leads to another name. The list of versions
+            // follows only those.
+            if let Some(number) = self.versions(subject, true).await?.pop()
+                && self.version(subject, Version::Number(number), true).await?.subject.as_ref() == Some(&other)
+            {
+                return Ok(found);
+            }
+            Err(SerdesError::Registry { status: 404, error_code: 40403, message: excerpt(&format!("only {other} has this schema")) })
+        })
     }
 
     /// Adds the schema to the subject unless it is there, and returns its version.
@@ -233,10 +251,11 @@ impl Registry {
     }
 
     async fn setting(&self, root: &str, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
-        match self.get(with_query(scoped(root, subject)?, &[flag("defaultToGlobal", inherited && subject.is_some())])).await {
+        match self.get(with_query(scoped(root, subject)?, &[flag("defaultToGlobal", inherited)])).await {
             // Some registries ignore `defaultToGlobal`.
             Err(error) if error.is_not_found() && subject.is_some() && inherited => self.get(root.to_owned()).await.map(Some),
-            Err(error) if error.is_not_found() && subject.is_some() => Ok(None),
+            // With a context in the URL, the top level may have no setting either.
+            Err(error) if error.is_not_found() && !inherited => Ok(None),
             answer => answer.map(Some),
         }
     }

@@ -183,3 +183,48 @@ fn nothing_is_destroyed_without_both_steps_and_consent() {
     );
     assert_eq!(user.json("config b", 0)["settings"]["compatibilityLevel"], "FULL");
 }
+
+#[test]
+fn a_subject_of_another_context_does_not_stand_in() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    user.write("new.avsc", &order(&["id", "email"]));
+    registry.register("a", "AVRO", &order(&["id"]));
+    registry.register(":.staging:a", "AVRO", &order(&["id", "email"]));
+    registry.register(":.staging:b", "AVRO", &order(&["id", "email"]));
+    user.says("check new.avsc --subject a", 1, "Order.email");
+    user.says("show b", 1, "has no subject 'b'");
+    user.says("register new.avsc --subject b", 0, "Registered new.avsc as version 1");
+    assert_eq!(registry.get("/subjects/b/versions"), json!([1]));
+    let staging = User { folder: user.folder, url: format!("{}/contexts/.staging", registry.url) };
+    staging.says("check new.avsc --subject a", 0, "is version 1 of 'a' already");
+}
+
+#[test]
+fn another_name_for_a_subject_gets_the_same_warnings() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    registry.register("a", "AVRO", &order(&["id"]));
+    assert_eq!(registry.call("PUT", "/config/nick", Some(&json!({"alias": "a"}))).0, 200);
+    user.says("delete nick", 0, "Soft deleted version 1 of 'a'.");
+    user.says("delete nick --permanent --dry-run", 0, "become unreadable");
+    user.says("mode :.:a --set IMPORT", 1, "add --yes");
+    user.says("config :.: --level NONE", 2, "--global");
+    user.says("register a.avsc --subject :.staging:", 2, "is a context");
+
+    registry.register(":.staging:b", "AVRO", &order(&["id"]));
+    let staging = User { folder: user.folder, url: format!("{}/contexts/.staging", registry.url) };
+    staging.run("delete b", 0);
+    staging.says("delete b --permanent --dry-run", 0, "become unreadable");
+    staging.says("mode b --set IMPORT", 1, "add --yes");
+    assert_eq!(staging.run("config", 0), "BACKWARD\n");
+}
+
+#[test]
+fn a_subject_without_a_name_does_not_hide_the_others() {
+    let (_broker, registry) = start();
+    registry.register(":.:", "AVRO", &order(&["id"]));
+    registry.register("a", "AVRO", &order(&["id"]));
+    let listed = User::of(&registry).json("list", 0);
+    assert_eq!([&listed[0]["subject"], &listed[0]["id"], &listed[1]["id"]], [&json!(""), &Value::Null, &json!(1)]);
+}

@@ -59,7 +59,9 @@ pub(super) async fn existing_numbers(registry: &Registry, subject: &str, deleted
 }
 
 pub(super) async fn fetch(registry: &Registry, subject: &str, version: Version, deleted: bool) -> anyhow::Result<RegisteredSchema> {
-    if let Some(schema) = found(registry.version(subject, version, deleted).await)? {
+    if let Some(answer) = found(registry.version(subject, version, deleted).await)?
+        && let Some(schema) = found(registry.confine(subject, answer).await)?
+    {
         return Ok(schema);
     }
     let numbers = existing_numbers(registry, subject, deleted).await?;
@@ -83,6 +85,15 @@ pub(super) async fn similar_subject(registry: &Registry, subject: &str) -> Optio
     // Users often type the topic for the subject of its values.
     let of_topic = others().find(|other| other.strip_suffix("-value") == Some(subject));
     of_topic.or_else(|| suggest::closest(subject, others())).map(str::to_owned)
+}
+
+/// Returns whether a name stands for a whole context, as `:.staging:` does.
+pub(super) fn is_context(name: &str) -> bool {
+    name.starts_with(":.") && without_context(name).is_empty()
+}
+
+pub(super) fn without_context(name: &str) -> &str {
+    name.strip_prefix(":.").map_or(name, |rest| rest.split_once(':').map_or("", |(_, subject)| subject))
 }
 
 /// Names ascending versions, as in `versions 1 to 3, 7`.
