@@ -395,10 +395,13 @@ impl Replicas {
 
     /// Updates the configs of the logs of all topics that `concerns` accepts.
     fn update_configs(&self, image: &MetadataImage, concerns: impl Fn(&str) -> bool) {
+        // Once for each topic, because its lists of throttled replicas can have thousands of entries.
+        let mut configs: HashMap<Uuid, Arc<LogConfig>> = HashMap::new();
         for partition in self.partitions() {
             let topic = &partition.topic_partition().topic;
             if let Some(log) = partition.log().ok().filter(|_| concerns(topic)) {
-                log.update_config((self.log_configs)(image, topic));
+                let config = configs.entry(partition.topic_id()).or_insert_with(|| (self.log_configs)(image, topic));
+                log.update_config(Arc::clone(config));
                 partition.note_config_change();
                 self.share_syncs(&partition);
             }
