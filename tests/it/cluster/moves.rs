@@ -171,6 +171,9 @@ fn a_broker_without_the_listener_is_not_taken_for_gone() {
         let words = "broker 2 is in sync for t-0, but has no address on this listener";
         assert!(!said.status.success() && String::from_utf8_lossy(&said.stderr).contains(words), "{command}: {said:?}");
     }
+    let words = ["--execute", "--topic", "t", "--replication-factor", "1", "--dry-run", "--bootstrap-server", &outside];
+    let said = super::run("kafka-reassign-partitions", &words);
+    assert!(String::from_utf8_lossy(&said.stderr).contains("has no address on this listener"), "{said:?}");
 }
 
 #[test]

@@ -57,7 +57,7 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     let under_way = admin.list_partition_reassignments(None).await?;
     let placements = guard::placements(admin).await?;
     let topics: BTreeSet<&str> = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
-    guard::check_listed(&registered, &placements)?;
+    guard::check_listed(&registered, &placements, &[])?;
     check(request, &registered, &disks, &under_way, &placements, &topics)?;
     // Only a broker that answers names the topics that the user may not describe.
     let silent = request.ids.iter().copied().find(|id| request.goal != Goal::Add && !disks.held.contains_key(id));

@@ -6,7 +6,7 @@
 //! | Every plan that a tool makes | [`too_few_brokers`] |
 //! | `kafka-reassign-partitions --execute` | [`check_targets`] |
 //! | `kafka-reassign-partitions --cancel` | [`check_cancel`] |
-//! | `kafka-cluster add-broker`, `drain`, `decommission` | [`check_listed`] |
+//! | Every plan for which the user names no target brokers | [`check_listed`] |
 //! | `kafka-cluster drain`, `decommission` | [`check_source`] |
 //! | `kafka-cluster decommission` | [`check_empty`] |
 //! | `kafka-cluster unregister` | [`Placement::depends_on`] |
@@ -77,11 +77,11 @@ pub(crate) fn check_targets(registered: &Registered, now: &[i32], targets: &[i32
 
 /// Returns an error if a broker serves and is in no list of brokers, because it lacks the listener
 /// of this connection. A plan would take it for gone, and move its replicas away. A broker that is
-/// gone stays in an ISR only as its last member.
-pub(crate) fn check_listed(registered: &Registered, placements: &[Placement]) -> Result<(), Failure> {
+/// gone stays in an ISR only as its last member. The brokers in `excused` need not be listed.
+pub(crate) fn check_listed(registered: &Registered, placements: &[Placement], excused: &[i32]) -> Result<(), Failure> {
     let listed: Vec<i32> = registered.all().map(|broker| broker.id).collect();
     for placement in placements.iter().filter(|it| it.isr.len() > 1) {
-        if let Some(id) = placement.isr.iter().find(|id| !listed.contains(id)) {
+        if let Some(id) = placement.isr.iter().find(|id| !listed.contains(id) && !excused.contains(id)) {
             let failure = Failure::new(format!("broker {id} is in sync for {}, but has no address on this listener", placement.partition));
             return Err(failure.advise("give --bootstrap-server a listener that all brokers have"));
         }

@@ -18,10 +18,10 @@ use crate::common::placement::{UsableBroker, place};
 use crate::common::random::Random;
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
-use crate::moves::Assignment;
 use crate::moves::disks::Disks;
 use crate::moves::spread::{Wish, spread};
 use crate::moves::summary::Summary;
+use crate::moves::{Assignment, guard};
 use crate::output::{Format, print_json};
 use crate::select::{self, Candidate};
 use crate::session::Session;
@@ -132,6 +132,11 @@ impl Request {
         if current.is_empty() && !self.removed.is_empty() {
             let removed: Vec<String> = self.removed.iter().map(ToString::to_string).collect();
             return Err(Failure::new(format!("there is nothing to move away from broker {}", removed.join(","))).into());
+        }
+        if self.to.is_empty() {
+            let mut placements = guard::placements(admin).await?;
+            placements.retain(|it| current.contains_key(&it.partition));
+            guard::check_listed(&registered, &placements, &self.removed)?;
         }
         // To spread the selected partitions evenly, the load of other partitions does not count.
         let is_even = !self.to.is_empty();
