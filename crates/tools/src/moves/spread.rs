@@ -249,7 +249,10 @@ impl Planner {
     fn choices(&self, partition: &Partition) -> (usize, Option<String>) {
         let unusable: Vec<_> =
             self.loads.iter().filter(|(id, load)| !partition.replicas.contains(id) && !load.takes(partition.size)).collect();
-        let obstacle = unusable.first().map(|(id, load)| format!("broker {id} {}", load.state.obstacle().unwrap_or("is too full")));
+        let obstacle = unusable.first().map(|(id, load)| match load.state {
+            State::Settled => format!("only added brokers get replicas, and not broker {id}; first decommission a broker that is gone"),
+            state => format!("broker {id} {}", state.obstacle().unwrap_or("is too full")),
+        });
         (self.loads.len() - unusable.len(), obstacle)
     }
 

@@ -97,6 +97,9 @@ fn the_error_names_the_broker_that_lacks_room() {
     let sizes = Sizes::from([(name(0), 10), (name(1), 10)]);
     let error = plan(&partitions(&[&[1, 3], &[1, 3]]), &sizes, &brokers, Wish::default()).unwrap_err();
     assert_eq!(error.to_string(), "t-1 cannot have 2 replicas: there are 1 brokers for it; broker 2 is too full");
+    brokers.insert(2, Broker { state: State::Settled, ..Broker::default() });
+    let error = plan(&partitions(&[&[1, 3]]), &sizes, &brokers, Wish::default()).unwrap_err();
+    assert!(error.to_string().contains("only added brokers get replicas, and not broker 2"), "{error}");
 }
 
 #[test]
