@@ -2,6 +2,7 @@
 //! every replica.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use ottla::client::consumer::Consumer;
@@ -101,6 +102,69 @@ async fn a_rolling_restart_loses_nothing() {
     }
     assert!(total >= 60);
     cluster.stop_and_compare(&["t", "round-1", "round-2", "round-3"]);
+}
+
+/// Writes numbers to these partitions of `t`, to all at once, until it is told to stop.
+async fn write_side_by_side(config: &ClientConfig, partitions: &[i32], written: &AtomicU32, is_over: &AtomicBool) {
+    let producer = Producer::connect(config).await.expect("connects");
+    while !is_over.load(Ordering::SeqCst) {
+        let text = written.load(Ordering::SeqCst).to_string();
+        let mut deliveries = Vec::new();
+        for &partition in partitions {
+            let record = ProducerRecord { topic: "t", partition: Some(partition), value: Some(text.as_bytes()), ..Default::default() };
+            deliveries.push(producer.send(record).await.expect("accepted"));
+        }
+        for delivery in deliveries {
+            delivery.wait().await.expect("delivered");
+        }
+        written.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+/// With so many partitions a node hands over in steps, and fetchers hurry their leaders.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_restart_with_many_partitions_loses_nothing() {
+    const MANY: i32 = 450;
+    let mut cluster = Cluster::start();
+    cluster.create("t", MANY).await;
+    cluster.whole("t").await;
+    let busy: Vec<i32> = (0..MANY).step_by(20).collect();
+    let (written, is_over) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicBool::new(false)));
+    // On a thread of its own, because to stop or start a node blocks this one.
+    let writer = {
+        let (runtime, config) = (tokio::runtime::Handle::current(), cluster.config(ClientKind::Producer, &[]));
+        let (busy, written, is_over) = (busy.clone(), Arc::clone(&written), Arc::clone(&is_over));
+        std::thread::spawn(move || runtime.block_on(write_side_by_side(&config, &busy, &written, &is_over)))
+    };
+    until(&written, 2).await;
+    for id in 1..=3_u16 {
+        assert_eq!(cluster.take(i32::from(id)).terminate(), Some(0), "node {id}");
+        until(&written, 2).await;
+        cluster.start_nodes(&[id]);
+        cluster.whole("t").await;
+    }
+    is_over.store(true, Ordering::SeqCst);
+    writer.join().expect("all records were delivered");
+    cluster.whole("t").await;
+
+    let expected: Vec<String> = (0..written.load(Ordering::SeqCst)).map(|number| number.to_string()).collect();
+    let partitions: Vec<TopicPartition> = busy.iter().map(|&partition| TopicPartition::new("t", partition)).collect();
+    let consumer = Consumer::new(&cluster.config(ClientKind::Consumer, &[])).await.expect("connects");
+    consumer.assign(partitions.clone());
+    consumer.seek_to_beginning(&partitions).expect("assigned");
+    let mut found: BTreeMap<i32, Vec<String>> = busy.iter().map(|&partition| (partition, Vec::new())).collect();
+    let end = Instant::now() + PATIENCE;
+    while found.values().any(|texts| texts.len() < expected.len()) {
+        assert!(Instant::now() < end, "not all have {} records: {found:?}", expected.len());
+        for record in consumer.poll(Duration::from_millis(200)).await.expect("records") {
+            let text = String::from_utf8(record.value.expect("a value").to_vec()).expect("text");
+            found.entry(record.partition).or_default().push(text);
+        }
+    }
+    for (partition, texts) in found {
+        assert_eq!(texts, expected, "partition {partition}");
+    }
+    cluster.stop_and_compare(&["t"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
