@@ -12,6 +12,7 @@ mod decimal;
 mod documents;
 mod graph;
 mod load;
+mod pattern;
 mod report;
 #[cfg(test)]
 mod tests;

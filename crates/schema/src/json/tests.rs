@@ -168,6 +168,25 @@ fn a_pattern_that_backtracks_without_end_is_refused() {
 }
 
 #[test]
+fn a_pattern_matches_the_names_that_it_matches_in_java() {
+    for (pattern, matched, other) in [(r"^\w{1,255}$", "a_1", "é"), (r"^[\w-.]+$", "a-b.c", "a b"), (r"^\<\S\s\d\>$", "<é 1>", "<é ٣>")]
+    {
+        let old = json!({"patternProperties": {pattern: {"type": "null"}}});
+        let new = |name: &str| json!({"patternProperties": old["patternProperties"], "properties": {name: {"type": "string"}}});
+        assert!(breaks(&old, &new(matched)).contains(&format!("TYPE_CHANGED {matched}")), "{pattern}");
+        assert_eq!(breaks(&old, &new(other)), [""; 0]);
+    }
+}
+
+#[test]
+fn a_pattern_that_would_fill_the_memory_is_not_compiled() {
+    assert!(with(&json!({"pattern": r"(a)(\g<1>\g<1>)"}), &[]).unwrap_err().to_string().contains("calls a group"));
+    let old = schema(&json!({"patternProperties": {"(?=(?:a{100}){2000})".repeat(11): {}}}));
+    let refusal = schema(&json!({"properties": {"a": {}}})).incompatibilities(&*old, Policy::Strict).unwrap_err();
+    assert!(refusal.to_string().contains("steps"));
+}
+
+#[test]
 fn the_deepest_schema_fits_the_stack() {
     let nested = |depth: usize| format!("{}{{}}{}", r#"{"items":"#.repeat(depth), "}".repeat(depth));
     let deepest = parse(&nested(2 * limits::DEPTH + 1), &[], Strictness::New).unwrap();

@@ -6,6 +6,7 @@ use super::{Loader, Typed};
 use crate::json::decimal::Decimal;
 use crate::json::documents::Draft;
 use crate::json::graph::{Additional, Rules, Shape};
+use crate::json::pattern::calls_group;
 use crate::json::text::{Json, excerpt, fingerprint};
 use crate::model::SchemaError;
 
@@ -114,6 +115,7 @@ impl<'a> Loader<'a> {
     /// Checks the syntax of a pattern without the cost of compiling it.
     fn pattern(&self, pattern: &str) -> Result<(), SchemaError> {
         match Expr::parse_tree(pattern) {
+            Ok(tree) if calls_group(&tree.expr) => Err(self.invalid(&format!("invalid pattern '{}': it calls a group", excerpt(pattern)))),
             Ok(_) => Ok(()),
             // Java also takes `\Q`, halves of surrogate pairs, and a repeated look-ahead.
             Err(Error::ParseError(_, ParseError::InvalidEscape(_) | ParseError::InvalidCodepointValue)) => Ok(()),

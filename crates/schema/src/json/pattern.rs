@@ -1,0 +1,42 @@
+//! What a pattern means to Java, and what compiling it costs.
+
+use fancy_regex::Expr;
+
+/// Spells out `\w`, `\d` and `\s`. They hold only ASCII in Java, and all of Unicode in our engine,
+/// which cannot even compile `\w{1,255}` for its size.
+pub(super) fn with_ascii_classes(pattern: &str) -> String {
+    let mut out = String::new();
+    let mut chars = pattern.chars();
+    while let Some(c) = chars.next() {
+        match if c == '\\' { chars.next() } else { None } {
+            None => out.push(c),
+            Some('w') => out.push_str("[0-9A-Za-z_]"),
+            Some('W') => out.push_str("[^0-9A-Za-z_]"),
+            Some('d') => out.push_str("[0-9]"),
+            Some('D') => out.push_str("[^0-9]"),
+            Some('s') => out.push_str(r"[\t-\r ]"),
+            Some('S') => out.push_str(r"[^\t-\r ]"),
+            // Our engine would read these as the ends of a word.
+            Some(sign @ ('<' | '>')) => out.push(sign),
+            Some(other) => out.extend([c, other]),
+        }
+    }
+    out
+}
+
+/// Returns whether a pattern calls a group, as `\g<1>` does. Java has no such calls, and our engine
+/// copies the group for each, so a short pattern can fill the memory.
+pub(super) fn calls_group(expr: &Expr) -> bool {
+    matches!(expr, Expr::SubroutineCall(_)) || expr.children_iter().any(calls_group)
+}
+
+/// Estimates the states of the compiled pattern, which has a copy for each counted repetition.
+pub(super) fn states(expr: &Expr) -> usize {
+    match expr {
+        Expr::Repeat { child, lo, hi, .. } => states(child).saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1)),
+        Expr::Delegate { inner, .. } if inner.contains(r"\p") || inner.contains(r"\P") => 1_000 + inner.len(),
+        Expr::Delegate { inner, .. } => 10 + inner.len(),
+        Expr::Any { .. } => 10,
+        _ => expr.children_iter().map(states).fold(1, usize::saturating_add),
+    }
+}
