@@ -17,10 +17,12 @@ pub(super) struct Bundle {
     pub(super) schema: Value,
     /// The longest chain of subschemas that apply to one value.
     pub(super) chain: usize,
+    /// The most subschemas that apply to one value, or 1 if none is an `anyOf` or a `oneOf`.
+    pub(super) width: usize,
 }
 
 pub(super) fn bundle(documents: &Documents<'_>) -> Result<Bundle, SchemaError> {
-    let mut copier = Copier { documents, indexes: HashMap::new(), targets: Vec::new(), subschemas: Vec::new() };
+    let mut copier = Copier { documents, indexes: HashMap::new(), targets: Vec::new(), subschemas: Vec::new(), has_alternatives: false };
     let root = copier.target(documents.root, "#");
     let mut definitions = Map::new();
     while let Some((index, schema)) = copier.targets.pop() {
@@ -28,7 +30,8 @@ pub(super) fn bundle(documents: &Documents<'_>) -> Result<Bundle, SchemaError> {
     }
     // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
-    Ok(Bundle { schema, chain: longest_chain(&copier.subschemas)? })
+    let (chain, width) = measure(&copier.subschemas)?;
+    Ok(Bundle { schema, chain, width: if copier.has_alternatives { width } else { 1 } })
 }
 
 struct Subschema<'a> {
@@ -44,6 +47,7 @@ struct Copier<'a> {
     indexes: HashMap<usize, usize>,
     targets: Vec<(usize, &'a Json)>,
     subschemas: Vec<Subschema<'a>>,
+    has_alternatives: bool,
 }
 
 impl<'a> Copier<'a> {
@@ -73,6 +77,7 @@ impl<'a> Copier<'a> {
         let is_modern = draft == Draft::Modern;
         let mut copy = Map::new();
         for (name, value) in members.iter().filter(|(name, _)| is_modern || *name == "$ref" || !members.contains_key("$ref")) {
+            self.has_alternatives |= matches!(name.as_str(), "anyOf" | "oneOf");
             let copied = match name.as_str() {
                 "$ref" => self.reference(schema, value, index)?,
                 "$dynamicRef" if is_modern && !members.contains_key("$ref") => {
@@ -128,9 +133,9 @@ fn with_literal_hyphens(pattern: &str) -> String {
     pattern.split("\\\\").map(escape).collect::<Vec<_>>().join("\\\\")
 }
 
-/// Returns the length of the longest chain. It refuses one that never ends, and chains that fork
+/// Returns the longest chain and the width. It refuses a chain that never ends, and chains that fork
 /// and meet so often that following all of them would take too long.
-fn longest_chain(subschemas: &[Subschema<'_>]) -> Result<usize, SchemaError> {
+fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, usize), SchemaError> {
     // For each finished subschema: its longest chain, and how many subschemas it applies.
     let mut sizes: Vec<Option<(usize, usize)>> = vec![None; subschemas.len()];
     let mut is_entered = vec![false; subschemas.len()];
@@ -154,5 +159,5 @@ fn longest_chain(subschemas: &[Subschema<'_>]) -> Result<usize, SchemaError> {
             return Err(SchemaError::Invalid(refusal("refers to itself without passing through a property or an item")));
         }
     }
-    Ok(sizes.iter().flatten().map(|size| size.0).max().unwrap_or(1))
+    Ok(sizes.iter().flatten().fold((1, 1), |(chain, width), size| (chain.max(size.0), width.max(size.1))))
 }

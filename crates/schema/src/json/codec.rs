@@ -12,11 +12,14 @@ pub(super) struct JsonCodec {
     validator: Option<Validator>,
     /// How deep a record may nest.
     max_depth: usize,
+    /// How deep a record may nest for its error to name the place. To find that, the validator
+    /// follows every alternative at every level, which takes exponential time.
+    explained_depth: usize,
 }
 
 impl JsonCodec {
     pub(super) fn unchecked() -> JsonCodec {
-        JsonCodec { validator: None, max_depth: limits::DEPTH }
+        JsonCodec { validator: None, max_depth: limits::DEPTH, explained_depth: 0 }
     }
 
     pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
@@ -34,7 +37,12 @@ impl JsonCodec {
         let validator = build(PatternSyntax::Ecma262)
             .or_else(|_| build(PatternSyntax::Engine))
             .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?;
-        Ok(JsonCodec { validator: Some(validator), max_depth: (limits::JSON_VALIDATION_DEPTH / bundle.chain).min(limits::DEPTH) })
+        let explained_depth = limits::JSON_STEPS.checked_ilog(bundle.width).map_or(limits::DEPTH, |depth| depth as usize);
+        Ok(JsonCodec {
+            validator: Some(validator),
+            max_depth: (limits::JSON_VALIDATION_DEPTH / bundle.chain).min(limits::DEPTH),
+            explained_depth,
+        })
     }
 }
 
@@ -47,8 +55,13 @@ impl Codec for JsonCodec {
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
         let text = json.strip_prefix('\u{feff}').unwrap_or(json);
         let record = Reader::new(text, self.max_depth).only().map_err(|error| CodecError(format!("invalid JSON: {}", error.message)))?;
-        if let Some(validator) = &self.validator {
-            let value = record.to_value();
+        if let Some(validator) = &self.validator
+            && let value = record.to_value()
+            && !validator.is_valid(&value)
+        {
+            if Reader::new(text, self.explained_depth).only().is_err() {
+                return Err(CodecError("the record does not fit the schema, and nests too deep to search for the place".to_owned()));
+            }
             // The value stays out of the message, because it can be long or secret.
             validator.validate(&value).map_err(|error| {
                 CodecError(format!(

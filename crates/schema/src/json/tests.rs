@@ -212,6 +212,16 @@ fn references_cannot_overflow_the_validators_stack() {
 }
 
 #[test]
+fn a_deep_record_that_fits_no_alternative_is_refused() {
+    let list = |least: u32| json!({"type": "array", "minItems": least, "items": {"$ref": "#"}});
+    let codec = validating(&*schema(&json!({"anyOf": [list(0), list(1)]}))).unwrap();
+    let nested = |depth: usize, inner: &str| encode(&*codec, &format!("{}{inner}{}", "[".repeat(depth), "]".repeat(depth)));
+    assert!(nested(60, "").is_ok());
+    assert!(nested(3, "1").unwrap_err().starts_with("#: "));
+    assert!(nested(60, "1").unwrap_err().contains("too deep to search"));
+}
+
+#[test]
 fn a_record_becomes_one_line_with_exact_numbers() {
     let codec = schema(&json!({"type": "string"})).codec(&CodecOptions::default()).unwrap();
     assert_eq!(encode(&*codec, "{\n \"a\": 0.10000000000000000001 }\n").unwrap(), r#"{"a":0.10000000000000000001}"#);
