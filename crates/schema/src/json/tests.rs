@@ -168,6 +168,25 @@ fn a_pattern_that_backtracks_without_end_is_refused() {
 }
 
 #[test]
+fn a_pattern_matches_the_names_that_it_matches_in_java() {
+    for (pattern, matched, other) in [(r"^\w{1,255}$", "a_1", "é"), (r"^[\w-.]+$", "a-b.c", "a b"), (r"^\<\S\s\d\>$", "<é 1>", "<é ٣>")]
+    {
+        let old = json!({"patternProperties": {pattern: {"type": "null"}}});
+        let new = |name: &str| json!({"patternProperties": old["patternProperties"], "properties": {name: {"type": "string"}}});
+        assert!(breaks(&old, &new(matched)).contains(&format!("TYPE_CHANGED {matched}")), "{pattern}");
+        assert_eq!(breaks(&old, &new(other)), [""; 0]);
+    }
+}
+
+#[test]
+fn a_pattern_that_would_fill_the_memory_is_not_compiled() {
+    assert!(with(&json!({"pattern": r"(a)(\g<1>\g<1>)"}), &[]).unwrap_err().to_string().contains("calls a group"));
+    let old = schema(&json!({"patternProperties": {"(?=(?:a{100}){2000})".repeat(11): {}}}));
+    let refusal = schema(&json!({"properties": {"a": {}}})).incompatibilities(&*old, Policy::Strict).unwrap_err();
+    assert!(refusal.to_string().contains("steps"));
+}
+
+#[test]
 fn the_deepest_schema_fits_the_stack() {
     let nested = |depth: usize| format!("{}{{}}{}", r#"{"items":"#.repeat(depth), "}".repeat(depth));
     let deepest = parse(&nested(2 * limits::DEPTH + 1), &[], Strictness::New).unwrap();
@@ -190,6 +209,16 @@ fn references_cannot_overflow_the_validators_stack() {
         assert!(nested(depth, "").is_ok() && nested(depth, "1").is_err());
         assert!(nested(depth + 1, "").unwrap_err().contains("deeper than the limit"));
     }
+}
+
+#[test]
+fn a_deep_record_that_fits_no_alternative_is_refused() {
+    let list = |least: u32| json!({"type": "array", "minItems": least, "items": {"$ref": "#"}});
+    let codec = validating(&*schema(&json!({"anyOf": [list(0), list(1)]}))).unwrap();
+    let nested = |depth: usize, inner: &str| encode(&*codec, &format!("{}{inner}{}", "[".repeat(depth), "]".repeat(depth)));
+    assert!(nested(60, "").is_ok());
+    assert!(nested(3, "1").unwrap_err().starts_with("#: "));
+    assert!(nested(60, "1").unwrap_err().contains("too deep to search"));
 }
 
 #[test]
