@@ -65,7 +65,10 @@ async fn examples_can_be_pasted() {
         assert_fits(examples, 80);
         continued += examples.matches(" \\\n").count();
         for command in examples.replace("\\\n", "").lines().skip(1).take_while(|line| !line.is_empty()) {
-            assert!(["  kafka-", "  ottla ", "  echo ", "  mkdir "].iter().any(|start| command.starts_with(start)), "{line}: {command}");
+            assert!(
+                ["  kafka-", "  schema-registry-", "  ottla ", "  echo ", "  mkdir "].iter().any(|start| command.starts_with(start)),
+                "{line}: {command}"
+            );
         }
     }
     assert!(continued > 0);
@@ -104,7 +107,7 @@ async fn the_long_overview_has_every_command_once() {
     let tools = tools();
     let mut expected = vec!["certificates", "check", "completion", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
-    expected.push("schemas");
+    expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();

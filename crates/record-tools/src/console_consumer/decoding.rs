@@ -68,7 +68,7 @@ impl Decoding {
     }
 
     /// Asks the registry for the schemas of a record. Returns an error if the registry is down,
-    /// refuses the login, or is no registry. The future may be dropped.
+    /// refuses the login, or is not a registry. The future may be dropped.
     pub(crate) async fn fetch(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
         for (decoder, bytes) in self.decoders.iter_mut().zip([record.key, record.value]) {
             let (Some(decoder), Some(bytes)) = (decoder, bytes) else { continue };
