@@ -83,7 +83,8 @@ impl ReadPosition {
 
 impl CompactedTopic {
     /// Finds the topic, or creates it with one partition. If the cluster has fewer brokers than the
-    /// replication factor, the topic gets a replica on each.
+    /// replication factor, the topic gets a replica on each. A single replica syncs every write,
+    /// because no other one would have it after a power cut.
     pub fn open(cluster: &Cluster, mut topic: NewTopic) -> BoxFuture<'_, Result<CompactedTopic, ClientError>> {
         Box::pin(async move {
             let name = topic.name.clone();
@@ -95,6 +96,9 @@ impl CompactedTopic {
                 topic.replication_factor = topic.replication_factor.map(|wanted| wanted.min(brokers));
                 topic.num_partitions = Some(1);
                 topic.configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
+                if topic.replication_factor == Some(1) {
+                    topic.configs.entry("flush.messages".to_owned()).or_insert_with(|| "1".to_owned());
+                }
                 match Admin::new(cluster.clone()).create_topics(&[topic], false).await.remove(&name) {
                     Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => return Err(error),
                     created => is_new = matches!(created, Some(Ok(_))),
