@@ -107,7 +107,8 @@ fn run(matches: &ArgMatches) -> anyhow::Result<()> {
     let most_files = getrlimit(Resource::Nofile).maximum;
     // If this fails, fewer clients can connect at once.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: most_files, maximum: most_files });
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
+    // Slow work has threads of its own. For the rest, waking other threads would cost more than it.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, matches.get_flag("until-stdin-ends")));
     runtime.shutdown_background();
     result

@@ -32,6 +32,11 @@ pub(super) fn may_have_tags(content: &Content) -> bool {
     content.text.contains("confluent:tags") || content.text.contains("_meta") && content.text.contains("tags")
 }
 
+/// Returns a body as text. `to_string` would pass each piece between two escapes through a formatter.
+pub(super) fn text(body: &Value) -> String {
+    serde_json::to_string(body).expect("a JSON value has only strings as keys")
+}
+
 fn state(version: &Version) -> [(&'static str, Value); 2] {
     [("ts", json!(version.timestamp)), ("deleted", json!(version.timestamp.map(|_| version.deleted)))]
 }

@@ -49,7 +49,7 @@ pub(super) fn register_quickly(store: &Store, call: &Call) -> Option<String> {
         return None;
     };
     let version = reads::repeated(store, call, &subject, &content).filter(|_| !store.config(&subject).adds_to_schemas())?;
-    Some(bodies::registered(&version, &version.content).to_string())
+    Some(bodies::text(&bodies::registered(&version, &version.content)))
 }
 
 /// Answers a registration that needs no write.
@@ -71,7 +71,7 @@ pub(super) fn register(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Re
 }
 
 fn registered(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<String> {
-    Ok(bodies::registered(version, &bodies::shown(schemas, call, version)?).to_string())
+    Ok(bodies::text(&bodies::registered(version, &bodies::shown(schemas, call, version)?)))
 }
 
 pub(super) fn delete_version(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {

@@ -27,7 +27,7 @@ fn listed(call: &Call) -> impl Fn(bool) -> bool {
 }
 
 fn show(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<String> {
-    Ok(bodies::version(version, &bodies::shown(schemas, call, version)?, &[]).to_string())
+    Ok(bodies::text(&bodies::version(version, &bodies::shown(schemas, call, version)?, &[])))
 }
 
 pub(super) fn subjects(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -99,7 +99,7 @@ pub(super) fn repeated(store: &Store, call: &Call, subject: &str, content: &Cont
 /// Answers a look-up if that needs no parser.
 pub(super) fn look_up_quickly(store: &Store, call: &Call) -> Option<String> {
     let version = repeated(store, call, &call.subject(store), &requested_content(call).ok()?)?;
-    Some(bodies::version(&version, &version.content, &[]).to_string())
+    Some(bodies::text(&bodies::version(&version, &version.content, &[])))
 }
 
 pub(super) fn look_up(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -148,7 +148,7 @@ pub(super) fn schema(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let version = requested_id(&store, call)?;
     let max_id = store.context_of(&version.subject).filter(|_| call.flag("fetchMaxId")).map(|context| context.highest_id);
     drop(store);
-    Ok(bodies::schema(&version, &bodies::shown(schemas, call, &version)?, true, max_id).to_string())
+    Ok(bodies::text(&bodies::schema(&version, &bodies::shown(schemas, call, &version)?, true, max_id)))
 }
 
 pub(super) fn schema_text(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -189,7 +189,7 @@ fn holders_of_guid<'a>(store: &'a Store, call: &Call) -> impl Iterator<Item = &'
 pub(super) fn schema_by_guid(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let version = holders_of_guid(&schemas.read(), call).next().cloned();
     let version = version.ok_or_else(|| ApiError::new(40403, format!("Schema {} not found", call.segment(2))))?;
-    Ok(bodies::schema(&version, &bodies::shown(schemas, call, &version)?, false, None).to_string())
+    Ok(bodies::text(&bodies::schema(&version, &bodies::shown(schemas, call, &version)?, false, None)))
 }
 
 pub(super) fn ids_of_guid(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -223,7 +223,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     };
     let page: Vec<_> = call.page(versions.filter(has_rule), store.settings().schema_search)?.cloned().collect();
     drop(store);
-    let entries = page.iter().map(|version| bodies::version(version, &version.content, &subjects[&*version.subject]).to_string());
+    let entries = page.iter().map(|version| bodies::text(&bodies::version(version, &version.content, &subjects[&*version.subject])));
     Ok(format!("[{}]", entries.collect::<Vec<_>>().join(",")))
 }
 
