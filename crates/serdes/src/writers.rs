@@ -1,8 +1,7 @@
 //! Remembers the schemas with which records were written, and the ids that lead to none.
 //!
-//! Invariant: the number of requests does not grow with the number of bad records. A failure is
-//! remembered for its id, a registry that is down is left alone for a while, and ids that keep
-//! changing use up an allowance.
+//! Invariant: an id counts as unknown only if the registry has said so of this id. That answer is
+//! remembered, and a registry that is down is left alone for a while.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -17,19 +16,6 @@ use crate::wire::{Part, SchemaId};
 
 const KEEP_FAILURES_FOR: Duration = Duration::from_secs(30);
 const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(5);
-/// The look-ups of one [`class`] that may fail before the class is left alone.
-const ALLOWANCE: u32 = 32;
-
-/// Returns the number of an id's binary digits. Bytes that only look like an id are mostly large
-/// numbers, so they leave the allowance of the small, real ids untouched.
-fn class(id: SchemaId) -> usize {
-    match id {
-        SchemaId::Id(id) => (i32::BITS - id.leading_zeros()) as usize,
-        SchemaId::Guid(_) => CLASSES - 1,
-    }
-}
-
-const CLASSES: usize = 34;
 
 /// The hash of a topic, and an id. Topics in different contexts may use one id for two schemas.
 type Key = (u64, SchemaId);
@@ -40,14 +26,12 @@ pub(crate) struct Writers<T> {
     found: Cache<Key, T>,
     /// Failures have their own cache, so that they never displace a schema.
     failed: Cache<Key, SerdesError>,
-    /// The failures of each class, and when they are forgotten.
-    failures: [Option<(u32, Instant)>; CLASSES],
     outage: Option<(SerdesError, Instant)>,
 }
 
 impl<T> Default for Writers<T> {
     fn default() -> Self {
-        Writers { hasher: RandomState::new(), found: Cache::default(), failed: Cache::default(), failures: [None; CLASSES], outage: None }
+        Writers { hasher: RandomState::new(), found: Cache::default(), failed: Cache::default(), outage: None }
     }
 }
 
@@ -59,11 +43,7 @@ impl<T> Writers<T> {
             return Some(Ok(found));
         }
         let outage = || self.outage.as_ref().filter(|(_, until)| Instant::now() < *until).map(|(error, _)| error);
-        if let Some(error) = self.failed.get(&key).or_else(outage) {
-            return Some(Err(error.clone()));
-        }
-        let spent = || SerdesError::Unavailable(format!("schema {id} was not looked up, because {ALLOWANCE} ids like it have just failed"));
-        (self.recent_failures(id) >= ALLOWANCE).then(|| Err(spent()))
+        self.failed.get(&key).or_else(outage).map(|error| Err(error.clone()))
     }
 
     /// Stores what was made of the result of [`fetch`], and the size of its schema.
@@ -73,15 +53,10 @@ impl<T> Writers<T> {
             Ok((found, size)) => self.found.insert(key, found, size, None),
             Err(error) if error.is_retriable() => self.outage = Some((error, Instant::now() + PAUSE_AFTER_OUTAGE)),
             Err(error) => {
-                self.failures[class(id)] = Some((self.recent_failures(id) + 1, Instant::now() + KEEP_FAILURES_FOR));
                 let size = error.to_string().len();
                 self.failed.insert(key, error, size, Some(KEEP_FAILURES_FOR));
             }
         }
-    }
-
-    fn recent_failures(&self, id: SchemaId) -> u32 {
-        self.failures[class(id)].filter(|(_, until)| Instant::now() < *until).map_or(0, |(count, _)| count)
     }
 
     fn key(&self, topic: &str, id: SchemaId) -> Key {
@@ -119,14 +94,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn bad_records_cause_few_requests_and_are_tried_again_later() {
+    async fn an_unknown_id_is_remembered_for_a_while_and_hides_no_other() {
         let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: String::new() };
         let mut writers = Writers::default();
         assert_eq!(requests(&mut writers, std::iter::repeat_n(7, 1_000), &unknown), 1);
-        assert_eq!(requests(&mut writers, 1 << 20..(1 << 20) + 10_000, &unknown), ALLOWANCE as usize);
-        assert!(writers.get("t", SchemaId::Id(100_001)).is_none(), "an id of another size is still looked up");
+        assert_eq!(requests(&mut writers, (128..200).chain(128..200), &unknown), 72);
+        assert!(writers.get("t", SchemaId::Id(200)).is_none(), "a new id is still looked up");
         tokio::time::advance(KEEP_FAILURES_FOR).await;
-        assert_eq!(requests(&mut writers, [7, 1 << 20].into_iter(), &unknown), 2);
+        assert_eq!(requests(&mut writers, [7, 128].into_iter(), &unknown), 2);
     }
 
     #[tokio::test(start_paused = true)]
