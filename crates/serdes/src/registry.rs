@@ -79,6 +79,14 @@ impl Registry {
         self.understood(RegisteredSchema::from_json(self.get(path).await?))
     }
 
+    /// As [`Registry::version`], but a subject of the same name in another context does not count.
+    pub fn own_version<'a>(&'a self, subject: &'a str, version: Version, deleted: bool) -> Boxed<'a, Result<RegisteredSchema>> {
+        Box::pin(async move {
+            let found = self.version(subject, version, deleted).await?;
+            self.confine(subject, found).await
+        })
+    }
+
     /// Returns the schema with this id. Each context has its own ids; `subject` lets the registry
     /// find the right one.
     pub async fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<RegisteredSchema> {
@@ -116,7 +124,7 @@ impl Registry {
 
     /// Turns an answer from another context into "not found". A registry searches all contexts for
     /// what a subject of the default one lacks, although each context has its own ids.
-    pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
+    fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let Some(other) = found.subject.clone().filter(|other| other.starts_with(":.") && other != subject) else { return Ok(found) };
             // An alias, or a context in the URL, also leads to another name. The list of versions

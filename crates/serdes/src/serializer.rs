@@ -200,7 +200,7 @@ impl Core {
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref())?;
         let (registered, schema) = match self.choice {
             SchemaChoice::Latest => {
-                let latest = self.registry.resolve(self.registry.version(&subject, Version::Latest, false).await?).await?;
+                let latest = self.registry.resolve(self.registry.own_version(&subject, Version::Latest, false).await?).await?;
                 let parsed = latest.parse().and_then(|parsed| self.check_latest(&*parsed).map(|()| parsed));
                 (latest.registered, parsed.map_err(|error| error.about(format_args!("the latest version of {subject}")))?)
             }

@@ -110,6 +110,18 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
 }
 
 #[tokio::test]
+async fn the_producer_takes_no_schema_of_another_context() {
+    let (broker, registry) = start();
+    broker.connect().create_topic("t", 1);
+    registry.register(":.staging:t-value", "AVRO", ORDER);
+    let write =
+        |rest: &str| tool(&broker, &format!("console-producer --topic t --schema-registry {}{rest}", registry.url)).input(b"{\"id\":1}\n");
+    refused(write(""), &["has no version latest of subject t-value"]).await;
+    done(write(" --value-subject :.staging:t-value")).await;
+    done(write("/contexts/.staging")).await;
+}
+
+#[tokio::test]
 async fn local_files_need_no_registry() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");

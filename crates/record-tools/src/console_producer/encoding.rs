@@ -166,7 +166,7 @@ impl Finder<'_> {
             Source::Id(id) => self.by_id(*id).await?,
             Source::Version(version) => {
                 let subject = self.subject(name)?;
-                let found = registry(self.schemas)?.version(&subject, *version, false).await;
+                let found = registry(self.schemas)?.own_version(&subject, *version, false).await;
                 found.map_err(|error| explained(&error, &format!("version {version} of subject {subject}")))?
             }
         };

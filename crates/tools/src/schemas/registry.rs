@@ -59,9 +59,7 @@ pub(super) async fn existing_numbers(registry: &Registry, subject: &str, deleted
 }
 
 pub(super) async fn fetch(registry: &Registry, subject: &str, version: Version, deleted: bool) -> anyhow::Result<RegisteredSchema> {
-    if let Some(answer) = found(registry.version(subject, version, deleted).await)?
-        && let Some(schema) = found(registry.confine(subject, answer).await)?
-    {
+    if let Some(schema) = found(registry.own_version(subject, version, deleted).await)? {
         return Ok(schema);
     }
     let numbers = existing_numbers(registry, subject, deleted).await?;
