@@ -114,6 +114,9 @@ fn check_says_which_field_breaks_whom_and_changes_nothing() {
     user.says("check new.avsc", 2, "--subject");
     user.write("bad.avsc", "{");
     user.says("check bad.avsc --subject orders-value", 4, "bad.avsc");
+    user.write("empty.proto", "// Nothing yet.");
+    user.says("check empty.proto --subject new --allow-new", 4, "empty.proto has no schema in it");
+    user.says("check new.avsc --subject __GLOBAL --allow-new", 2, "cannot be the name of a subject");
     user.run("config orders-value --reset", 0);
     user.run("mode orders-value --set readonly", 0);
     user.says(check, 3, "is in the mode READONLY");
@@ -218,6 +221,11 @@ fn another_name_for_a_subject_gets_the_same_warnings() {
     staging.says("delete b --permanent --dry-run", 0, "become unreadable");
     staging.says("mode b --set IMPORT", 1, "add --yes");
     assert_eq!(staging.run("config", 0), "BACKWARD\n");
+
+    let user = User::of(&registry);
+    user.says("mode :.staging --set IMPORT", 1, "add --yes");
+    user.run("mode :.stag --set IMPORT", 0);
+    registry.get("/subjects/:.staging:b/versions?deleted=true");
 }
 
 #[test]

@@ -23,6 +23,10 @@ pub(super) async fn load(options: &Options, registry: &Registry, subject: &str, 
     if registry::is_context(subject) {
         return Err(Usage(format!("'{subject}' is a context; add the name of the subject, as in :.staging:orders-value")).into());
     }
+    // A registry refuses these names when it registers, but not when it checks.
+    if registry::is_reserved(subject) {
+        return Err(Usage(format!("'{}' cannot be the name of a subject", subject.escape_debug())).into());
+    }
     let mut direct = Vec::new();
     for text in options.values("reference") {
         let (name, target) =
@@ -38,7 +42,12 @@ pub(super) async fn load(options: &Options, registry: &Registry, subject: &str, 
 fn read(options: &Options, path: &str, registered: References) -> anyhow::Result<LocalSchema> {
     let schema_type = options.value("format")?.and_then(|name| SchemaType::from_name(&name.to_ascii_uppercase()));
     let includes: Vec<PathBuf> = options.values("include").into_iter().map(PathBuf::from).collect();
-    Ok(load_schema(Path::new(path), schema_type, &includes, registered).map_err(|error| InvalidFile(error.to_string()))?)
+    let schema = load_schema(Path::new(path), schema_type, &includes, registered).map_err(|error| InvalidFile(error.to_string()))?;
+    // Protobuf allows a file with nothing but comments, which no registry can store.
+    if schema.parsed.canonical().trim().is_empty() {
+        return Err(InvalidFile(format!("{path} has no schema in it")).into());
+    }
+    Ok(schema)
 }
 
 /// Applies the rules for a new schema, which are stricter than those for a stored one.

@@ -90,6 +90,12 @@ pub(super) fn is_context(name: &str) -> bool {
     name.starts_with(":.") && without_context(name).is_empty()
 }
 
+/// Returns whether no subject may have this name.
+pub(super) fn is_reserved(name: &str) -> bool {
+    let is_special = name.starts_with(":*:") || name.starts_with(":.__GLOBAL:") || matches!(without_context(name), "__GLOBAL" | "__EMPTY");
+    is_special || name.contains(char::is_control)
+}
+
 pub(super) fn without_context(name: &str) -> &str {
     name.strip_prefix(":.").map_or(name, |rest| rest.split_once(':').map_or("", |(_, subject)| subject))
 }

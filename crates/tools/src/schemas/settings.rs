@@ -94,6 +94,9 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
 
 /// Asks if there are soft deleted subjects, because a registry destroys them when an import begins.
 async fn agrees_to_import(session: &mut Session, options: &Options, registry: &Registry, scope: Option<&str>) -> anyhow::Result<bool> {
+    // As a prefix, `:.a` would also match the context `:.ab:`.
+    let closed = scope.filter(|scope| is_context(scope) && !scope.ends_with(':')).map(|context| format!("{context}:"));
+    let scope = closed.as_deref().or(scope);
     let live: BTreeSet<String> = registry.subjects(scope, false).await?.into_iter().collect();
     let mut doomed = registry.subjects(scope, true).await?;
     // The answer is from the right context, which the user may have named in the URL.
