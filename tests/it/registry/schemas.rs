@@ -224,6 +224,8 @@ fn another_name_for_a_subject_gets_the_same_warnings() {
 
     let user = User::of(&registry);
     user.says("mode :.staging --set IMPORT", 1, "add --yes");
+    user.says("mode :.__GLOBAL: --set IMPORT", 1, ":.staging:b");
+    user.says("mode :.::.staging:b --set IMPORT", 2, "two contexts");
     user.run("mode :.stag --set IMPORT", 0);
     registry.get("/subjects/:.staging:b/versions?deleted=true");
 }

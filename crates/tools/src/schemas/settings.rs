@@ -74,6 +74,8 @@ fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result
         Some(name) if matches!(name.trim_start_matches(":.:"), "" | ":.") => {
             Err(Usage(format!("'{name}' names no subject and no context; --global stands for the whole registry")))
         }
+        // A registry drops the first context when it changes a setting, but not when it lists.
+        Some(name) if name.starts_with(":.::.") => Err(Usage(format!("'{name}' names two contexts; leave out the first"))),
         None if options.has("reset") => Err(Usage::new("--reset needs a SUBJECT")),
         None if options.has(setter) && !options.has("global") => {
             Err(Usage(format!("--{setter} needs a SUBJECT, or --global for the whole registry")))
@@ -96,7 +98,8 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
 async fn agrees_to_import(session: &mut Session, options: &Options, registry: &Registry, scope: Option<&str>) -> anyhow::Result<bool> {
     // As a prefix, `:.a` would also match the context `:.ab:`.
     let closed = scope.filter(|scope| is_context(scope) && !scope.ends_with(':')).map(|context| format!("{context}:"));
-    let scope = closed.as_deref().or(scope);
+    // This context has no subjects of its own, and stands for the whole registry.
+    let scope = closed.as_deref().or(scope).filter(|scope| !scope.starts_with(":.__GLOBAL:") || !is_context(scope));
     let live: BTreeSet<String> = registry.subjects(scope, false).await?.into_iter().collect();
     let mut doomed = registry.subjects(scope, true).await?;
     // The answer is from the right context, which the user may have named in the URL.
