@@ -59,9 +59,7 @@ pub(super) async fn existing_numbers(registry: &Registry, subject: &str, deleted
 }
 
 pub(super) async fn fetch(registry: &Registry, subject: &str, version: Version, deleted: bool) -> anyhow::Result<RegisteredSchema> {
-    if let Some(answer) = found(registry.version(subject, version, deleted).await)?
-        && let Some(schema) = found(registry.confine(subject, answer).await)?
-    {
+    if let Some(schema) = found(registry.own_version(subject, version, deleted).await)? {
         return Ok(schema);
     }
     let numbers = existing_numbers(registry, subject, deleted).await?;
@@ -90,6 +88,12 @@ pub(super) async fn similar_subject(registry: &Registry, subject: &str) -> Optio
 /// Returns whether a name stands for a whole context, as `:.staging:` does.
 pub(super) fn is_context(name: &str) -> bool {
     name.starts_with(":.") && without_context(name).is_empty()
+}
+
+/// Returns whether no subject may have this name.
+pub(super) fn is_reserved(name: &str) -> bool {
+    let is_special = name.starts_with(":*:") || name.starts_with(":.__GLOBAL:") || matches!(without_context(name), "__GLOBAL" | "__EMPTY");
+    is_special || name.contains(char::is_control)
 }
 
 pub(super) fn without_context(name: &str) -> &str {
