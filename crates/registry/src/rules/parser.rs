@@ -75,6 +75,10 @@ impl<'a> Schemas<'a> {
         } else {
             content.text = schema.canonical().into();
         }
+        // A Protobuf text of only comments has no canonical text, and the store takes no such record.
+        if content.is_blank() {
+            return Err(ApiError::invalid_schema("Empty schema"));
+        }
         Ok(Parsed { content, schema })
     }
 
