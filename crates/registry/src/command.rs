@@ -21,7 +21,7 @@ use ottla_wire::common::properties;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::info;
 
-use crate::config::listeners::DEFAULT_PORT;
+use crate::config::listeners::{self, DEFAULT_PORT};
 use crate::config::{self, BOOTSTRAP_SERVERS, Config};
 use crate::server::{self, PortInUse};
 
@@ -146,9 +146,7 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
     if matches.get_flag("from-environment") {
         all.extend(of_environment());
     }
-    // A port for a test must not turn off the TLS of the file.
-    let scheme = if all.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https://")) { "https" } else { "http" };
-    let on_port = matches.get_one::<u16>("port").map(|port| format!("{scheme}://localhost:{port}"));
+    let on_port = matches.get_one::<u16>("port").map(|port| listeners::on_port(&all, *port));
     all.extend(matches.get_one("listeners").cloned().or(on_port).map(|urls| ("listeners".to_owned(), urls)));
     all.extend(matches.get_one("bootstrap-server").cloned().map(|servers| (BOOTSTRAP_SERVERS.to_owned(), servers)));
     for text in matches.get_many::<String>("override").into_iter().flatten() {

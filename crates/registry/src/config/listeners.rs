@@ -73,6 +73,22 @@ fn tls_key(key: &str) -> Option<&str> {
     key.strip_prefix("ssl.").is_some_and(|rest| TLS_KEYS.contains(&rest)).then_some(key)
 }
 
+/// Returns the scheme of a listener. `protocols` is `listener.protocol.map`. Both are in lower case.
+fn scheme_of<'a>(name: &'a str, protocols: &'a str) -> &'a str {
+    let mapped = protocols.split(',').filter_map(|entry| entry.split_once(':')).find(|(listener, _)| listener.trim() == name);
+    mapped.map_or(name, |(_, scheme)| scheme.trim())
+}
+
+/// Returns `listeners` for a port of localhost. It keeps the name of the first listener with TLS,
+/// because a port for a test must not turn off the TLS of a file.
+pub(crate) fn on_port(properties: &BTreeMap<String, String>, port: u16) -> String {
+    let lower = |key: &str| properties.get(key).map(|value| value.to_ascii_lowercase()).unwrap_or_default();
+    let (urls, protocols) = (lower("listeners"), lower("listener.protocol.map"));
+    let mut names = urls.split(',').filter_map(|url| url.split_once("://")).map(|(name, _)| name.trim());
+    let name = names.find(|name| scheme_of(name, &protocols) == "https").unwrap_or("http");
+    format!("{name}://localhost:{port}")
+}
+
 /// Reads `listeners`, of which there is at least one. `default_host` is for a missing key.
 pub(super) fn read(keys: &mut Keys, default_host: &str, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
     let port = keys.text("port").unwrap_or_else(|| DEFAULT_PORT.to_string());
@@ -86,12 +102,11 @@ pub(super) fn read(keys: &mut Keys, default_host: &str, warnings: &mut Vec<Strin
             Some((name.to_ascii_lowercase(), host.to_owned(), port.parse().ok()?))
         });
         let (name, host, port) = parts.with_context(|| format!("listeners has {url:?}; expected a URL such as http://localhost:8081"))?;
-        let mapped = protocols.split(',').filter_map(|entry| entry.split_once(':')).find(|(listener, _)| listener.trim() == name);
         let prefix = format!("listener.name.{name}.");
         let mut properties = shared.clone();
         properties.extend(keys.take(&|key| tls_key(key.strip_prefix(&prefix)?)));
         let settings = tls_settings(properties)?;
-        let tls = match mapped.map_or(name.as_str(), |(_, scheme)| scheme.trim()) {
+        let tls = match scheme_of(&name, &protocols) {
             "http" => None,
             "https" => Some(Arc::new(ServerTls::new(&settings, SecurityProtocol::Ssl).with_context(|| format!("the listener {url}"))?)),
             _ => bail!("listeners has {url:?}; use http or https, or name one of them for it in listener.protocol.map"),
@@ -117,4 +132,20 @@ fn tls_settings(mut properties: BTreeMap<String, String>) -> anyhow::Result<Sett
     };
     properties.insert("ssl.client.auth".to_owned(), client_auth.to_owned());
     Ok(properties.into_iter().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_port_keeps_the_listener_with_tls() {
+        let moved = |urls: &str, protocols: &str| {
+            let properties = [("listeners", urls), ("listener.protocol.map", protocols)];
+            on_port(&BTreeMap::from(properties.map(|(key, value)| (key.to_owned(), value.to_owned()))), 9)
+        };
+        assert_eq!(moved("", ""), "http://localhost:9");
+        assert_eq!(moved("http://a:1, HTTPS://a:2", ""), "https://localhost:9");
+        assert_eq!(moved("INNER://a:1,OUTER://a:2", "INNER:http, OUTER:https"), "outer://localhost:9");
+    }
 }
