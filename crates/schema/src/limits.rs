@@ -22,6 +22,8 @@ pub const JSON_STEPS: usize = 2_000_000;
 pub const JSON_REPORT_BYTES: usize = 1 << 20;
 /// JSON Schema: how often one match of a pattern may backtrack.
 pub const JSON_BACKTRACKS: usize = 100_000;
+/// JSON Schema: the estimated states of all the patterns that a validator compiles.
+pub const JSON_PATTERN_STATES: usize = 5_000_000;
 /// JSON Schema: the depth of a validated record, times the longest chain of subschemas that apply
 /// to one value through `$ref`, `allOf` and the like.
 pub const JSON_VALIDATION_DEPTH: usize = 600;
@@ -33,6 +35,8 @@ pub const AVRO_DEPTH: usize = 1_000;
 pub const AVRO_STEPS: usize = 2_000_000;
 /// Avro: the incompatibilities that one comparison reports. It leaves out further ones.
 pub const AVRO_INCOMPATIBILITIES: usize = 1_000;
+/// Avro: the bytes of a full name, of a field's name and of a symbol.
+pub const AVRO_NAME_BYTES: usize = 4_096;
 /// Avro: the characters of a number in JSON. A decimal of a higher precision counts as bytes.
 pub const AVRO_DIGITS: usize = 1_000;
 

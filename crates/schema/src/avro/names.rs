@@ -1,12 +1,23 @@
 //! Which names are valid, and when a name may be defined twice.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use super::syntax::Json;
 use super::text::quoted;
 use super::types::{Field, Id, Kind, Properties, Types};
-use crate::limits::DEPTH;
+use crate::limits::AVRO_NAME_BYTES;
 use crate::model::SchemaError;
+
+pub(super) fn check_length(name: &str) -> Result<(), SchemaError> {
+    if name.len() > AVRO_NAME_BYTES {
+        return Err(SchemaError::TooLarge(format!(
+            "the name {} has {} bytes, and the limit is {AVRO_NAME_BYTES}",
+            quoted(name),
+            name.len()
+        )));
+    }
+    Ok(())
+}
 
 /// A new name is ASCII.
 pub(super) fn check_new(what: &str, name: &str) -> Result<(), SchemaError> {
@@ -48,19 +59,17 @@ fn check(what: &str, name: &str, last: char) -> Result<(), SchemaError> {
 
 /// Returns whether two definitions of a name agree, apart from docs, aliases and the defaults of enums.
 pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
-    is_same(types, first, second, &mut HashSet::new(), 0)
-}
-
-fn is_same(types: &Types, one: Id, other: Id, seen: &mut HashSet<(Id, Id)>, depth: usize) -> bool {
-    if one == other || !seen.insert((one, other)) {
+    let (one, other) = (&types[first], &types[second]);
+    if first == second {
         return true;
-    }
-    let (one, other) = (&types[one], &types[other]);
-    // The types of one text nest `DEPTH` deep, with a union at each level.
-    if depth > 2 * DEPTH + 1 || one.full_name() != other.full_name() || !have_same_members(&one.properties, &other.properties) {
+    } else if one.full_name() != other.full_name() || !have_same_members(&one.properties, &other.properties) {
         return false;
     }
-    let mut same = |one: Id, other: Id| is_same(types, one, other, seen, depth + 1);
+    // Each named type inside has been held against its first definition, so its name is enough.
+    let same = |one: Id, other: Id| match (&types[one].named, &types[other].named) {
+        (Some(one), Some(other)) => one.name == other.name,
+        _ => may_redefine(types, one, other),
+    };
     match (&one.kind, &other.kind) {
         (Kind::Pending(_), _) | (_, Kind::Pending(_)) => false,
         (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) => same(*a, *b),

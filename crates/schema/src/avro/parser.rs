@@ -217,11 +217,13 @@ impl Parser {
         if self.name_bytes > TOTAL_BYTES {
             return Err(SchemaError::TooLarge(format!("the full names together exceed the limit of {TOTAL_BYTES} bytes")));
         }
-        Ok(namespace.map_or_else(|| simple.to_owned(), |namespace| format!("{namespace}.{simple}")))
+        let full = namespace.map_or_else(|| simple.to_owned(), |namespace| format!("{namespace}.{simple}"));
+        names::check_length(&full).map(|()| full)
     }
 
     /// The names of a stored schema are checked at the end, and only those that it uses.
     fn check_name(&self, what: &str, name: &str) -> Result<(), SchemaError> {
+        names::check_length(name)?;
         if self.is_new { names::check_new(what, name) } else { Ok(()) }
     }
 
@@ -284,7 +286,8 @@ impl Parser {
 
     fn target(&self, id: Id) -> Result<Id, SchemaError> {
         let Kind::Pending(name) = &self.types[id].kind else { return Ok(id) };
-        let undefined = || SchemaError::Invalid(format!("the type {} is not defined here or in a reference", quoted(name)));
+        // Clients look for Java's words.
+        let undefined = || SchemaError::Invalid(format!("Undefined schema: {} (define it, or add a reference to it)", name.escape_debug()));
         self.by_name.get(name).copied().ok_or_else(undefined)
     }
 

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::{doubling, json, record, schema, try_parse};
-use crate::limits::DEPTH;
+use crate::limits::{AVRO_NAME_BYTES, DEPTH};
 use crate::{Dependency, SchemaError, SchemaType, Strictness};
 
 const MESSY: &str = "/* an order */ {'z':{'b':1.50,'a':2e7},'aliases':['x.Old','shop.Bill'],'fields':[ // its fields
@@ -45,7 +45,7 @@ fn a_referenced_type_is_named_unless_the_format_is_resolved() {
 #[test]
 fn a_refusal_names_the_place() {
     for (fields, expected) in [
-        ("{'name':'a','type':{'type':'array','items':['X']}}", "\"R.a\": the type \"X\" is not defined"),
+        ("{'name':'a','type':{'type':'array','items':['X']}}", "\"R.a\": Undefined schema: X "),
         ("{'name':'a','type':['int','int']}", "\"R.a\": the union has the type \"int\" twice"),
         ("{'name':'a','type':'int'},{'name':'a','type':'int'}", "\"R.a\": the record has two fields"),
         ("{'name':'a','type':'int','default':'1'}", "\"R.a\": Invalid default"),
@@ -72,6 +72,33 @@ fn types_nest_up_to_the_limit() {
     assert!(schema(&nested(DEPTH)).normalized().is_ok());
     for text in [nested(DEPTH + 1), "[".repeat(100_000), doubling(60, "", ",'default':{}")] {
         assert!(matches!(try_parse(&text, Strictness::New), Err(SchemaError::TooLarge(_))));
+    }
+}
+
+#[test]
+fn a_name_has_a_limit() {
+    for length in [AVRO_NAME_BYTES, AVRO_NAME_BYTES + 1] {
+        let name = "n".repeat(length);
+        for text in [
+            record(&format!("{}.R", &name[2..]), ""),
+            record("R", &format!("{{'name':'{name}','type':'int'}}")),
+            format!("{{'type':'enum','name':'E','symbols':['{name}']}}"),
+        ] {
+            assert_eq!(matches!(try_parse(&text, Strictness::New), Err(SchemaError::TooLarge(_))), length > AVRO_NAME_BYTES);
+        }
+    }
+}
+
+#[test]
+fn a_redefinition_does_not_compare_the_types_that_it_names_again() {
+    let list = |item: &dyn Fn(usize) -> String| (0..10_000).map(item).collect::<Vec<_>>().join(",");
+    let wide = record("Wide", &list(&|at| format!("{{'name':'f{at}','type':'int'}}")));
+    let holder = |name: &str, inner: &str| format!("{{'name':'{name}','type':{}}}", record("H", &format!("{{'name':'w','type':{inner}}}")));
+    let first = format!("{{'name':'a','type':{wide}}},{}", holder("b", &wide));
+    schema(&record("R", &format!("{first},{}", list(&|at| holder(&format!("c{at}"), "'Wide'")))));
+    for other in ["'int'".to_owned(), record("Other", ""), record("Wide", "")] {
+        let error = try_parse(&record("R", &format!("{first},{}", holder("c", &other))), Strictness::New).unwrap_err();
+        assert!(error.to_string().contains("Can't redefine"), "{error}");
     }
 }
 
