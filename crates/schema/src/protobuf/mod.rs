@@ -67,10 +67,11 @@ pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
 
 fn read(text: &str, budget: &mut Budget) -> Result<File, SchemaError> {
     // Every declaration has a `;` or a `{`, so no text is taken for a descriptor.
-    match STANDARD_PAD_INDIFFERENT.decode(text) {
+    let file = match STANDARD_PAD_INDIFFERENT.decode(text) {
         Ok(bytes) if !text.starts_with("//") => descriptor::read(&bytes, budget),
         _ => parser::parse(text, budget),
-    }
+    }?;
+    names::check(&file, budget).map(|()| file)
 }
 
 fn within(what: &str, error: SchemaError) -> SchemaError {

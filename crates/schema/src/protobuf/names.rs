@@ -5,7 +5,43 @@
 
 use std::collections::HashMap;
 
-use super::tree::{Enum, Extend, Field, File, Message, Type};
+use super::tree::{Budget, Enum, Extend, Field, File, Message, Type};
+use crate::limits::DEPTH;
+use crate::model::SchemaError;
+
+/// The parts of a full name. Those of the package count too, and get a third of the limit on top.
+const PARTS: usize = DEPTH + DEPTH / 3;
+/// The bytes of a repeated name that count as one declaration.
+const BYTES_OF_DECLARATION: usize = 64;
+
+/// Refuses a file whose names cost far more than their text. Each part of a declared name is a
+/// scope that a search passes, and a descriptor repeats an extended message's name for each field.
+pub(super) fn check(file: &File, budget: &mut Budget) -> Result<(), SchemaError> {
+    let parts = file.package.as_ref().map_or(Ok(0), |package| check_name(package, 0, budget))?;
+    check_scope(parts, &file.messages, &file.enums, &file.extends, budget)
+}
+
+fn check_scope(parts: usize, messages: &[Message], enums: &[Enum], extends: &[Extend], budget: &mut Budget) -> Result<(), SchemaError> {
+    for extend in extends {
+        budget.spend(extend.name.len() / BYTES_OF_DECLARATION * extend.fields.len())?;
+    }
+    for name in extends.iter().flat_map(|extend| &extend.fields).map(|field| &field.name).chain(enums.iter().map(|item| &item.name)) {
+        check_name(name, parts, budget)?;
+    }
+    for message in messages {
+        check_scope(check_name(&message.name, parts, budget)?, &message.messages, &message.enums, &message.extends, budget)?;
+    }
+    Ok(())
+}
+
+/// Returns the parts of the full name.
+fn check_name(name: &str, outer_parts: usize, budget: &mut Budget) -> Result<usize, SchemaError> {
+    let dots = name.matches('.').count();
+    if outer_parts + dots >= PARTS {
+        return Err(SchemaError::TooLarge(format!("the full name of {:?} has more than {PARTS} parts", format!("{name:.40}"))));
+    }
+    budget.spend(dots).map(|()| outer_parts + dots + 1)
+}
 
 /// A package, a type or an extension.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

@@ -60,11 +60,15 @@ impl<'a> Normalizer<'a> {
 
     fn full_name(&mut self, scope: Scope) -> Outcome<String> {
         let name = self.names.full_name(scope);
-        self.name_bytes += name.len();
+        self.count(name.len()).map(|()| name)
+    }
+
+    fn count(&mut self, name_bytes: usize) -> Outcome {
+        self.name_bytes += name_bytes;
         if self.name_bytes > TEXT_BYTES {
             return Err(SchemaError::TooLarge(format!("with full names the schema has more than {TEXT_BYTES} bytes")));
         }
-        Ok(name)
+        Ok(())
     }
 
     fn absolute(&mut self, scope: Scope) -> Outcome<String> {
@@ -132,7 +136,10 @@ impl<'a> Normalizer<'a> {
             if let Some(name) = field.kind.name().filter(|name| scalar_number(name).is_none()) {
                 let found = self.resolve(scope, name, &field.name)?;
                 field.kind = match self.names.node(found).map_entry {
-                    Some((key, value)) => Type::Map(Box::new(key.clone()), Box::new(value.clone())),
+                    Some((key, value)) => {
+                        self.count(format!("{key}{value}").len())?;
+                        Type::Map(Box::new(key.clone()), Box::new(value.clone()))
+                    }
                     None => Type::Named(self.absolute(found)?),
                 };
             }

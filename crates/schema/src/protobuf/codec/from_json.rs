@@ -163,7 +163,7 @@ impl Reader<'_> {
                 self.set(&mut message, &field, value)?;
             }
         }
-        match descriptor.fields().find(|field| field.is_required() && !message.has_field(field)) {
+        match self.0.unset(descriptor).required.iter().find(|field| !message.has_field(field)) {
             Some(missing) => Err(Misfit::missing(missing.name())),
             None => Ok(message),
         }

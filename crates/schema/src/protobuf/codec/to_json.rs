@@ -19,11 +19,15 @@ const JSON_BYTES: usize = 256 << 20;
 
 pub(super) fn write(types: &Types, message: &MessageDescriptor, bytes: &[u8], preserve_field_names: bool, out: &mut Vec<u8>) -> Fit {
     let message = decode(message.clone(), bytes)?;
-    Printer { types, preserve_field_names, end: out.len() + JSON_BYTES, out }.message(&message, 1)
+    Printer { types, preserve_field_names, end: out.len() + JSON_BYTES, out }.message(message, 1)
 }
 
 fn decode(message: MessageDescriptor, bytes: &[u8]) -> Fit<DynamicMessage> {
     DynamicMessage::decode(message, bytes).map_err(|error| Misfit::new(error.to_string()))
+}
+
+fn take(message: &mut DynamicMessage, field: &FieldDescriptor) -> Value {
+    message.take_field(field).unwrap_or_else(|| Value::default_value_for_field(field))
 }
 
 struct Printer<'a> {
@@ -54,18 +58,21 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn message(&mut self, message: &DynamicMessage, depth: usize) -> Fit {
+    fn message(&mut self, mut message: DynamicMessage, depth: usize) -> Fit {
         check_depth(depth)?;
         let descriptor = message.descriptor();
         match WellKnown::of(&descriptor) {
-            Some(WellKnown::Transparent) => self.field(message, &standard_field(&descriptor, 1)?, depth),
-            Some(WellKnown::Value) => match message.fields().next() {
+            Some(WellKnown::Transparent) => {
+                let field = standard_field(&descriptor, 1)?;
+                self.field(&field, take(&mut message, &field), depth)
+            }
+            Some(WellKnown::Value) => match message.take_fields().next() {
                 Some((_, Value::F64(number))) if !number.is_finite() => Err(Misfit::new(format!("a Value cannot be {number} in JSON"))),
-                Some((field, value)) => self.value(&field.kind(), value, depth),
+                Some((field, value)) => self.field(&field, value, depth),
                 None => self.text_as_is("null"),
             },
-            Some(WellKnown::Any) => self.any(message, depth),
-            Some(other) => self.text_of(message, other),
+            Some(WellKnown::Any) => self.any(&message, depth),
+            Some(other) => self.text_of(&message, other),
             None => {
                 self.put("{");
                 self.fields(message, depth)?;
@@ -79,36 +86,42 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn fields(&mut self, message: &DynamicMessage, depth: usize) -> Fit {
-        for field in message.descriptor().fields() {
-            if !field.is_list() && !message.has_field(&field) {
-                if field.is_required() {
-                    return Err(Misfit::missing(field.name()));
-                }
-                if field.containing_oneof().is_some() || matches!(field.kind(), Kind::Message(_)) {
-                    continue;
-                }
+    fn fields(&mut self, mut message: DynamicMessage, depth: usize) -> Fit {
+        let shown = &self.types.unset(&message.descriptor()).shown;
+        let mut set = message.take_fields().peekable();
+        for field in shown {
+            while let Some((earlier, value)) = set.next_if(|(other, _)| other.number() < field.number()) {
+                self.member(&earlier, value, depth)?;
             }
-            self.separate()?;
-            self.string(if self.preserve_field_names { field.name() } else { field.json_name() });
-            self.put(":");
-            self.field(message, &field, depth).map_err(|misfit| misfit.in_field(field.name()))?;
+            let value = match set.next_if(|(other, _)| other.number() == field.number()) {
+                Some((_, value)) => value,
+                None if field.is_required() => return Err(Misfit::missing(field.name())),
+                None => Value::default_value_for_field(field),
+            };
+            self.member(field, value, depth)?;
         }
-        Ok(())
+        set.try_for_each(|(field, value)| self.member(&field, value, depth))
     }
 
-    fn field(&mut self, message: &DynamicMessage, field: &FieldDescriptor, depth: usize) -> Fit {
-        let (value, kind) = (message.get_field(field), field.kind());
-        let Value::List(items) = &*value else { return self.value(&kind, &value, depth) };
+    fn member(&mut self, field: &FieldDescriptor, value: Value, depth: usize) -> Fit {
+        self.separate()?;
+        self.string(if self.preserve_field_names { field.name() } else { field.json_name() });
+        self.put(":");
+        self.field(field, value, depth).map_err(|misfit| misfit.in_field(field.name()))
+    }
+
+    fn field(&mut self, field: &FieldDescriptor, value: Value, depth: usize) -> Fit {
+        let kind = field.kind();
+        let Value::List(items) = value else { return self.value(&kind, value, depth) };
         let entry = self.types.map_entry(field);
         self.put(if entry.is_some() { "{" } else { "[" });
-        for (index, item) in items.iter().enumerate() {
+        for (index, item) in items.into_iter().enumerate() {
             self.separate()?;
             let printed = match (&entry, item) {
-                (Some((key, value)), Value::Message(entry)) => {
-                    self.key(&entry.get_field(key)).and_then(|()| self.field(entry, value, depth))
+                (Some((key, value)), Value::Message(mut entry)) => {
+                    self.key(&entry.get_field(key)).and_then(|()| self.field(value, take(&mut entry, value), depth))
                 }
-                _ => self.value(&kind, item, depth),
+                (_, item) => self.value(&kind, item, depth),
             };
             printed.map_err(|misfit| misfit.in_item(index))?;
         }
@@ -127,10 +140,10 @@ impl Printer<'_> {
         self.text_as_is(":")
     }
 
-    fn value(&mut self, kind: &Kind, value: &Value, depth: usize) -> Fit {
+    fn value(&mut self, kind: &Kind, value: Value, depth: usize) -> Fit {
         match value {
             Value::Message(message) => return self.message(message, depth + 1),
-            scalar => self.scalar(kind, scalar),
+            scalar => self.scalar(kind, &scalar),
         }
         Ok(())
     }
@@ -214,9 +227,9 @@ impl Printer<'_> {
         self.string(url);
         if WellKnown::of(&content.descriptor()).is_some() {
             self.put(",\"value\":");
-            self.message(&content, depth + 1)?;
+            self.message(content, depth + 1)?;
         } else {
-            self.fields(&content, depth)?;
+            self.fields(content, depth)?;
         }
         self.text_as_is("}")
     }

@@ -5,7 +5,7 @@
 //! packages are messages and each enum has a message around it. A map is a list of entries there,
 //! which keeps its order.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use prost_reflect::prost_types::{
     DescriptorProto, Duration, EnumDescriptorProto, EnumOptions, EnumValueDescriptorProto, FieldDescriptorProto, FieldOptions,
@@ -14,7 +14,7 @@ use prost_reflect::prost_types::{
 use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
 use super::misfit::{Fit, Misfit, excerpt};
-use crate::limits::{DEPTH, TOTAL_BYTES};
+use crate::limits::TOTAL_BYTES;
 use crate::model::SchemaError;
 use crate::protobuf::names::{Definition, Names, Scope};
 use crate::protobuf::number;
@@ -23,10 +23,34 @@ use crate::protobuf::tree::{Enum, Field, Label, Message, Type, flag, scalar_numb
 /// The name of an enum in the message around it. No schema can declare it.
 const ENUM: &str = "#enum";
 
+/// The bytes of a default. `prost-reflect` keeps a buffer of its size for each value of the field.
+const DEFAULT_BYTES: usize = 4_096;
+
 pub(super) struct Types {
     pool: DescriptorPool,
     map_entries: HashSet<String>,
     proto3_types: HashSet<String>,
+    unset: HashMap<String, Unset>,
+}
+
+/// The fields of a message that matter even when they are not set, in the order of their numbers.
+/// A record's cost does not depend on the others, of which there can be thousands.
+pub(super) struct Unset {
+    pub(super) required: Vec<FieldDescriptor>,
+    /// Those that JSON shows with their defaults, and the required ones.
+    pub(super) shown: Vec<FieldDescriptor>,
+}
+
+impl Unset {
+    fn of(message: &MessageDescriptor) -> Unset {
+        let is_shown = |field: &FieldDescriptor| {
+            field.is_list() || field.is_required() || field.containing_oneof().is_none() && field.kind().as_message().is_none()
+        };
+        Unset {
+            required: message.fields().filter(FieldDescriptor::is_required).collect(),
+            shown: message.fields().filter(is_shown).collect(),
+        }
+    }
 }
 
 /// The messages whose JSON is not an object of their fields.
@@ -82,14 +106,20 @@ pub(super) fn check_duration(span: Duration) -> Fit<Duration> {
 
 impl Types {
     pub(super) fn new(names: &Names<'_>) -> Result<Types, SchemaError> {
-        let types = Types { pool: DescriptorPool::new(), map_entries: HashSet::new(), proto3_types: HashSet::new() };
+        let types = Types { pool: DescriptorPool::new(), map_entries: HashSet::new(), proto3_types: HashSet::new(), unset: HashMap::new() };
         let mut builder = Builder { names, types, name_bytes: 0 };
-        let message_type = builder.children(Scope::ROOT, 0)?;
+        let message_type = builder.children(Scope::ROOT)?;
         let file = FileDescriptorProto { name: Some("schema".to_owned()), message_type, ..FileDescriptorProto::default() };
         builder.types.pool.add_file_descriptor_proto(file).map_err(|error| {
             SchemaError::Invalid(format!("the schema describes no valid messages: {error}").replace(char::is_control, " "))
         })?;
+        builder.types.unset =
+            builder.types.pool.all_messages().map(|message| (message.full_name().to_owned(), Unset::of(&message))).collect();
         Ok(builder.types)
+    }
+
+    pub(super) fn unset(&self, message: &MessageDescriptor) -> &Unset {
+        &self.unset[message.full_name()]
     }
 
     pub(super) fn message(&self, full_name: &str) -> Option<MessageDescriptor> {
@@ -131,19 +161,15 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    fn children(&mut self, scope: Scope, depth: usize) -> Result<Vec<DescriptorProto>, SchemaError> {
+    fn children(&mut self, scope: Scope) -> Result<Vec<DescriptorProto>, SchemaError> {
         let mut messages = Vec::new();
         for &child in &self.names.node(scope).children {
             let node = self.names.node(child);
             if node.definition.is_none() && node.children.is_empty() {
                 continue;
             }
-            // The levels of the package count too, and get a third of the limit on top.
-            if depth > DEPTH + DEPTH / 3 {
-                return Err(SchemaError::TooLarge(format!("{:?} nests too deep", excerpt(&self.names.full_name(child)))));
-            }
             let mut message = self.definition(child)?;
-            message.nested_type.extend(self.children(child, depth + 1)?);
+            message.nested_type.extend(self.children(child)?);
             messages.push(message);
         }
         Ok(messages)
@@ -222,6 +248,9 @@ impl Builder<'_> {
     }
 
     fn field(&mut self, scope: Scope, message: &str, field: &Field, proto3: bool) -> Result<FieldDescriptorProto, SchemaError> {
+        if field.default.as_ref().is_some_and(|default| default.len() > DEFAULT_BYTES) {
+            return Err(SchemaError::TooLarge(format!("the default of {:?} has more than {DEFAULT_BYTES} bytes", field.name)));
+        }
         let kind = field.kind.to_string();
         let mut proto = FieldDescriptorProto { r#type: scalar_number(&kind), default_value: field.default.clone(), ..untyped(field) };
         if proto.r#type.is_none() {

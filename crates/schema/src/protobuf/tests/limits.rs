@@ -36,6 +36,9 @@ fn what_is_too_deep_or_too_large_is_refused() {
         format!("message {} {{}}", "M".repeat(2_000)),
         format!("message M {{ extensions 1{} [o = '{}']; }}", ",1".repeat(1_000), "x".repeat(1_000)),
         format!("option o = {};", nested("[", &"1,".repeat(50_000), "]", DEPTH - 1)),
+        format!("package p{}; message M {{}}", ".p".repeat(200)),
+        nested("message a.b {", "", "}", DEPTH),
+        format!("message {0} {{}} extend {0} {{ {1} }}", "M".repeat(1_024), "optional bool a = 1;".repeat(32_000)),
         base64::Engine::encode(&base64::engine::general_purpose::STANDARD, descriptor),
     ] {
         assert!(matches!(try_parse(&text, &[]), Err(SchemaError::TooLarge(_))), "{text:.60}");
@@ -64,4 +67,33 @@ fn a_change_is_found_behind_a_long_chain_of_shared_imports() {
         try_parse("message Root { optional M0 first = 1; }", &[("chain.proto", &chain)]).unwrap()
     });
     assert_eq!(reader.incompatibilities(&*writer, Policy::Strict).unwrap()[0].field, "M500.end");
+}
+
+#[test]
+fn the_copies_of_a_maps_types_count_before_they_are_made() {
+    let entry = format!("message E {{ option map_entry = true; optional string key = 1; optional {} value = 2; }}", "V".repeat(1_000));
+    let error = try_parse(&format!("{entry} message M {{ {} }}", "repeated E e = 1;".repeat(10_000)), &[]).unwrap_err();
+    assert!(error.to_string().contains("with full names"), "{error}");
+}
+
+#[test]
+fn fields_that_are_not_set_cost_nothing() {
+    let fields: String = (2..10_000).map(|number| format!("M f{number} = {number};")).collect();
+    let schema = proto3(&format!("message L {{ repeated M m = 1; }} message M {{ {fields} }}"));
+    let record = format!("{{\"m\":[{}{{\"f7\":{{}}}}]}}", "{},".repeat(50_000));
+    assert!(round_trip(&*schema, &record).unwrap() == record);
+}
+
+#[test]
+fn a_long_default_is_not_copied_for_each_value() {
+    let schema = parse(&format!("message M {{ optional string s = 1 [default = '{}']; }}", "x".repeat(5_000)));
+    assert!(matches!(schema.codec(&CodecOptions::default()), Err(SchemaError::TooLarge(_))));
+}
+
+#[test]
+fn a_redefined_value_may_hold_a_list() {
+    let schema = proto3("package google.protobuf; message Value { repeated int32 a = 1; }");
+    let mut json = Vec::new();
+    schema.codec(&CodecOptions::default()).unwrap().decode(&[], &[8, 1], &mut json).unwrap();
+    assert_eq!(json, b"[1]");
 }
