@@ -3,15 +3,21 @@
 //! The validator so follows the same references as a comparison and has nothing to fetch. On the
 //! way this file measures the chains of subschemas, which the validator follows on its stack.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use fancy_regex::Expr;
+use jsonschema::PatternSyntax;
 use serde_json::{Map, Value};
 
 use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
 use super::load::typed_keyword;
+use super::pattern::{calls_group, states, with_ascii_classes};
 use super::text::{Json, excerpt};
 use crate::limits;
 use crate::model::SchemaError;
+
+/// What the smallest compiled pattern costs, in states.
+const BASE_STATES: usize = 200;
 
 pub(super) struct Bundle {
     pub(super) schema: Value,
@@ -21,8 +27,17 @@ pub(super) struct Bundle {
     pub(super) width: usize,
 }
 
-pub(super) fn bundle(documents: &Documents<'_>) -> Result<Bundle, SchemaError> {
-    let mut copier = Copier { documents, indexes: HashMap::new(), targets: Vec::new(), subschemas: Vec::new(), has_alternatives: false };
+pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result<Bundle, SchemaError> {
+    let mut copier = Copier {
+        documents,
+        indexes: HashMap::new(),
+        targets: Vec::new(),
+        subschemas: Vec::new(),
+        has_alternatives: false,
+        syntax,
+        patterns: HashSet::new(),
+        states: 0,
+    };
     let root = copier.target(documents.root, "#");
     let mut definitions = Map::new();
     while let Some((index, schema)) = copier.targets.pop() {
@@ -48,6 +63,10 @@ struct Copier<'a> {
     targets: Vec<(usize, &'a Json)>,
     subschemas: Vec<Subschema<'a>>,
     has_alternatives: bool,
+    syntax: PatternSyntax,
+    /// The patterns so far, each of which the validator compiles once, and their estimated states.
+    patterns: HashSet<&'a str>,
+    states: usize,
 }
 
 impl<'a> Copier<'a> {
@@ -86,7 +105,7 @@ impl<'a> Copier<'a> {
                 }
                 "allOf" | "anyOf" | "oneOf" | "not" => self.child(value, index, true)?,
                 "if" | "then" | "else" if draft >= Draft::Seven && members.contains_key("if") => self.child(value, index, true)?,
-                "pattern" => with_literal_hyphens(value.as_str().unwrap_or_default()).into(),
+                "pattern" => self.pattern(value.as_str().unwrap_or_default())?.into(),
                 "type" | "enum" => value.to_value(),
                 "const" if draft > Draft::Four => value.to_value(),
                 "minContains" | "maxContains" | "format" if is_modern => value.to_value(),
@@ -101,7 +120,13 @@ impl<'a> Copier<'a> {
                 keyword if SCHEMA_MAPS.contains(&keyword) => {
                     let mut map = Map::new();
                     for (name, member) in value.members().into_iter().flatten() {
-                        map.insert(name.clone(), self.child(member, index, keyword.starts_with("depend"))?);
+                        let mut key = if keyword == "patternProperties" { self.pattern(name)? } else { name.clone() };
+                        // Two patterns can have one spelling, and an empty repetition tells them apart.
+                        if map.contains_key(&key) {
+                            key = format!("(?:{}){{0}}{key}", map.len());
+                            self.spend(&key, name)?;
+                        }
+                        map.insert(key, self.child(member, index, keyword.starts_with("depend"))?);
                     }
                     Value::Object(map)
                 }
@@ -110,6 +135,33 @@ impl<'a> Copier<'a> {
             copy.insert(name.clone(), copied);
         }
         Ok(Value::Object(copy))
+    }
+
+    /// Returns a pattern as the validator must get it.
+    fn pattern(&mut self, pattern: &'a str) -> Result<String, SchemaError> {
+        let escaped = with_literal_hyphens(pattern);
+        if self.patterns.insert(pattern) {
+            self.spend(&escaped, pattern)?;
+        }
+        Ok(if matches!(self.syntax, PatternSyntax::Engine) { with_ascii_classes(&escaped) } else { escaped })
+    }
+
+    /// Counts the states of a pattern, which the schema has as `written`.
+    fn spend(&mut self, pattern: &str, written: &str) -> Result<(), SchemaError> {
+        let refusal = |why: &str| format!("cannot validate records: the pattern '{}' {why}", excerpt(written));
+        let tree = Expr::parse_tree(&with_ascii_classes(pattern))
+            .map_err(|error| SchemaError::Invalid(refusal(&format!("is not supported: {}", excerpt(&error.to_string())))))?;
+        if calls_group(&tree.expr) {
+            return Err(SchemaError::Invalid(refusal("calls a group")));
+        }
+        self.states = (self.states + BASE_STATES).saturating_add(states(&tree.expr));
+        if self.states > limits::JSON_PATTERN_STATES {
+            return Err(SchemaError::TooLarge(refusal(&format!(
+                "and those before it need more than {} states",
+                limits::JSON_PATTERN_STATES
+            ))));
+        }
+        Ok(())
     }
 
     fn reference(&mut self, schema: &'a Json, value: &'a Json, index: usize) -> Result<Value, SchemaError> {

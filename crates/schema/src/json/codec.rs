@@ -23,24 +23,26 @@ impl JsonCodec {
     }
 
     pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
-        let bundle = bundle(documents)?;
         let is_modern = documents.draft(documents.root) == Draft::Modern;
-        let build = |syntax| {
+        let build = |schema: &serde_json::Value, syntax| {
             jsonschema::options()
                 .offline()
                 .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
                 .with_pattern_options(PatternOptions::fancy_regex().syntax(syntax).backtrack_limit(limits::JSON_BACKTRACKS))
-                .build(&bundle.schema)
+                .build(schema)
                 .map_err(|error| excerpt(&error.to_string()))
         };
+        let copy = bundle(documents, PatternSyntax::Ecma262)?;
         // Schemas that were written for Java use what ECMA 262 lacks, such as `(?i)`.
-        let validator = build(PatternSyntax::Ecma262)
-            .or_else(|_| build(PatternSyntax::Engine))
-            .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?;
-        let explained_depth = limits::JSON_STEPS.checked_ilog(bundle.width).map_or(limits::DEPTH, |depth| depth as usize);
+        let validator = match build(&copy.schema, PatternSyntax::Ecma262) {
+            Ok(validator) => validator,
+            Err(_) => build(&bundle(documents, PatternSyntax::Engine)?.schema, PatternSyntax::Engine)
+                .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?,
+        };
+        let explained_depth = limits::JSON_STEPS.checked_ilog(copy.width).map_or(limits::DEPTH, |depth| depth as usize);
         Ok(JsonCodec {
             validator: Some(validator),
-            max_depth: (limits::JSON_VALIDATION_DEPTH / bundle.chain).min(limits::DEPTH),
+            max_depth: (limits::JSON_VALIDATION_DEPTH / copy.chain).min(limits::DEPTH),
             explained_depth,
         })
     }

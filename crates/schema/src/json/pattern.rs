@@ -2,8 +2,13 @@
 
 use fancy_regex::Expr;
 
+/// The most that one repeated class costs. The engine refuses to compile more, and the validator
+/// only counts the characters for `^.{1,100000}$`.
+const CLASS_STATES: usize = 200_000;
+
 /// Spells out `\w`, `\d` and `\s`. They hold only ASCII in Java, and all of Unicode in our engine,
-/// which cannot even compile `\w{1,255}` for its size.
+/// which cannot even compile `\w{1,255}` for its size. It also spells out `\cA`,
+/// which our engine lacks.
 pub(super) fn with_ascii_classes(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
@@ -16,6 +21,9 @@ pub(super) fn with_ascii_classes(pattern: &str) -> String {
             Some('D') => out.push_str("[^0-9]"),
             Some('s') => out.push_str(r"[\t-\r ]"),
             Some('S') => out.push_str(r"[^\t-\r ]"),
+            Some('c') if chars.as_str().starts_with(|letter: char| letter.is_ascii_alphabetic()) => {
+                out.extend(chars.next().map(|letter| format!(r"\x{:02x}", letter as u8 % 32)));
+            }
             // Our engine would read these as the ends of a word.
             Some(sign @ ('<' | '>')) => out.push(sign),
             Some(other) => out.extend([c, other]),
@@ -33,7 +41,10 @@ pub(super) fn calls_group(expr: &Expr) -> bool {
 /// Estimates the states of the compiled pattern, which has a copy for each counted repetition.
 pub(super) fn states(expr: &Expr) -> usize {
     match expr {
-        Expr::Repeat { child, lo, hi, .. } => states(child).saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1)),
+        Expr::Repeat { child, lo, hi, .. } => {
+            let all = states(child).saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1));
+            if matches!(**child, Expr::Delegate { .. } | Expr::Any { .. }) { all.min(CLASS_STATES) } else { all }
+        }
         Expr::Delegate { inner, .. } if inner.contains(r"\p") || inner.contains(r"\P") => 1_000 + inner.len(),
         Expr::Delegate { inner, .. } => 10 + inner.len(),
         Expr::Any { .. } => 10,

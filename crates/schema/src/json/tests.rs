@@ -187,6 +187,28 @@ fn a_pattern_that_would_fill_the_memory_is_not_compiled() {
 }
 
 #[test]
+fn the_patterns_of_a_validator_share_one_limit() {
+    let many = |count: usize| (0..count).map(|at| format!("(?:a{{100}}){{1000}}{at}"));
+    let values = json!({"allOf": many(60).map(|pattern| json!({"pattern": pattern})).collect::<Value>()});
+    let names = json!({"patternProperties": many(60).map(|pattern| (pattern, json!({"type": "null"}))).collect::<Value>()});
+    for value in [values, names] {
+        assert!(matches!(validating(&*schema(&value)), Err(SchemaError::TooLarge(_))));
+    }
+    assert!(validating(&*schema(&json!({"allOf": vec![json!({"pattern": "^.{1,1000000}$"}); 60]}))).is_ok());
+    assert!(validating(&*schema(&json!({"pattern": r"\cA(a)\1(\g<1>)"}))).err().unwrap().to_string().contains("calls a group"));
+}
+
+#[test]
+fn a_pattern_for_java_leaves_the_classes_ascii() {
+    let names = json!({r"^\d$": {"minimum": 1}, "^[0-9]$": {"maximum": 2}});
+    let codec = validating(&*schema(&json!({"pattern": r"(?i)^x\w{1,255}$", "patternProperties": names}))).unwrap();
+    for (record, fits) in [(r#""Xa""#, true), (r#""Xé""#, false), (r#"{"1":0}"#, false), (r#"{"1":1,"٣":0}"#, true), (r#"{"1":3}"#, false)]
+    {
+        assert_eq!(encode(&*codec, record).is_ok(), fits, "{record}");
+    }
+}
+
+#[test]
 fn the_deepest_schema_fits_the_stack() {
     let nested = |depth: usize| format!("{}{{}}{}", r#"{"items":"#.repeat(depth), "}".repeat(depth));
     let deepest = parse(&nested(2 * limits::DEPTH + 1), &[], Strictness::New).unwrap();
