@@ -16,17 +16,25 @@ pub const JSON_SUBSCHEMAS: usize = 250_000;
 /// JSON Schema: the bytes of a `$ref` or an `$id`, together with its base.
 pub const JSON_URI_BYTES: usize = 2_048;
 /// JSON Schema: the steps of one comparison. A step is about one pair of subschemas or one
-/// difference. It also bounds the subschemas that can apply to one value of a record.
+/// difference.
 pub const JSON_STEPS: usize = 2_000_000;
 /// JSON Schema: the bytes of messages after which a comparison lists no further differences.
 pub const JSON_REPORT_BYTES: usize = 1 << 20;
 /// JSON Schema: how often one match of a pattern may backtrack.
 pub const JSON_BACKTRACKS: usize = 100_000;
+/// JSON Schema: the bytes of JSON that the search for the place of a record's error may copy.
+pub const JSON_ERROR_BYTES: usize = 16 << 20;
 /// JSON Schema: the estimated states of all the patterns that a validator compiles.
 pub const JSON_PATTERN_STATES: usize = 5_000_000;
 /// JSON Schema: the depth of a validated record, times the longest chain of subschemas that apply
 /// to one value through `$ref`, `allOf` and the like.
 pub const JSON_VALIDATION_DEPTH: usize = 600;
+
+/// JSON Schema: returns how many subschemas may apply to one value of a record. References can
+/// apply one many times, and each item of a record pays for that again.
+pub const fn json_applied(subschemas: usize) -> usize {
+    10 * subschemas + 10_000
+}
 
 /// Avro: how deep the values of a record nest, and how deep a comparison follows types by name. It
 /// replaces [`DEPTH`] there. A union counts as a level, so a linked list may have 499 nodes.

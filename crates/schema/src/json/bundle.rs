@@ -23,8 +23,9 @@ pub(super) struct Bundle {
     pub(super) schema: Value,
     /// The longest chain of subschemas that apply to one value.
     pub(super) chain: usize,
-    /// The most subschemas that apply to one value, or 1 if none is an `anyOf` or a `oneOf`.
-    pub(super) width: usize,
+    /// For each depth of a record, the most subschemas that apply to a value and to those around
+    /// it. It is empty if none is an `anyOf` or a `oneOf`.
+    pub(super) visits: Vec<usize>,
 }
 
 pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result<Bundle, SchemaError> {
@@ -45,15 +46,20 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
     }
     // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
-    let (chain, width) = measure(&copier.subschemas)?;
-    Ok(Bundle { schema, chain, width: if copier.has_alternatives { width } else { 1 } })
+    let (chain, order) = measure(&copier.subschemas)?;
+    Ok(Bundle { schema, chain, visits: if copier.has_alternatives { visits(&copier.subschemas, &order, root) } else { Vec::new() } })
 }
 
+#[derive(Default)]
 struct Subschema<'a> {
     /// The `$ref` below which it stands.
     place: &'a str,
     /// The subschemas that apply to the same value.
     applies: Vec<usize>,
+    /// Those of its `properties`, of which one applies to a member.
+    properties: Vec<usize>,
+    /// The others that apply to a member or an item.
+    inner: Vec<usize>,
 }
 
 struct Copier<'a> {
@@ -73,19 +79,26 @@ impl<'a> Copier<'a> {
     fn target(&mut self, schema: &'a Json, place: &'a str) -> usize {
         *self.indexes.entry(schema.address()).or_insert_with(|| {
             self.targets.push((self.subschemas.len(), schema));
-            self.subschemas.push(Subschema { place, applies: Vec::new() });
+            self.subschemas.push(Subschema { place, ..Subschema::default() });
             self.subschemas.len() - 1
         })
     }
 
     /// Copies the value of a keyword of `parent`: a subschema or a list of them.
-    fn child(&mut self, value: &'a Json, parent: usize, is_in_place: bool) -> Result<Value, SchemaError> {
+    fn child(&mut self, value: &'a Json, parent: usize, keyword: &str) -> Result<Value, SchemaError> {
         if let Json::Array(items) = value {
-            return items.iter().map(|item| self.child(item, parent, is_in_place)).collect();
+            return items.iter().map(|item| self.child(item, parent, keyword)).collect();
         }
         let index = self.subschemas.len();
-        self.subschemas.push(Subschema { place: self.subschemas[parent].place, applies: Vec::new() });
-        self.subschemas[parent].applies.extend(is_in_place.then_some(index));
+        self.subschemas.push(Subschema { place: self.subschemas[parent].place, ..Subschema::default() });
+        let parent = &mut self.subschemas[parent];
+        match keyword {
+            "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" | "dependencies" | "dependentSchemas" => {
+                parent.applies.push(index)
+            }
+            "properties" => parent.properties.push(index),
+            _ => parent.inner.push(index),
+        }
         self.copy(value, index)
     }
 
@@ -103,8 +116,8 @@ impl<'a> Copier<'a> {
                     copy.insert("$ref".to_owned(), self.reference(schema, value, index)?);
                     continue;
                 }
-                "allOf" | "anyOf" | "oneOf" | "not" => self.child(value, index, true)?,
-                "if" | "then" | "else" if draft >= Draft::Seven && members.contains_key("if") => self.child(value, index, true)?,
+                "allOf" | "anyOf" | "oneOf" | "not" => self.child(value, index, name)?,
+                "if" | "then" | "else" if draft >= Draft::Seven && members.contains_key("if") => self.child(value, index, name)?,
                 "pattern" => self.pattern(value.as_str().unwrap_or_default())?.into(),
                 "type" | "enum" => value.to_value(),
                 "const" if draft > Draft::Four => value.to_value(),
@@ -121,16 +134,16 @@ impl<'a> Copier<'a> {
                     let mut map = Map::new();
                     for (name, member) in value.members().into_iter().flatten() {
                         let mut key = if keyword == "patternProperties" { self.pattern(name)? } else { name.clone() };
-                        // Two patterns can have one spelling, and an empty repetition tells them apart.
+                        // Two patterns can have one spelling, so the later gets an empty prefix.
                         if map.contains_key(&key) {
                             key = format!("(?:{}){{0}}{key}", map.len());
                             self.spend(&key, name)?;
                         }
-                        map.insert(key, self.child(member, index, keyword.starts_with("depend"))?);
+                        map.insert(key, self.child(member, index, keyword)?);
                     }
                     Value::Object(map)
                 }
-                _ => self.child(value, index, false)?,
+                _ => self.child(value, index, name)?,
             };
             copy.insert(name.clone(), copied);
         }
@@ -185,25 +198,29 @@ fn with_literal_hyphens(pattern: &str) -> String {
     pattern.split("\\\\").map(escape).collect::<Vec<_>>().join("\\\\")
 }
 
-/// Returns the longest chain and the width. It refuses a chain that never ends, and chains that fork
-/// and meet so often that following all of them would take too long.
-fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, usize), SchemaError> {
+/// Returns the longest chain, and an order in which each subschema follows those that it applies.
+/// It refuses a chain that never ends, and chains that fork and meet so often that following all of
+/// them would take too long.
+fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, Vec<usize>), SchemaError> {
     // For each finished subschema: its longest chain, and how many subschemas it applies.
     let mut sizes: Vec<Option<(usize, usize)>> = vec![None; subschemas.len()];
+    let most = limits::json_applied(subschemas.len());
+    let mut order = Vec::new();
     let mut is_entered = vec![false; subschemas.len()];
     let mut stack: Vec<(usize, bool)> = (0..subschemas.len()).rev().map(|index| (index, false)).collect();
     while let Some((index, is_leaving)) = stack.pop() {
-        let Subschema { place, applies } = &subschemas[index];
+        let Subschema { place, applies, .. } = &subschemas[index];
         let refusal = |why: &str| format!("cannot validate records: '{}' {why}", excerpt(place));
         if is_leaving {
             let below = applies.iter().filter_map(|other| sizes[*other]);
             let (chain, count) = below.fold((1, 1), |(chain, count), size| (chain.max(size.0 + 1), count + size.1));
             if chain > limits::DEPTH {
                 return Err(SchemaError::TooLarge(refusal(&format!("starts a chain of more than {} subschemas", limits::DEPTH))));
-            } else if count > limits::JSON_STEPS {
-                return Err(SchemaError::TooLarge(refusal(&format!("applies more than {} subschemas to a value", limits::JSON_STEPS))));
+            } else if count > most {
+                return Err(SchemaError::TooLarge(refusal(&format!("applies more than {most} subschemas to a value"))));
             }
             sizes[index] = Some((chain, count));
+            order.push(index);
         } else if !std::mem::replace(&mut is_entered[index], true) {
             stack.push((index, true));
             stack.extend(applies.iter().map(|other| (*other, false)));
@@ -211,5 +228,21 @@ fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, usize), SchemaError> 
             return Err(SchemaError::Invalid(refusal("refers to itself without passing through a property or an item")));
         }
     }
-    Ok(sizes.iter().flatten().fold((1, 1), |(chain, width), size| (chain.max(size.0), width.max(size.1))))
+    Ok((sizes.iter().flatten().map(|size| size.0).max().unwrap_or(1), order))
+}
+
+fn visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> Vec<usize> {
+    let sum = |counts: &[usize], indexes: &[usize]| indexes.iter().map(|index| counts[*index]).fold(0, usize::saturating_add);
+    let (mut visits, mut shallower) = (Vec::new(), vec![0; subschemas.len()]);
+    for _ in 0..=limits::DEPTH {
+        let mut counts = vec![0; subschemas.len()];
+        for &index in order {
+            let Subschema { applies, properties, inner, .. } = &subschemas[index];
+            let property = properties.iter().map(|index| shallower[*index]).max().unwrap_or(0);
+            counts[index] = [property, sum(&shallower, inner), sum(&counts, applies)].into_iter().fold(1, usize::saturating_add);
+        }
+        visits.push(counts[root]);
+        shallower = counts;
+    }
+    visits
 }

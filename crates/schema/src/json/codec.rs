@@ -1,6 +1,7 @@
 //! Records of a JSON Schema. They are JSON already, so both directions only check and compact them.
 
 use jsonschema::{PatternOptions, PatternSyntax, Validator};
+use serde_json::Value;
 
 use super::bundle::bundle;
 use super::documents::{Documents, Draft};
@@ -8,23 +9,28 @@ use super::text::{Layout, Reader, excerpt};
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};
 
+/// What an error costs by itself, in bytes of JSON.
+const ERROR_BYTES: usize = 16;
+
 pub(super) struct JsonCodec {
     validator: Option<Validator>,
     /// How deep a record may nest.
     max_depth: usize,
-    /// How deep a record may nest for its error to name the place. To find that, the validator
-    /// follows every alternative at every level, which takes exponential time.
-    explained_depth: usize,
+    /// The [`visits`](super::bundle::Bundle::visits) of the schema. To find the place of an error,
+    /// the validator follows every alternative at every level, and copies the value for each.
+    visits: Vec<usize>,
+    /// The most bytes of the schema that one of those errors copies.
+    quoted_bytes: usize,
 }
 
 impl JsonCodec {
     pub(super) fn unchecked() -> JsonCodec {
-        JsonCodec { validator: None, max_depth: limits::DEPTH, explained_depth: 0 }
+        JsonCodec { validator: None, max_depth: limits::DEPTH, visits: Vec::new(), quoted_bytes: 0 }
     }
 
     pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
         let is_modern = documents.draft(documents.root) == Draft::Modern;
-        let build = |schema: &serde_json::Value, syntax| {
+        let build = |schema: &Value, syntax| {
             jsonschema::options()
                 .offline()
                 .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
@@ -39,12 +45,40 @@ impl JsonCodec {
             Err(_) => build(&bundle(documents, PatternSyntax::Engine)?.schema, PatternSyntax::Engine)
                 .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?,
         };
-        let explained_depth = limits::JSON_STEPS.checked_ilog(copy.width).map_or(limits::DEPTH, |depth| depth as usize);
+        let mut quoted_bytes = 0;
+        size(&copy.schema, &mut quoted_bytes);
         Ok(JsonCodec {
             validator: Some(validator),
             max_depth: (limits::JSON_VALIDATION_DEPTH / copy.chain).min(limits::DEPTH),
-            explained_depth,
+            visits: copy.visits,
+            quoted_bytes,
         })
+    }
+
+    /// Returns whether the search for the place of a record's error is cheap enough.
+    fn can_explain(&self, text: &str) -> bool {
+        let bytes = text.len() + self.quoted_bytes + ERROR_BYTES;
+        let levels = self.visits.partition_point(|visits| visits.saturating_mul(bytes) <= limits::JSON_ERROR_BYTES);
+        self.visits.is_empty() || levels.checked_sub(1).is_some_and(|depth| Reader::new(text, depth).only().is_ok())
+    }
+}
+
+/// Returns roughly the bytes of a schema, and raises `quoted` to the most that an error copies.
+fn size(schema: &Value, quoted: &mut usize) -> usize {
+    2 + match schema {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(|item| size(item, quoted)).sum(),
+        Value::Object(members) => {
+            let member = |(name, value): (&String, &Value)| {
+                let bytes = size(value, quoted);
+                if matches!(name.as_str(), "enum" | "const" | "not" | "pattern" | "required") {
+                    *quoted = bytes.max(*quoted);
+                }
+                name.len() + bytes
+            };
+            members.iter().map(member).sum()
+        }
+        _ => 0,
     }
 }
 
@@ -61,8 +95,10 @@ impl Codec for JsonCodec {
             && let value = record.to_value()
             && !validator.is_valid(&value)
         {
-            if Reader::new(text, self.explained_depth).only().is_err() {
-                return Err(CodecError("the record does not fit the schema, and nests too deep to search for the place".to_owned()));
+            if !self.can_explain(text) {
+                return Err(CodecError(
+                    "the record does not fit the schema, and is too large or nests too deep to search for the place".to_owned(),
+                ));
             }
             // The value stays out of the message, because it can be long or secret.
             validator.validate(&value).map_err(|error| {

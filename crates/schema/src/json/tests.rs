@@ -199,6 +199,16 @@ fn the_patterns_of_a_validator_share_one_limit() {
 }
 
 #[test]
+fn an_error_does_not_copy_much_for_each_alternative() {
+    let error = |value: &Value, record: Value| encode(&*validating(&*schema(value)).unwrap(), &record.to_string()).unwrap_err();
+    let wide = json!({"properties": {"a": {"anyOf": (0..300).map(|at| json!({"const": at})).collect::<Value>()}}});
+    assert!(error(&wide, json!({"a": [[[[1]]]]})).starts_with("#/a: "));
+    assert!(error(&wide, json!({"a": "x".repeat(100_000)})).contains("too large"));
+    let forks = chain(8, |next| json!({"anyOf": [next, next]}), json!({"const": "x".repeat(100_000)}));
+    assert!(error(&forks, json!(1)).contains("too large"));
+}
+
+#[test]
 fn a_pattern_for_java_leaves_the_classes_ascii() {
     let names = json!({r"^\d$": {"minimum": 1}, "^[0-9]$": {"maximum": 2}});
     let codec = validating(&*schema(&json!({"pattern": r"(?i)^x\w{1,255}$", "patternProperties": names}))).unwrap();
@@ -222,7 +232,7 @@ fn references_cannot_overflow_the_validators_stack() {
     let refusal = |value: &Value| validating(&*schema(value)).err().unwrap().to_string();
     assert!(refusal(&json!({"anyOf": [{"$ref": "#"}]})).contains("refers to itself"));
     assert!(refusal(&chain(500, |next| next, json!({}))).contains("starts a chain"));
-    assert!(refusal(&chain(30, |next| json!({"allOf": [next, next]}), json!({}))).contains("applies more than"));
+    assert!(refusal(&chain(15, |next| json!({"allOf": [next, next]}), json!({}))).contains("applies more than"));
     for links in [1, 9, 45] {
         let looped = chain(links, |next| json!({"anyOf": [next, {"type": "null"}]}), json!({"type": "array", "items": {"$ref": "#"}}));
         let codec = validating(&*schema(&looped)).unwrap();

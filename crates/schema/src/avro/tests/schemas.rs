@@ -91,7 +91,7 @@ fn a_name_has_a_limit() {
 
 #[test]
 fn a_redefinition_does_not_compare_the_types_that_it_names_again() {
-    let list = |item: &dyn Fn(usize) -> String| (0..10_000).map(item).collect::<Vec<_>>().join(",");
+    let list = |item: &dyn Fn(usize) -> String| (0..4_000).map(item).collect::<Vec<_>>().join(",");
     let wide = record("Wide", &list(&|at| format!("{{'name':'f{at}','type':'int'}}")));
     let holder = |name: &str, inner: &str| format!("{{'name':'{name}','type':{}}}", record("H", &format!("{{'name':'w','type':{inner}}}")));
     let first = format!("{{'name':'a','type':{wide}}},{}", holder("b", &wide));

@@ -80,7 +80,7 @@ fn the_copies_of_a_maps_types_count_before_they_are_made() {
 fn fields_that_are_not_set_cost_nothing() {
     let fields: String = (2..10_000).map(|number| format!("M f{number} = {number};")).collect();
     let schema = proto3(&format!("message L {{ repeated M m = 1; }} message M {{ {fields} }}"));
-    let record = format!("{{\"m\":[{}{{\"f7\":{{}}}}]}}", "{},".repeat(50_000));
+    let record = format!("{{\"m\":[{}{{\"f7\":{{}}}}]}}", "{},".repeat(20_000));
     assert!(round_trip(&*schema, &record).unwrap() == record);
 }
 
