@@ -194,10 +194,10 @@ impl Registry {
         Ok(self.setting("/mode", subject, inherited).await?.and_then(|answer| answer["mode"].as_str().map(str::to_owned)))
     }
 
-    pub async fn set_mode(&self, subject: Option<&str>, mode: &str, force: bool) -> Result<()> {
-        self.change(Method::PUT, with_query(scoped("/mode", subject)?, &[flag("force", force)]), Some(json!({"mode": mode})))
-            .await
-            .map(drop)
+    /// Always forces the mode `IMPORT`, because a registry otherwise destroys what is soft deleted.
+    pub async fn set_mode(&self, subject: Option<&str>, mode: &str) -> Result<()> {
+        let path = with_query(scoped("/mode", subject)?, &[flag("force", mode == "IMPORT")]);
+        self.change(Method::PUT, path, Some(json!({"mode": mode}))).await.map(drop)
     }
 
     pub async fn delete_mode(&self, subject: &str) -> Result<()> {

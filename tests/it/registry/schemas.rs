@@ -172,7 +172,7 @@ fn nothing_is_destroyed_without_both_steps_and_consent() {
     user.says("delete a", 0, "Soft deleted versions 1, 2 of 'a'.");
     assert_eq!([user.run("list", 0), user.run("list --deleted", 0)], ["b\n", "a\nb\n"]);
     user.says("delete a --permanent", 1, "add --yes");
-    user.says("mode a --set IMPORT", 1, "add --yes");
+    user.says("mode a --set IMPORT", 1, "--force");
     user.says("delete a --permanent --dry-run", 0, "because 'b' has it too\n  version 2: records with the id 2 become unreadable");
     registry.get("/schemas/ids/2");
     user.says("delete a --permanent --yes", 0, "Destroyed versions 1, 2 of 'a'.");
@@ -211,7 +211,7 @@ fn another_name_for_a_subject_gets_the_same_warnings() {
     assert_eq!(registry.call("PUT", "/config/nick", Some(&json!({"alias": "a"}))).0, 200);
     user.says("delete nick", 0, "Soft deleted version 1 of 'a'.");
     user.says("delete nick --permanent --dry-run", 0, "become unreadable");
-    user.says("mode :.:a --set IMPORT", 1, "add --yes");
+    user.says("mode :.:a --set IMPORT", 1, "--force");
     user.says("config :.: --level NONE", 2, "--global");
     user.says("register a.avsc --subject :.staging:", 2, "is a context");
 
@@ -219,14 +219,17 @@ fn another_name_for_a_subject_gets_the_same_warnings() {
     let staging = User { folder: user.folder, url: format!("{}/contexts/.staging", registry.url) };
     staging.run("delete b", 0);
     staging.says("delete b --permanent --dry-run", 0, "become unreadable");
-    staging.says("mode b --set IMPORT", 1, "add --yes");
+    staging.says("mode b --set IMPORT", 1, "--force");
     assert_eq!(staging.run("config", 0), "BACKWARD\n");
 
     let user = User::of(&registry);
-    user.says("mode :.staging --set IMPORT", 1, "add --yes");
+    user.says("mode :.staging --set IMPORT", 1, "--force");
     user.says("mode :.__GLOBAL: --set IMPORT", 1, ":.staging:b");
     user.says("mode :.::.staging:b --set IMPORT", 2, "two contexts");
     user.run("mode :.stag --set IMPORT", 0);
+    let global = User { folder: user.folder, url: format!("{}/contexts/.__GLOBAL", registry.url) };
+    global.says("mode --global --set IMPORT --yes", 1, "--force");
+    global.run("mode --global --set IMPORT --force", 0);
     registry.get("/subjects/:.staging:b/versions?deleted=true");
 }
 

@@ -1,9 +1,8 @@
 //! `ottla schemas config` and `mode` show and set the level of compatibility and the mode.
 //!
 //! Invariant: a change of the whole registry needs `--global`, so that an empty variable in a script
-//! cannot cause one.
+//! cannot cause one. No change of the mode destroys a schema.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 
 use ottla_serdes::internal::Registry;
@@ -53,10 +52,10 @@ pub(super) async fn mode(session: &mut Session, options: &Options, registry: &Re
     let mut own = registry.mode(subject, false).await?;
     check_subject(options, registry, subject, own.is_some()).await?;
     if let Some(new) = new {
-        if imports && !force && !agrees_to_import(session, options, registry, subject).await? {
-            return Ok(Exit::FAILURE);
+        if imports && !force && registry.mode(subject, true).await?.as_deref() != Some("IMPORT") {
+            check_empty(registry, subject).await?;
         }
-        registry.set_mode(subject, &new, force).await?;
+        registry.set_mode(subject, &new).await?;
         own = Some(new);
     } else if let Some(subject) = subject.filter(|_| options.has("reset") && own.is_some()) {
         registry.delete_mode(subject).await?;
@@ -94,22 +93,23 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
     Ok(())
 }
 
-/// Asks if there are soft deleted subjects, because a registry destroys them when an import begins.
-async fn agrees_to_import(session: &mut Session, options: &Options, registry: &Registry, scope: Option<&str>) -> anyhow::Result<bool> {
-    // As a prefix, `:.a` would also match the context `:.ab:`.
-    let closed = scope.filter(|scope| is_context(scope) && !scope.ends_with(':')).map(|context| format!("{context}:"));
-    // This context has no subjects of its own, and stands for the whole registry.
-    let scope = closed.as_deref().or(scope).filter(|scope| !scope.starts_with(":.__GLOBAL:") || !is_context(scope));
-    let live: BTreeSet<String> = registry.subjects(scope, false).await?.into_iter().collect();
-    let mut doomed = registry.subjects(scope, true).await?;
+/// Refuses an import among other schemas, whose ids and numbers the imported ones may need.
+async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result<()> {
+    // The global context has no subjects of its own, and stands for the whole registry.
+    let is_global = |name: &str| name.trim_end_matches(':').ends_with(".__GLOBAL");
+    let prefix = match scope {
+        None => is_global(&registry.url().to_string()).then(|| ":*:".to_owned()),
+        Some(context) if is_context(context) && is_global(context) => Some(":*:".to_owned()),
+        // As a prefix, `:.a` would also match the context `:.ab:`.
+        Some(context) if is_context(context) => Some(format!("{}:", context.trim_end_matches(':'))),
+        Some(subject) => Some(subject.to_owned()),
+    };
     // The answer is from the right context, which the user may have named in the URL.
     let is_meant = |subject: &str| scope.is_none_or(|scope| is_context(scope) || without_context(scope) == without_context(subject));
-    doomed.retain(|subject| !live.contains(subject) && is_meant(subject));
-    if doomed.is_empty() {
-        return Ok(true);
-    }
-    session.announce("Without --force, the mode IMPORT destroys these soft deleted subjects", &doomed)?;
-    confirm_destruction(session, options, "Records with their ids become unreadable. Go on?")
+    let subjects = registry.subjects(prefix.as_deref(), true).await?;
+    let Some(subject) = subjects.iter().find(|subject| is_meant(subject)) else { return Ok(()) };
+    let failure = Failure::new(format!("an import needs a place without schemas, but '{subject}' has live or soft deleted versions"));
+    Err(failure.advise("--force imports beside them").into())
 }
 
 fn plain(value: &Value) -> String {
