@@ -81,8 +81,9 @@ impl LocalSchema {
         let schema_type = self.parsed.schema_type();
         let mut known: HashMap<&str, Reference> = self.registered.direct.iter().map(|it| (it.name.as_str(), it.clone())).collect();
         let (mut missing, mut missing_names) = (Vec::new(), HashSet::new());
+        let home = self.home(registry, subject).await?;
         for (index, Import { name, text, needs }) in self.imports.iter().enumerate() {
-            let subject = in_context_of(subject, name);
+            let subject = in_context_of(&home, name);
             if !needs.iter().any(|need| missing_names.contains(need)) {
                 let references = needs.iter().filter_map(|need| known.get(need.as_str()).cloned()).collect();
                 match registry.look_up(&subject, &SchemaText { schema_type, text: Arc::clone(text), references }, normalize).await {
@@ -113,10 +114,11 @@ impl LocalSchema {
         Box::pin(async move {
             let schema_type = self.parsed.schema_type();
             let mut known: HashMap<&str, Reference> = self.registered.direct.iter().map(|it| (it.name.as_str(), it.clone())).collect();
+            let home = self.home(registry, subject).await?;
             for Import { name, text, needs } in &self.imports {
                 let references = needs.iter().filter_map(|need| known.get(need.as_str()).cloned()).collect();
                 let schema = SchemaText { schema_type, text: Arc::clone(text), references };
-                let published = publish(registry, &in_context_of(subject, name), &schema, publication, normalize).await?;
+                let published = publish(registry, &in_context_of(&home, name), &schema, publication, normalize).await?;
                 let version = published.version.ok_or_else(|| SerdesError::Protocol(format!("the registry names no version of {name}")))?;
                 known.insert(name, Reference { name: name.clone(), subject: name.clone(), version });
             }
@@ -125,6 +127,11 @@ impl LocalSchema {
             references.extend(own.filter(|reference| !self.registered.direct.contains(reference)).cloned());
             Ok(SchemaText { schema_type, text: Arc::clone(&self.text), references })
         })
+    }
+
+    /// Asks the registry only if there are imports to place.
+    async fn home(&self, registry: &Registry, subject: &str) -> Result<String> {
+        if self.imports.is_empty() { Ok(subject.to_owned()) } else { registry.home(subject).await }
     }
 }
 

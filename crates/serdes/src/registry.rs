@@ -83,7 +83,7 @@ impl Registry {
     pub fn own_version<'a>(&'a self, subject: &'a str, version: Version, deleted: bool) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let found = self.version(subject, version, deleted).await?;
-            self.confine(subject, found).await
+            Ok(with_default_context(Some(subject), self.confine(subject, found).await?))
         })
     }
 
@@ -99,7 +99,7 @@ impl Registry {
             SchemaId::Id(id) => found.id = Some(id),
             SchemaId::Guid(guid) => found.guid = Some(guid),
         }
-        Ok(found)
+        Ok(with_default_context(subject, found))
     }
 
     /// Returns the subjects and versions that have the schema with this id.
@@ -178,6 +178,24 @@ impl Registry {
     /// is in `compatibilityLevel`. Returns `None` if the subject has none and `inherited` is false.
     pub async fn config(&self, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
         self.setting("/config", subject, inherited).await
+    }
+
+    /// Returns the subject for which this name stands, if it is an alias and the user may know that.
+    pub async fn alias(&self, subject: &str) -> Result<Option<String>> {
+        match self.config(Some(subject), false).await {
+            Ok(config) => Ok(config.and_then(|config| config["alias"].as_str().filter(|alias| !alias.is_empty()).map(str::to_owned))),
+            Err(error) if error.is_retriable() => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Returns a name in the context in which the references of a new version of `subject` lie. An
+    /// alias can lead out of its own context.
+    pub fn home<'a>(&'a self, subject: &'a str) -> Boxed<'a, Result<String>> {
+        Box::pin(async move {
+            let target = self.alias(subject).await?.filter(|target| target.starts_with(":.") && !target.starts_with(":.:"));
+            Ok(target.unwrap_or_else(|| subject.to_owned()))
+        })
     }
 
     pub async fn set_level(&self, subject: Option<&str>, level: Level) -> Result<()> {
@@ -285,6 +303,15 @@ impl Registry {
     fn understood<T>(&self, answer: Option<T>) -> Result<T> {
         answer.ok_or_else(|| SerdesError::Protocol(format!("{} does not answer as a schema registry does; check the URL", self.url())))
     }
+}
+
+/// Puts back the `:.:` that a registry drops from the name that was asked for. Without it, the
+/// references would be looked up in the context of the URL.
+fn with_default_context(asked: Option<&str>, mut found: RegisteredSchema) -> RegisteredSchema {
+    if asked.is_some_and(|asked| asked.starts_with(":.:")) {
+        found.subject = found.subject.map(|subject| in_context_of(":.:", &subject));
+    }
+    found
 }
 
 fn weight(schema: &SchemaText) -> usize {

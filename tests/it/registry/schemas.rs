@@ -204,6 +204,21 @@ fn a_subject_of_another_context_does_not_stand_in() {
 }
 
 #[test]
+fn imports_lie_in_the_context_of_their_schema_however_it_is_named() {
+    let (_broker, registry) = start();
+    let user = User::of(&registry);
+    user.write("order.proto", r#"syntax = "proto3"; import "money.proto"; message Order { Money total = 1; }"#);
+    user.write("money.proto", r#"syntax = "proto3"; message Money { string text = 1; }"#);
+    assert_eq!(registry.call("PUT", "/config/far", Some(&json!({"alias": ":.staging:a"}))).0, 200);
+    user.says("register order.proto --subject far", 0, "Registered the import :.staging:money.proto.");
+    user.write("money.proto", r#"syntax = "proto3"; message Money { int64 cents = 1; }"#);
+    user.run("register order.proto --subject a", 0);
+    let staging = User { folder: user.folder, url: format!("{}/contexts/.staging", registry.url) };
+    assert_eq!(staging.json("show :.:a", 0)["subject"], ":.:a");
+    assert_eq!(staging.json("diff :.:a order.proto", 0)["incompatibilities"], json!([]));
+}
+
+#[test]
 fn another_name_for_a_subject_gets_the_same_warnings() {
     let (_broker, registry) = start();
     let user = User::of(&registry);

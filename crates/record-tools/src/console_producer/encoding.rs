@@ -200,7 +200,9 @@ impl Finder<'_> {
         if self.choice.references.is_empty() {
             return Ok(References::default());
         }
-        Ok(registry(self.schemas)?.references(&self.context(), self.choice.references.clone()).await?)
+        let registry = registry(self.schemas)?;
+        let home = registry.home(&self.context()).await?;
+        Ok(registry.references(&home, self.choice.references.clone()).await?)
     }
 
     /// Returns a subject that shows the registry in which context to look, or an empty text.

@@ -140,7 +140,7 @@ async fn compare(
 ) -> anyhow::Result<Vec<Break>> {
     let mut all = Vec::new();
     for &number in breaks::compared(level, versions).iter().rev() {
-        let old = registry.resolve(registry.version(subject, Version::Number(number), false).await?).await?.parse()?;
+        let old = registry.resolve(registry.own_version(subject, Version::Number(number), false).await?).await?.parse()?;
         let name = if names_subject { format!("version {number} of {subject}") } else { format!("version {number}") };
         all.extend(breaks::between(Named { name: &name, schema: &*old }, new, level, policy)?);
     }

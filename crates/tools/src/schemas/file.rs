@@ -27,16 +27,17 @@ pub(super) async fn load(options: &Options, registry: &Registry, subject: &str, 
     if registry::is_reserved(subject) {
         return Err(Usage(format!("'{}' cannot be the name of a subject", subject.escape_debug())).into());
     }
+    let home = if options.has("reference") { registry.home(subject).await? } else { subject.to_owned() };
     let mut direct = Vec::new();
     for text in options.values("reference") {
         let (name, target) =
             text.split_once('=').ok_or_else(|| Usage(format!("--reference takes NAME=SUBJECT[@VERSION], not '{text}'")))?;
         let versioned = target.rsplit_once('@').and_then(|(target, version)| Some((target, options::version(version).ok()?)));
         let (target, version) = versioned.unwrap_or((target, Version::Latest));
-        let found = registry::fetch(registry, &in_context_of(subject, target), version, false).await?;
+        let found = registry::fetch(registry, &in_context_of(&home, target), version, false).await?;
         direct.push(Reference { name: name.to_owned(), subject: target.to_owned(), version: found.version.unwrap_or(-1) });
     }
-    read(options, path, registry.references(subject, direct).await?)
+    read(options, path, registry.references(&home, direct).await?)
 }
 
 fn read(options: &Options, path: &str, registered: References) -> anyhow::Result<LocalSchema> {
