@@ -224,6 +224,7 @@ fn another_name_for_a_subject_gets_the_same_warnings() {
     let user = User::of(&registry);
     registry.register("a", "AVRO", &order(&["id"]));
     assert_eq!(registry.call("PUT", "/config/nick", Some(&json!({"alias": "a"}))).0, 200);
+    user.says("mode nick --set READONLY", 1, "is an alias of 'a'");
     user.says("delete nick", 0, "Soft deleted version 1 of 'a'.");
     user.says("delete nick --permanent --dry-run", 0, "become unreadable");
     user.says("mode :.:a --set IMPORT", 1, "--force");

@@ -83,8 +83,14 @@ fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result
     }
 }
 
-/// Refuses a mistyped subject, for which a registry would show and store settings all the same.
+/// Refuses a mistyped subject or an alias, for which a registry would store settings all the same.
 async fn check_subject(options: &Options, registry: &Registry, subject: Option<&str>, has_settings: bool) -> anyhow::Result<()> {
+    if let Some(name) = subject.filter(|_| options.has("level") || options.has("set"))
+        && let Some(target) = registry.alias(name).await?
+    {
+        let failure = Failure::new(format!("'{name}' is an alias of '{target}', and a setting of the alias does not apply to that"));
+        return Err(failure.advise("name the subject itself").into());
+    }
     let Some(subject) = subject.filter(|subject| !has_settings && !options.has("allow-new") && !is_context(subject)) else { return Ok(()) };
     if numbers(registry, subject, true).await?.is_empty() {
         let Failure { message, advice } = unknown_subject(registry, subject).await;
