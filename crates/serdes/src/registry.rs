@@ -124,9 +124,10 @@ impl Registry {
 
     /// Turns an answer from another context into "not found". A registry searches all contexts for
     /// what a subject of the default one lacks, although each context has its own ids.
-    fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
+    pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
-            let Some(other) = found.subject.clone().filter(|other| other.starts_with(":.") && other != subject) else { return Ok(found) };
+            let is_foreign = |other: &String| other.starts_with(":.") && !other.starts_with(":.:") && other != subject;
+            let Some(other) = found.subject.clone().filter(is_foreign) else { return Ok(found) };
             // An alias, or a context in the URL, also leads to another name. The list of versions
             // follows only those.
             if let Some(number) = self.versions(subject, true).await?.pop()
@@ -180,7 +181,7 @@ impl Registry {
         self.setting("/config", subject, inherited).await
     }
 
-    /// Returns the subject for which this name stands, if it is an alias and the user may know that.
+    /// Returns the subject for which an alias stands, if the user may read its config.
     pub async fn alias(&self, subject: &str) -> Result<Option<String>> {
         match self.config(Some(subject), false).await {
             Ok(config) => Ok(config.and_then(|config| config["alias"].as_str().filter(|alias| !alias.is_empty()).map(str::to_owned))),

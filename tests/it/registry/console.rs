@@ -172,3 +172,11 @@ async fn confluents_tools_take_its_properties_and_print_its_text() {
     let reader = format!("console-producer --topic avro {url} --line-reader io.confluent.kafka.formatter.AvroMessageReader");
     refused(tool(&broker, &reader), &["the value schema is missing"]).await;
 }
+
+#[tokio::test]
+async fn an_id_of_another_context_is_not_written() {
+    let (broker, registry) = start();
+    let id = registry.register(":.staging:t-value", "AVRO", ORDER);
+    let producer = tool(&broker, &format!("console-producer --topic t --schema-registry {} --value-schema-id {id}", registry.url));
+    refused(producer.input(b"{\"id\":1}"), &["':.staging:t-value' in another context"]).await;
+}

@@ -178,7 +178,18 @@ impl Finder<'_> {
     async fn by_id(&self, id: i32) -> anyhow::Result<RegisteredSchema> {
         let subject = self.context();
         let found = registry(self.schemas)?.schema(SchemaId::Id(id), Some(subject.as_str()).filter(|subject| !subject.is_empty())).await;
-        Ok(found.map_err(|error| explained(&error, &format!("schema {id}")))?)
+        let found = found.map_err(|error| explained(&error, &format!("schema {id}")))?;
+        if subject.is_empty() {
+            return Ok(found);
+        }
+        let other = found.subject.clone().unwrap_or_default();
+        match registry(self.schemas)?.confine(&subject, found).await {
+            Err(error) if error.is_not_found() => {
+                let failure = Failure::new(format!("for '{subject}' the registry takes schema {id} from '{other}' in another context"));
+                Err(failure.advise(format!("use --{}-subject instead, or put that context into the URL", self.part.name())).into())
+            }
+            found => Ok(found?),
+        }
     }
 
     /// Returns the entry for a file and the id that the user has given it. With a wrong id nobody
