@@ -83,7 +83,7 @@ impl Registry {
     pub fn own_version<'a>(&'a self, subject: &'a str, version: Version, deleted: bool) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let found = self.version(subject, version, deleted).await?;
-            self.confine(subject, found).await
+            Ok(with_default_context(Some(subject), self.confine(subject, found).await?))
         })
     }
 
@@ -99,7 +99,7 @@ impl Registry {
             SchemaId::Id(id) => found.id = Some(id),
             SchemaId::Guid(guid) => found.guid = Some(guid),
         }
-        Ok(found)
+        Ok(with_default_context(subject, found))
     }
 
     /// Returns the subjects and versions that have the schema with this id.
@@ -124,9 +124,10 @@ impl Registry {
 
     /// Turns an answer from another context into "not found". A registry searches all contexts for
     /// what a subject of the default one lacks, although each context has its own ids.
-    fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
+    pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
-            let Some(other) = found.subject.clone().filter(|other| other.starts_with(":.") && other != subject) else { return Ok(found) };
+            let is_foreign = |other: &String| other.starts_with(":.") && !other.starts_with(":.:") && other != subject;
+            let Some(other) = found.subject.clone().filter(is_foreign) else { return Ok(found) };
             // An alias, or a context in the URL, also leads to another name. The list of versions
             // follows only those.
             if let Some(number) = self.versions(subject, true).await?.pop()
@@ -180,6 +181,24 @@ impl Registry {
         self.setting("/config", subject, inherited).await
     }
 
+    /// Returns the subject for which an alias stands, if the user may read its config.
+    pub async fn alias(&self, subject: &str) -> Result<Option<String>> {
+        match self.config(Some(subject), false).await {
+            Ok(config) => Ok(config.and_then(|config| config["alias"].as_str().filter(|alias| !alias.is_empty()).map(str::to_owned))),
+            Err(error) if error.is_retriable() => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Returns a name in the context in which the references of a new version of `subject` lie. An
+    /// alias can lead out of its own context.
+    pub fn home<'a>(&'a self, subject: &'a str) -> Boxed<'a, Result<String>> {
+        Box::pin(async move {
+            let target = self.alias(subject).await?.filter(|target| target.starts_with(":.") && !target.starts_with(":.:"));
+            Ok(target.unwrap_or_else(|| subject.to_owned()))
+        })
+    }
+
     pub async fn set_level(&self, subject: Option<&str>, level: Level) -> Result<()> {
         self.change(Method::PUT, scoped("/config", subject)?, Some(json!({"compatibility": level.name()}))).await.map(drop)
     }
@@ -194,10 +213,10 @@ impl Registry {
         Ok(self.setting("/mode", subject, inherited).await?.and_then(|answer| answer["mode"].as_str().map(str::to_owned)))
     }
 
-    pub async fn set_mode(&self, subject: Option<&str>, mode: &str, force: bool) -> Result<()> {
-        self.change(Method::PUT, with_query(scoped("/mode", subject)?, &[flag("force", force)]), Some(json!({"mode": mode})))
-            .await
-            .map(drop)
+    /// Always forces the mode `IMPORT`, because a registry otherwise destroys what is soft deleted.
+    pub async fn set_mode(&self, subject: Option<&str>, mode: &str) -> Result<()> {
+        let path = with_query(scoped("/mode", subject)?, &[flag("force", mode == "IMPORT")]);
+        self.change(Method::PUT, path, Some(json!({"mode": mode}))).await.map(drop)
     }
 
     pub async fn delete_mode(&self, subject: &str) -> Result<()> {
@@ -285,6 +304,15 @@ impl Registry {
     fn understood<T>(&self, answer: Option<T>) -> Result<T> {
         answer.ok_or_else(|| SerdesError::Protocol(format!("{} does not answer as a schema registry does; check the URL", self.url())))
     }
+}
+
+/// Puts back the `:.:` that a registry drops from the name that was asked for. Without it, the
+/// references would be looked up in the context of the URL.
+fn with_default_context(asked: Option<&str>, mut found: RegisteredSchema) -> RegisteredSchema {
+    if asked.is_some_and(|asked| asked.starts_with(":.:")) {
+        found.subject = found.subject.map(|subject| in_context_of(":.:", &subject));
+    }
+    found
 }
 
 fn weight(schema: &SchemaText) -> usize {
