@@ -29,6 +29,10 @@ pub const JSON_PATTERN_STATES: usize = 5_000_000;
 /// JSON Schema: the depth of a validated record, times the longest chain of subschemas that apply
 /// to one value through `$ref`, `allOf` and the like.
 pub const JSON_VALIDATION_DEPTH: usize = 600;
+/// JSON Schema: the subschemas with `unevaluatedProperties` or `unevaluatedItems` on one such
+/// chain, which here also leads through `contains`. Each validates those after it again to learn
+/// what they evaluated, which can double the time.
+pub const JSON_UNEVALUATED: usize = 12;
 
 /// JSON Schema: returns how many subschemas may apply to one value of a record. References can
 /// apply one many times, and each item of a record pays for that again.

@@ -47,6 +47,10 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
     // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
     let (chain, order) = measure(&copier.subschemas)?;
+    // A cycle through `contains` can cut a chain on one value in two, so those are counted alone too.
+    for follows_contains in [false, true] {
+        check_unevaluated(&copier.subschemas, follows_contains)?;
+    }
     Ok(Bundle { schema, chain, visits: if copier.has_alternatives { visits(&copier.subschemas, &order, root) } else { Vec::new() } })
 }
 
@@ -60,6 +64,10 @@ struct Subschema<'a> {
     properties: Vec<usize>,
     /// The others that apply to a member or an item.
     inner: Vec<usize>,
+    /// The one of those that is its `contains`.
+    contains: Option<usize>,
+    /// Whether it has `unevaluatedProperties` or `unevaluatedItems`.
+    has_unevaluated: bool,
 }
 
 struct Copier<'a> {
@@ -92,11 +100,16 @@ impl<'a> Copier<'a> {
         let index = self.subschemas.len();
         self.subschemas.push(Subschema { place: self.subschemas[parent].place, ..Subschema::default() });
         let parent = &mut self.subschemas[parent];
+        parent.has_unevaluated |= matches!(keyword, "unevaluatedProperties" | "unevaluatedItems");
         match keyword {
             "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" | "dependencies" | "dependentSchemas" => {
                 parent.applies.push(index)
             }
             "properties" => parent.properties.push(index),
+            "contains" => {
+                parent.contains = Some(index);
+                parent.inner.push(index);
+            }
             _ => parent.inner.push(index),
         }
         self.copy(value, index)
@@ -229,6 +242,32 @@ fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, Vec<usize>), SchemaEr
         }
     }
     Ok((sizes.iter().flatten().map(|size| size.0).max().unwrap_or(1), order))
+}
+
+/// Refuses a chain with too many `unevaluated` keywords. A chain ends where it returns to itself.
+fn check_unevaluated(subschemas: &[Subschema<'_>], follows_contains: bool) -> Result<(), SchemaError> {
+    let mut counts = vec![0; subschemas.len()];
+    let mut is_entered = vec![false; subschemas.len()];
+    let mut stack: Vec<(usize, bool)> = (0..subschemas.len()).rev().map(|index| (index, false)).collect();
+    while let Some((index, is_leaving)) = stack.pop() {
+        let Subschema { place, applies, contains, has_unevaluated, .. } = &subschemas[index];
+        let next = applies.iter().copied().chain(contains.filter(|_| follows_contains));
+        if is_leaving {
+            counts[index] = usize::from(*has_unevaluated) + next.map(|other| counts[other]).max().unwrap_or(0);
+            if counts[index] > limits::JSON_UNEVALUATED {
+                return Err(SchemaError::TooLarge(format!(
+                    "cannot validate records: '{}' nests more than {} subschemas with unevaluatedProperties or unevaluatedItems; \
+                     remove the keyword from the inner ones, or turn validation off",
+                    excerpt(place),
+                    limits::JSON_UNEVALUATED
+                )));
+            }
+        } else if !std::mem::replace(&mut is_entered[index], true) {
+            stack.push((index, true));
+            stack.extend(next.map(|other| (other, false)));
+        }
+    }
+    Ok(())
 }
 
 fn visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> Vec<usize> {

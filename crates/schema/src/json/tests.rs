@@ -244,6 +244,37 @@ fn references_cannot_overflow_the_validators_stack() {
 }
 
 #[test]
+fn a_chain_may_have_twelve_unevaluated_keywords() {
+    let modern = |mut value: Value| {
+        value["$schema"] = MODERN.into();
+        validating(&*schema(&value))
+    };
+    for (keyword, fits, unfit) in [("unevaluatedProperties", "{}", r#"{"a":1}"#), ("unevaluatedItems", "[]", "[1]")] {
+        let links: [&dyn Fn(Value) -> Value; 6] = [
+            &|next| json!({"allOf": [next], keyword: false}),
+            &|next| json!({"anyOf": [false, next], keyword: false}),
+            &|next| json!({"oneOf": [next, false], keyword: false}),
+            &|next| json!({"if": next, keyword: false}),
+            &|next| json!({"contains": next, keyword: false}),
+            &|next| json!({"$ref": next["$ref"], keyword: false}),
+        ];
+        for link in links {
+            assert!(modern(chain(12, link, json!({}))).is_ok());
+            let Err(SchemaError::TooLarge(message)) = modern(chain(13, link, json!({}))) else { panic!("{}", link(json!({}))) };
+            assert!(message.contains("'#/definitions/d0' nests more than 12") && message.ends_with("turn validation off"), "{message}");
+        }
+        let longest = modern(chain(12, links[0], json!({}))).unwrap();
+        assert!(encode(&*longest, fits).is_ok() && encode(&*longest, unfit).is_err());
+        // Subschemas beside each other lie on different chains.
+        assert!(modern(json!({"anyOf": vec![json!({keyword: false}); 13]})).is_ok());
+    }
+    assert!(modern(json!({"contains": {"$ref": "#"}, "unevaluatedItems": false})).is_ok());
+    let list = modern(json!({"properties": {"next": {"$ref": "#"}}, "unevaluatedProperties": false})).unwrap();
+    let nested = |last: &str| encode(&*list, &format!("{}{last}{}", r#"{"next":"#.repeat(13), "}".repeat(13)));
+    assert!(nested("{}").is_ok() && nested(r#"{"a":1}"#).is_err());
+}
+
+#[test]
 fn a_deep_record_that_fits_no_alternative_is_refused() {
     let list = |least: u32| json!({"type": "array", "minItems": least, "items": {"$ref": "#"}});
     let codec = validating(&*schema(&json!({"anyOf": [list(0), list(1)]}))).unwrap();
