@@ -3,6 +3,7 @@
 
 use std::fmt::{self, Debug, UpperExp};
 use std::io::Write;
+use std::str::FromStr;
 
 use super::syntax::Json;
 
@@ -70,22 +71,39 @@ pub(super) fn integer(out: &mut Vec<u8>, value: i64) {
 
 /// Writes an `f32` or an `f64` as Java does from version 19 on, without allocating. Older versions print
 /// more digits than needed for some large numbers.
-pub(super) fn real<T: Copy + Debug + UpperExp + Into<f64>>(out: &mut Vec<u8>, value: T) {
+pub(super) fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &mut Vec<u8>, value: T) {
     let wide: f64 = value.into();
     if wide.is_nan() {
-        out.extend_from_slice(b"\"NaN\"");
+        return out.extend_from_slice(b"\"NaN\"");
     } else if wide.is_infinite() {
-        string(out, if wide < 0.0 { "-Infinity" } else { "Infinity" });
-    } else if wide == 0.0 || (1e-3..1e7).contains(&wide.abs()) {
+        return string(out, if wide < 0.0 { "-Infinity" } else { "Infinity" });
+    }
+    let (start, is_plain) = (out.len(), wide == 0.0 || (1e-3..1e7).contains(&wide.abs()));
+    if is_plain {
         formatted(out, format_args!("{value:?}"));
     } else {
-        let start = out.len();
         formatted(out, format_args!("{value:E}"));
-        if !out[start..].contains(&b'.') {
-            out.truncate(start);
-            formatted(out, format_args!("{value:.1E}"));
-        }
     }
+    let end = out.len();
+    let digits = out[start..].split(|&byte| byte == b'E').next().unwrap_or_default();
+    let Some(point) = digits.iter().position(|&byte| byte == b'.') else {
+        out.truncate(start);
+        return formatted(out, format_args!("{value:.1E}"));
+    };
+    // Of two shortest texts that are equally near, Java takes the even one, and so does Rust if it
+    // is told the precision. Only a text with about all the digits of its type can have such a twin.
+    if digits.len() < 2 * size_of::<T>() || digits[digits.len() - 1].is_multiple_of(2) {
+        return;
+    }
+    let places = digits.len() - point - 1;
+    if is_plain {
+        formatted(out, format_args!("{value:.places$?}"));
+    } else {
+        formatted(out, format_args!("{value:.places$E}"));
+    }
+    let is_same = str::from_utf8(&out[end..]).is_ok_and(|text| text.parse::<T>().is_ok_and(|parsed| parsed == value));
+    let unwanted = if is_same { start..end } else { end..out.len() };
+    out.drain(unwanted);
 }
 
 pub(super) fn value(out: &mut Vec<u8>, json: &Json<'_>) {
@@ -178,4 +196,20 @@ pub(super) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let mut shown: Vec<String> = names.by_ref().take(12).map(|name| name.escape_debug().take(200).collect()).collect();
     shown.extend(names.next().map(|_| "...".to_owned()));
     shown.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::real;
+
+    #[test]
+    fn of_two_equally_near_texts_the_even_one_is_written() {
+        let mut out = Vec::new();
+        real(&mut out, 98_305_499_267.0 + 37.0 / 64.0);
+        out.push(b' ');
+        real(&mut out, 2_097_152.0_f32 + 0.25);
+        out.push(b' ');
+        real(&mut out, 1.0_f64 / 3.0);
+        assert_eq!(String::from_utf8_lossy(&out), "9.830549926757812E10 2097152.2 0.3333333333333333");
+    }
 }
