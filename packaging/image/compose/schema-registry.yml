@@ -2,7 +2,6 @@
 services:
   kafka:
     image: ottla # was apache/kafka:4.3.0
-    container_name: kafka
     hostname: kafka
     restart: unless-stopped
     ports:
