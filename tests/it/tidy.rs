@@ -12,7 +12,8 @@ use ottla::common::loggers;
 /// the facade uses `node` and `tools`: a service reaches a cluster as a client, and builds without the broker.
 const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("wire", &[]),
-    ("security", &["wire"]),
+    ("kerberos", &["wire"]),
+    ("security", &["wire", "kerberos"]),
     ("log", &["wire"]),
     ("client", &["wire", "security"]),
     ("service", &["wire", "security"]),
