@@ -15,10 +15,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use ottla_service::companion::{Companion, Running, Surroundings};
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::logins::Users;
+use ottla_service::open_files;
 use ottla_service::signals::StopSignals;
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::properties;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::info;
 
 use crate::config::listeners::{self, DEFAULT_PORT};
@@ -104,9 +104,7 @@ fn run(matches: &ArgMatches) -> anyhow::Result<()> {
     let is_json = matches.get_one::<String>("log-format").is_some_and(|format| format == "json");
     loggers::start(if is_json { LogFormat::Json } else { LogFormat::Text }, std::io::stderr).map_err(anyhow::Error::msg)?;
     let config = Config::new(properties(matches)?, matches.contains_id("file") || matches.get_flag("from-environment"), None)?;
-    let most_files = getrlimit(Resource::Nofile).maximum;
-    // If this fails, fewer clients can connect at once.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: most_files, maximum: most_files });
+    open_files::raise_limit();
     // Slow work has threads of its own. For the rest, waking other threads would cost more than it.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, matches.get_flag("until-stdin-ends")));

@@ -16,6 +16,7 @@ pub mod identity;
 pub mod json;
 pub mod limits;
 mod model;
+pub mod names;
 pub mod protobuf;
 
 use std::sync::Arc;

@@ -10,6 +10,6 @@ pub use crate::error::Boxed;
 pub use crate::files::load_schema;
 pub use crate::local::{LocalSchema, Publication};
 pub use crate::registry::{ChangeGuard, Registry};
-pub use crate::subject::{in_context_of, strategy_of_class, subject_name};
+pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
 pub use crate::wire::{Part, SchemaId};

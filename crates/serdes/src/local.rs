@@ -3,12 +3,12 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use ottla_schema::names::in_context_of;
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness};
 
 use crate::entities::{Reference, References, RegisteredSchema, SchemaText};
 use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_schema};
 use crate::registry::Registry;
-use crate::subject::in_context_of;
 
 /// What [`LocalSchema::publish`] may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

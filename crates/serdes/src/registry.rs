@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_schema::compatibility::Level;
+use ottla_schema::names::{has_context, in_context_of, is_in_other_context};
 use ottla_schema::{Dependency, limits};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -15,7 +16,6 @@ use crate::cache::{Cache, lock};
 use crate::config::RegistryConfig;
 use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version, int};
 use crate::error::{Boxed, Result, SerdesError, excerpt};
-use crate::subject::in_context_of;
 use crate::transport::Transport;
 use crate::url::RegistryUrl;
 use crate::wire::SchemaId;
@@ -64,7 +64,7 @@ impl Registry {
         let mut subjects = self.list(answer, |subject| subject.as_str().map(str::to_owned))?;
         // Some registries ignore the prefix. One with a context is not a plain prefix.
         if let Some(prefix) = prefix.filter(|prefix| !prefix.starts_with(':')) {
-            subjects.retain(|subject| subject.starts_with(prefix) || subject.starts_with(":."));
+            subjects.retain(|subject| subject.starts_with(prefix) || has_context(subject));
         }
         Ok(subjects)
     }
@@ -126,7 +126,7 @@ impl Registry {
     /// what a subject of the default one lacks, although each context has its own ids.
     pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
-            let is_foreign = |other: &String| other.starts_with(":.") && !other.starts_with(":.:") && other != subject;
+            let is_foreign = |other: &String| is_in_other_context(other) && other != subject;
             let Some(other) = found.subject.clone().filter(is_foreign) else { return Ok(found) };
             // An alias, or a context in the URL, also leads to another name. The list of versions
             // follows only those.
@@ -194,7 +194,7 @@ impl Registry {
     /// alias can lead out of its own context.
     pub fn home<'a>(&'a self, subject: &'a str) -> Boxed<'a, Result<String>> {
         Box::pin(async move {
-            let target = self.alias(subject).await?.filter(|target| target.starts_with(":.") && !target.starts_with(":.:"));
+            let target = self.alias(subject).await?.filter(|target| is_in_other_context(target));
             Ok(target.unwrap_or_else(|| subject.to_owned()))
         })
     }

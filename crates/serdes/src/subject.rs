@@ -36,11 +36,3 @@ pub fn subject_name(strategy: SubjectNameStrategy, topic: &str, part: Part, name
         (_, None) => Err(SerdesError::Config(format!("{strategy:?}Strategy needs a schema with a name or a title"))),
     }
 }
-
-/// Returns the subject that a reference means. Without a context it lies in that of `referrer`.
-pub fn in_context_of(referrer: &str, subject: &str) -> String {
-    match referrer.strip_prefix(":.").and_then(|rest| rest.split(':').next()) {
-        Some(context) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
-        _ => subject.to_owned(),
-    }
-}

@@ -18,6 +18,7 @@ pub mod http_client;
 pub mod http_server;
 pub mod loggers;
 pub mod logins;
+pub mod open_files;
 pub mod signals;
 
 use ottla_wire::common;

@@ -1,12 +1,12 @@
 //! Versions as responses show them. Each kind of response has its own order of fields.
 
 use ottla_schema::fields::object;
+use ottla_schema::names;
 use serde_json::{Value, json};
 
 use super::call::Call;
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::{self, Schemas};
-use crate::store::names;
 use crate::store::version::{Content, Version};
 
 /// Returns the content as `format` and `referenceFormat` ask for it. Only a `format` parses.

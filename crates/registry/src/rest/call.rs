@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use hyper::Uri;
+use ottla_schema::names;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use crate::rules::error::{ApiError, Result};
-use crate::store::{SearchLimits, Store, names};
+use crate::store::{SearchLimits, Store};
 
 #[derive(Debug, Default)]
 pub(super) struct Call {

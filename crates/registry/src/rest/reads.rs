@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_schema::fields::{Fields, object};
 use ottla_schema::identity::Guid;
+use ottla_schema::names;
 use serde_json::{Value, json};
 
 use super::bodies;
@@ -12,9 +13,9 @@ use super::call::Call;
 use crate::rules::error::{ApiError, INVALID_SCHEMA, Result};
 use crate::rules::parser::{Purpose, Schemas};
 use crate::rules::{compatibility, lookup};
+use crate::store::Store;
 use crate::store::config::STORED_LEVEL;
 use crate::store::version::{Content, Version};
-use crate::store::{Store, names};
 
 fn list<T: Into<Value>>(entries: impl Iterator<Item = T>) -> Result<String> {
     Ok(entries.collect::<Value>().to_string())

@@ -1,12 +1,14 @@
 //! Deletes versions, subjects and contexts. A soft delete hides a version and leaves its id
 //! readable. Only a soft-deleted version can be deleted permanently.
 
+use ottla_schema::names;
+
 use super::error::{ApiError, Result};
 use super::plan::Plan;
 use super::{lookup, scopes};
+use crate::store::Store;
 use crate::store::records::{self, Key};
 use crate::store::version::Version;
-use crate::store::{Store, names};
 
 /// Returns the number of the deleted version.
 pub(crate) fn version(store: &Store, subject: &str, number: i32, permanent: bool, plan: &mut Plan) -> Result<i32> {

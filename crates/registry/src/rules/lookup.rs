@@ -5,13 +5,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use ottla_schema::identity::{Metadata, RuleSet};
+use ottla_schema::names::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
 use ottla_schema::{Schema, SchemaType, Strictness};
 
 use super::error::{ApiError, INVALID_SCHEMA, Result};
 use super::parser::{Parsed, Purpose, Schemas};
 use crate::store::Store;
 use crate::store::config::Config;
-use crate::store::names::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
 use crate::store::version::{Content, Version};
 
 /// The property with which a client pins the number of the version that it registers.

@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use ottla_schema::identity::Reference;
+use ottla_schema::names;
 use ottla_schema::{Dependency, Schema, SchemaError, SchemaType, Strictness, limits};
 
 use super::error::{ApiError, Result};
 use super::strict;
+use crate::store::Store;
 use crate::store::version::{Content, Version};
-use crate::store::{Store, names};
 
 /// The bytes of text in one generation of the cache. A parsed schema is several times its text.
 const GENERATION_BYTES: usize = 2 << 20;

@@ -2,9 +2,10 @@
 //!
 //! Invariant: the store is consistent after each of them, because a write can be cut short.
 
+use ottla_schema::names;
+
 use crate::backend::Record;
 use crate::store::Store;
-use crate::store::names;
 use crate::store::records::{self, Key};
 use crate::store::version::Version;
 

@@ -2,13 +2,14 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ottla_schema::names::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT};
+
 use super::error::{ApiError, Result};
 use super::parser::{Purpose, Schemas};
 use super::plan::Plan;
 use super::{compatibility, lookup, scopes};
 use crate::store::Store;
 use crate::store::config::Mode;
-use crate::store::names::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT};
 use crate::store::records::{self, Key};
 use crate::store::version::{Content, Version};
 

@@ -2,13 +2,13 @@
 
 use ottla_schema::compatibility::Level;
 use ottla_schema::fields::Fields;
+use ottla_schema::names::{self, GLOBAL_CONTEXT};
 
 use super::compatibility;
 use super::error::{ApiError, Result};
 use super::plan::Plan;
 use crate::store::Store;
 use crate::store::config::{Config, Mode, REQUESTED_LEVEL};
-use crate::store::names::{self, GLOBAL_CONTEXT};
 use crate::store::records::{self, Key};
 
 pub(crate) fn wrong_mode(scope: &str, state: &str) -> ApiError {

@@ -3,7 +3,6 @@
 
 pub(crate) mod config;
 pub(crate) mod context;
-pub(crate) mod names;
 pub(crate) mod records;
 mod settings;
 pub(crate) mod version;
@@ -12,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_schema::fields::Fields;
+use ottla_schema::names::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT};
 use serde_json::Value;
 
 use self::config::{Config, Mode, STORED_LEVEL};
 use self::context::{Context, Versions};
-use self::names::{DEFAULT_CONTEXT, GLOBAL_CONTEXT};
 use self::records::Key;
 pub(crate) use self::settings::{SearchLimits, Settings};
 use self::version::Version;

@@ -6,10 +6,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ottla_schema::fields::{Fields, object};
 use ottla_schema::identity::Guid;
+use ottla_schema::names;
 use serde_json::{Value, json};
 
 use super::config::{Config, Mode, STORED_LEVEL};
-use super::names;
 use super::version::{Content, Version};
 
 const TENANT: &str = "default";

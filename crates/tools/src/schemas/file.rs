@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_schema::names::{in_context_of, is_context, is_reserved};
 use ottla_schema::{SchemaType, Strictness};
-use ottla_serdes::internal::{LocalSchema, Reference, References, Registry, Version, in_context_of, load_schema};
+use ottla_serdes::internal::{LocalSchema, Reference, References, Registry, Version, load_schema};
 
 use super::{options, registry};
 use crate::args::Options;
@@ -20,11 +21,11 @@ pub(super) fn load_local(options: &Options, path: &str) -> anyhow::Result<LocalS
 }
 
 pub(super) async fn load(options: &Options, registry: &Registry, subject: &str, path: &str) -> anyhow::Result<LocalSchema> {
-    if registry::is_context(subject) {
+    if is_context(subject) {
         return Err(Usage(format!("'{subject}' is a context; add the name of the subject, as in :.staging:orders-value")).into());
     }
     // A registry refuses these names when it registers, but not when it checks.
-    if registry::is_reserved(subject) {
+    if is_reserved(subject) {
         return Err(Usage(format!("'{}' cannot be the name of a subject", subject.escape_debug())).into());
     }
     let home = if options.has("reference") { registry.home(subject).await? } else { subject.to_owned() };

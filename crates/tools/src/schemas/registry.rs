@@ -85,21 +85,6 @@ pub(super) async fn similar_subject(registry: &Registry, subject: &str) -> Optio
     of_topic.or_else(|| suggest::closest(subject, others())).map(str::to_owned)
 }
 
-/// Returns whether a name stands for a whole context, as `:.staging:` does.
-pub(super) fn is_context(name: &str) -> bool {
-    name.starts_with(":.") && without_context(name).is_empty()
-}
-
-/// Returns whether no subject may have this name.
-pub(super) fn is_reserved(name: &str) -> bool {
-    let is_special = name.starts_with(":*:") || name.starts_with(":.__GLOBAL:") || matches!(without_context(name), "__GLOBAL" | "__EMPTY");
-    is_special || name.contains(char::is_control)
-}
-
-pub(super) fn without_context(name: &str) -> &str {
-    name.strip_prefix(":.").map_or(name, |rest| rest.split_once(':').map_or("", |(_, subject)| subject))
-}
-
 /// Names ascending versions, as in `versions 1 to 3, 7`.
 pub(super) fn named(numbers: &[i32]) -> String {
     let runs = numbers.chunk_by(|a, b| a.checked_add(1) == Some(*b)).map(|run| match run {

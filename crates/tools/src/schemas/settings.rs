@@ -5,12 +5,13 @@
 
 use std::io::Write;
 
+use ottla_schema::names::{is_context, without_context};
 use ottla_serdes::internal::Registry;
 use serde_json::{Value, json};
 
 use super::delete::confirm_destruction;
 use super::options;
-use super::registry::{is_context, numbers, unknown_subject, without_context};
+use super::registry::{numbers, unknown_subject};
 use crate::args::Options;
 use crate::exit::{Exit, Failure, Usage};
 use crate::output::{Format, Table, TableCell, Tone, print_json, printable, text};

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow, bail};
 use ottla_service::companion::Companion;
 use ottla_service::loggers::{self, LogFormat};
+use ottla_service::open_files;
 use ottla_service::signals::StopSignals;
 use tracing::{info, warn};
 
@@ -79,7 +80,7 @@ fn run(options: Options) -> anyhow::Result<()> {
     let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
     let config = parse_config(&file.properties)?;
     check_properties(&options, &file, &config)?;
-    raise_open_files_limit();
+    open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options));
     // Work that still runs on the pool must end before its directory is deleted.
@@ -105,14 +106,6 @@ fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerCon
         bail!(advice);
     }
     stays_secure::check_node(options, config)
-}
-
-/// Raises the limit of open files to the maximum that the system allows, as the JVM does for Kafka.
-fn raise_open_files_limit() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    // If this fails, the node continues with the old limit.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
 }
 
 /// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is

@@ -1,0 +1,79 @@
+//! The names of subjects and contexts. `:.staging:orders` is the subject `orders` in the context
+//! `.staging`. With an empty name it stands for the context itself, so "" is the default context.
+
+pub const DEFAULT_CONTEXT: &str = ".";
+/// The context whose config and mode hold for all others.
+pub const GLOBAL_CONTEXT: &str = ".__GLOBAL";
+pub const ANY_CONTEXT: &str = "*";
+
+/// Returns the context of a subject, and its name there.
+pub fn split(subject: &str) -> (&str, &str) {
+    if is_qualified(subject) { subject[1..].split_once(':').unwrap_or((&subject[1..], "")) } else { (DEFAULT_CONTEXT, subject) }
+}
+
+pub fn is_qualified(subject: &str) -> bool {
+    has_context(subject) || subject.starts_with(":*:")
+}
+
+/// Returns whether a name begins with a context, which may be the default one.
+pub fn has_context(name: &str) -> bool {
+    name.starts_with(":.")
+}
+
+/// Returns whether a name stands for a whole context, as `:.staging:` does.
+pub fn is_context(name: &str) -> bool {
+    has_context(name) && without_context(name).is_empty()
+}
+
+/// Returns whether a name begins with a context other than the default one.
+pub fn is_in_other_context(name: &str) -> bool {
+    has_context(name) && !name.starts_with(":.:")
+}
+
+pub fn without_context(name: &str) -> &str {
+    if has_context(name) { split(name).1 } else { name }
+}
+
+/// Returns the subject that a client must ask for when `referrer` refers to `subject`. Unlike
+/// [`beside`], it keeps a default context that is spelt out, so that a registry searches no other.
+pub fn in_context_of(referrer: &str, subject: &str) -> String {
+    if has_context(referrer) && !has_context(subject) { format!(":{}:{subject}", context_of(referrer)) } else { subject.to_owned() }
+}
+
+pub fn context_of(subject: &str) -> &str {
+    split(subject).0
+}
+
+pub fn join(context: &str, name: &str) -> String {
+    if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
+}
+
+/// Returns the one spelling under which a subject is stored.
+pub fn normalize(subject: &str) -> String {
+    let (context, name) = split(subject.trim_start_matches(":.:"));
+    join(context, name)
+}
+
+/// Returns the subject that a reference or an alias of `parent` means. It lies in the parent's
+/// context unless it names one other than the default.
+pub fn beside(parent: &str, subject: &str) -> String {
+    normalize(&join(if context_of(subject) == DEFAULT_CONTEXT { context_of(parent) } else { DEFAULT_CONTEXT }, subject))
+}
+
+/// Returns whether a `subjectPrefix` covers subjects of the context, and how their names start.
+pub fn prefix_in<'a>(prefix: &'a str, context: &str) -> Option<&'a str> {
+    let (wanted, start) = split(prefix);
+    let ends_within_context = has_context(prefix) && !prefix[1..].contains(':');
+    (wanted == ANY_CONTEXT || wanted == context || ends_within_context && context.starts_with(wanted)).then_some(start)
+}
+
+/// Returns whether a config or a mode may be stored under the name.
+pub fn is_valid(subject: &str) -> bool {
+    let (context, name) = split(subject);
+    !subject.contains(char::is_control) && context != ANY_CONTEXT && name != "__GLOBAL" && name != "__EMPTY"
+}
+
+/// Returns whether no schema may be registered under the name.
+pub fn is_reserved(subject: &str) -> bool {
+    !is_valid(subject) || context_of(subject) == GLOBAL_CONTEXT
+}
