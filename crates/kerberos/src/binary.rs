@@ -1,0 +1,59 @@
+//! Reads the big-endian numbers and counted strings of keytabs, ticket caches and DNS, and the
+//! files that hold them.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// A cache with a thousand of Active Directory's largest tickets fits.
+pub(crate) const MAX_FILE_BYTES: usize = 64 << 20;
+
+pub(crate) fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+    // Opening a pipe would wait for a writer, and its content could not be read a second time.
+    if std::os::unix::fs::FileTypeExt::is_fifo(&path.metadata()?.file_type()) {
+        return Err(io::Error::other("it is a pipe, not a file"));
+    }
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(max_bytes as u64 + 1).read_to_end(&mut bytes)? > max_bytes {
+        return Err(io::Error::other(format!("it is larger than {} MiB", max_bytes >> 20)));
+    }
+    Ok(bytes)
+}
+
+/// The bytes that are left. Every method returns `None` if they are too few.
+pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Cursor<'a> {
+    pub(crate) fn take(&mut self, len: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..len)
+    }
+
+    pub(crate) fn u8(&mut self) -> Option<u8> {
+        self.0.split_off_first().copied()
+    }
+
+    pub(crate) fn u16(&mut self) -> Option<u16> {
+        self.take(2)?.try_into().ok().map(u16::from_be_bytes)
+    }
+
+    pub(crate) fn u32(&mut self) -> Option<u32> {
+        self.take(4)?.try_into().ok().map(u32::from_be_bytes)
+    }
+
+    /// Reads bytes that follow their number as 16 bits.
+    pub(crate) fn counted16(&mut self) -> Option<&'a [u8]> {
+        let len = self.u16()?;
+        self.take(len.into())
+    }
+
+    /// Reads bytes that follow their number as 32 bits.
+    pub(crate) fn counted32(&mut self) -> Option<&'a [u8]> {
+        let len = self.u32()?;
+        self.take(len as usize)
+    }
+}
+
+/// Returns `bytes` behind their number as 32 bits.
+pub(crate) fn counted32(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
+}

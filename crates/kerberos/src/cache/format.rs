@@ -1,0 +1,60 @@
+//! The bytes of a ticket cache, in versions 3 and 4. A KCM daemon uses those of version 4.
+
+use crate::binary::Cursor;
+use crate::messages::{Times, Typed};
+use crate::principal::Principal;
+
+/// What a cache holds.
+pub(crate) struct Contents {
+    pub(crate) owner: Principal,
+    pub(crate) tickets: Vec<Stored>,
+}
+
+/// A ticket whose key may be of any type. A cache keeps its own settings in this form too, as
+/// tickets for services of the realm `X-CACHECONF:`.
+pub(crate) struct Stored {
+    pub(crate) client: Principal,
+    pub(crate) service: Principal,
+    pub(crate) key: Typed,
+    pub(crate) times: Times,
+    pub(crate) flags: u32,
+    pub(crate) ticket: Vec<u8>,
+}
+
+pub(crate) fn file(bytes: &[u8]) -> Option<Contents> {
+    let mut file = Cursor(bytes);
+    let version = file.u16().filter(|version| matches!(version, 0x0503 | 0x0504))?;
+    if version == 0x0504 {
+        file.counted16()?;
+    }
+    let owner = principal(&mut file)?;
+    // Another program may be appending a ticket, so the list ends at the first that is not whole.
+    Some(Contents { owner, tickets: std::iter::from_fn(|| ticket(&mut file, version == 0x0503)).collect() })
+}
+
+pub(crate) fn principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
+    let (_name_type, count) = (bytes.u32()?, bytes.u32().filter(|count| *count <= 255)?);
+    let mut text = || Some(String::from_utf8_lossy(bytes.counted32()?).into_owned());
+    let realm = text()?;
+    Some(Principal { components: (0..count).map(|_| text()).collect::<Option<_>>()?, realm })
+}
+
+pub(crate) fn ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<Stored> {
+    let (client, service) = (principal(bytes)?, principal(bytes)?);
+    if repeats_enctype {
+        bytes.u16()?;
+    }
+    let key = Typed { kind: i64::from(bytes.u16()? as i16), bytes: bytes.counted32()?.to_vec() };
+    let mut time = || bytes.u32().map(i64::from);
+    let (authenticated, start, end, renew_till) = (time()?, time()?, time()?, time()?);
+    let times = Times { start: if start == 0 { authenticated } else { start }, end, renew_till };
+    let (_is_user_to_user, flags) = (bytes.u8()?, bytes.u32()?);
+    for _addresses_then_authorization in 0..2 {
+        for _ in 0..bytes.u32()? {
+            bytes.u16()?;
+            bytes.counted32()?;
+        }
+    }
+    let (ticket, _second_ticket) = (bytes.counted32()?.to_vec(), bytes.counted32()?);
+    Some(Stored { client, service, key, times, flags, ticket })
+}

@@ -1,0 +1,130 @@
+//! The syntax of krb5.conf: sections, nested groups, relations, and the files that it includes.
+
+use std::path::{Path, PathBuf};
+
+use ottla_wire::common::text;
+
+use crate::binary::read_file;
+use crate::error::Error;
+
+const MAX_FILE_BYTES: usize = 4 << 20;
+/// With `MAX_DEPTH` it ends files that include each other.
+const MAX_FILES: usize = 1000;
+/// Of includes, and of groups. Real files have three levels of either.
+const MAX_DEPTH: usize = 16;
+/// Each relation holds a copy of the names above it.
+const MAX_NAME_BYTES: usize = 255;
+
+/// The relations of all files in the order of reading, each with the names that lead to it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Profile {
+    relations: Vec<(Vec<String>, String)>,
+    /// The files that were read.
+    pub(super) files: Vec<PathBuf>,
+}
+
+impl Profile {
+    pub(super) fn all<'a>(&'a self, path: &[&str]) -> Vec<&'a str> {
+        self.relations.iter().filter(|(names, _)| names == path).map(|(_, value)| value.as_str()).collect()
+    }
+
+    /// Returns the first value, which is the one that counts.
+    pub(super) fn get(&self, path: &[&str]) -> Option<&str> {
+        self.all(path).first().copied()
+    }
+
+    pub(super) fn replace(&mut self, path: &[&str], values: &[&str]) {
+        self.relations.retain(|(names, _)| names != path);
+        let names: Vec<String> = path.iter().map(|name| (*name).to_owned()).collect();
+        self.relations.extend(values.iter().map(|value| (names.clone(), (*value).to_owned())));
+    }
+
+    /// Reads a file, or the files of a directory.
+    pub(super) fn read(&mut self, path: &Path, depth: usize) -> Result<(), Error> {
+        let unreadable = |error| Error::new(format!("cannot read the Kerberos configuration {}: {error}", path.display()));
+        if depth > MAX_DEPTH || self.files.len() >= MAX_FILES {
+            return Err(Error::new(format!("the includes of krb5.conf do not end at {}; remove the one that leads back", path.display())));
+        }
+        self.files.push(path.to_owned());
+        if !path.is_dir() {
+            let bytes = read_file(path, MAX_FILE_BYTES).map_err(unreadable)?;
+            return self.parse(&text::decode(&bytes), &path.display().to_string(), depth);
+        }
+        let entries = path.read_dir().map_err(unreadable)?.flatten();
+        let mut files: Vec<PathBuf> =
+            entries.filter(|entry| is_included(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect();
+        files.sort();
+        files.iter().filter(|file| file.is_file()).try_for_each(|file| self.read(file, depth + 1))
+    }
+
+    pub(super) fn parse(&mut self, content: &str, origin: &str, depth: usize) -> Result<(), Error> {
+        let mut path: Vec<String> = Vec::new();
+        // The name of a group whose brace may stand on the next line.
+        let mut unopened: Option<String> = None;
+        for (number, line) in (1..).zip(text::lines(content)) {
+            let malformed = |cause: &str| Error::new(format!("{origin}, line {number}: {cause}"));
+            let line = line.trim();
+            if line.is_empty() || line.starts_with(['#', ';']) {
+                continue;
+            }
+            let (word, argument) = line.split_once([' ', '\t']).map_or((line, ""), |(word, rest)| (word, rest.trim_start()));
+            let group = unopened.take();
+            if matches!(word, "include" | "includedir") && !argument.starts_with('=') {
+                self.read(Path::new(argument), depth + 1)?;
+            } else if word == "module" && path.is_empty() {
+                return Err(malformed("a module cannot be loaded; set KRB5_CONFIG to a file that has the settings"));
+            } else if let Some(rest) = line.strip_prefix('[') {
+                let (section, _) = rest.split_once(']').ok_or_else(|| malformed("the name of the section lacks its ]"))?;
+                if path.len() > 1 {
+                    return Err(malformed("a group before this section lacks its }"));
+                }
+                path = vec![section.trim().to_ascii_lowercase()];
+            } else if path.is_empty() {
+                // MIT takes all that stands before the first section for a comment.
+            } else if line.starts_with('{') {
+                path.push(group.ok_or_else(|| malformed("this { has no name; write NAME = {"))?);
+            } else if line.starts_with('}') {
+                if path.len() == 1 {
+                    return Err(malformed("this } closes nothing; remove it"));
+                }
+                path.pop();
+            } else {
+                let (name, value) = line.split_once('=').ok_or_else(|| malformed("this is not a setting; write NAME = VALUE"))?;
+                let name = name.trim().trim_end_matches('*').to_owned();
+                match value.trim() {
+                    "" => unopened = Some(name),
+                    "{" => path.push(name),
+                    value if value.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with(['#', ';'])) => path.push(name),
+                    value => self.relations.push(([&path[..], &[name]].concat(), unquoted(value))),
+                }
+            }
+            if path.len() > MAX_DEPTH || path.last().is_some_and(|name| name.len() > MAX_NAME_BYTES) {
+                return Err(malformed("this group is nested too deeply, or its name is too long"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Leaves out what editors and package managers leave behind, such as `a.conf~` and `a.rpmsave`.
+fn is_included(name: &str) -> bool {
+    !name.starts_with('.') && (name.ends_with(".conf") || name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)))
+}
+
+fn unquoted(value: &str) -> String {
+    let Some(quoted) = value.strip_prefix('"') else {
+        // MIT and Java keep a comment behind a value as part of it, which no setting here can mean.
+        let comment = value.match_indices(['#', ';']).find(|(at, _)| value[..*at].ends_with([' ', '\t']));
+        return comment.map_or(value, |(at, _)| value[..at].trim_end()).to_owned();
+    };
+    let (mut text, mut characters) = (String::new(), quoted.chars());
+    while let Some(character) = characters.next().filter(|character| *character != '"') {
+        text.push(match (character == '\\').then(|| characters.next()).flatten() {
+            Some('n') => '\n',
+            Some('t') => '\t',
+            Some('b') => '\x08',
+            other => other.unwrap_or(character),
+        });
+    }
+    text
+}

@@ -1,0 +1,70 @@
+//! The crate's one error: a line with the cause and the next step.
+
+use std::time::Duration;
+
+use ottla_wire::common::inert;
+
+/// A peer chooses the names in a message, and must not be able to flood a log with them.
+const MAX_CHARS: usize = 1000;
+
+/// One line with the cause and the next step. It holds no key, and a peer's text is escaped.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    message: String,
+    pub(crate) kind: Kind,
+}
+
+/// What a caller may do about an error.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Kind {
+    /// It may pass by itself.
+    Passing,
+    /// Each further attempt counts towards locking the account.
+    WrongSecret,
+    /// The KDC no longer takes the ticket-granting ticket, so a new login may help.
+    StaleTicket,
+    /// The service may be known under another name or in another realm.
+    UnknownService,
+    Other,
+}
+
+impl Error {
+    pub(crate) fn new(message: impl AsRef<str>) -> Error {
+        Error::of(Kind::Other, message.as_ref())
+    }
+
+    pub(crate) fn of(kind: Kind, message: &str) -> Error {
+        let message = match message.char_indices().nth(MAX_CHARS) {
+            Some((end, _)) => format!("{}...", inert::line(&message[..end])),
+            None => inert::line(message).into_owned(),
+        };
+        Error { message, kind }
+    }
+
+    /// Returns whether another attempt may succeed as things are, as when no KDC answered.
+    pub fn is_retriable(&self) -> bool {
+        self.kind == Kind::Passing
+    }
+}
+
+/// Returns seconds since 1970 as a date for a message.
+pub(crate) fn date(secs: i64) -> String {
+    let date = u64::try_from(secs).ok().and_then(|secs| der::DateTime::from_unix_duration(Duration::from_secs(secs)).ok());
+    date.map_or_else(|| format!("second {secs}"), |date| date.to_string())
+}
+
+/// Returns the error for a peer whose clock is `ahead_secs` ahead of ours.
+pub(crate) fn clock_skew(peer: &str, ahead_secs: i64) -> Error {
+    let (secs, direction) = (ahead_secs.abs(), if ahead_secs < 0 { "behind" } else { "ahead of" });
+    Error::new(format!("clock skew too great: the clock of {peer} is {secs} seconds {direction} this machine's; set both clocks by NTP"))
+}
+
+/// Returns the beginning of a list, for a message.
+pub(crate) fn some_of(items: &[String]) -> String {
+    match items.split_at_checked(5) {
+        _ if items.is_empty() => "nothing".to_owned(),
+        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => items.join(", "),
+    }
+}

@@ -1,0 +1,221 @@
+//! The service's side of establishing a context (RFC 4120, 3.2.3). Its input comes from strangers.
+//!
+//! Like Java in Kafka it does not compare the addresses in a ticket with the peer's, which NAT
+//! changes. It has no use for the PAC, and passes over it with all that is only "if relevant".
+
+use std::fmt;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+
+use ottla_wire::common::clock::{Clock, SystemClock};
+
+use super::context::Context;
+use super::replay::ReplayCache;
+use super::token::{self, MUTUAL, MUTUAL_REQUIRED};
+use crate::config::Config;
+use crate::crypto::{Enctype, Key, Usage, random_number};
+use crate::error::{Error, clock_skew, date, some_of};
+use crate::keytab::{Entry, Keytab};
+use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, INVALID, Typed, flag};
+use crate::principal::Principal;
+
+/// Twice the largest token of Active Directory.
+const MAX_TOKEN_BYTES: usize = 128 << 10;
+/// The most keys that one token makes the service try.
+const MAX_KEYS_TRIED: usize = 8;
+
+/// An option of the request, for user-to-user authentication.
+const USE_SESSION_KEY: u32 = flag(1);
+/// A flag of the ticket.
+pub(super) const TRANSITED_POLICY_CHECKED: u32 = flag(12);
+/// The types of authorization data that a service may ignore: AD-IF-RELEVANT and AD-KDC-ISSUED.
+const OPTIONAL_AUTHORIZATION: [i64; 2] = [1, 4];
+
+static REPLAYS: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
+
+/// The long-term keys of a service.
+#[derive(Clone)]
+pub enum ServiceKeys {
+    /// Without a principal (`principal="*"`), a ticket for any name in the keytab is accepted.
+    Keytab { principal: Option<Principal>, keytab: Keytab },
+    /// The keys are made with the default salt, which Active Directory does not use for services.
+    Password { principal: Principal, password: String },
+}
+
+enum Keys {
+    InKeytab(Keytab),
+    OfPassword(Vec<Entry>),
+}
+
+/// The service's side. All acceptors of a process share one replay cache.
+pub struct Acceptor {
+    config: Arc<Config>,
+    permitted: Vec<Enctype>,
+    principal: Option<Principal>,
+    keys: Keys,
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acceptor").field("principal", &self.principal).finish_non_exhaustive()
+    }
+}
+
+impl Acceptor {
+    /// Fails if `keys` holds no usable key.
+    pub fn new(config: Arc<Config>, keys: ServiceKeys) -> Result<Acceptor, Error> {
+        let permitted = config.enctypes("permitted_enctypes")?;
+        let (principal, keys) = match keys {
+            ServiceKeys::Keytab { principal, keytab } => {
+                keytab.keys(principal.as_ref())?;
+                (principal, Keys::InKeytab(keytab))
+            }
+            ServiceKeys::Password { principal, password } => {
+                let mut keys = Vec::new();
+                for &enctype in &permitted {
+                    let key = Key::from_password(enctype, &password, &principal.default_salt(), None)?;
+                    keys.push(Entry { principal: principal.clone(), version: 0, key });
+                }
+                (Some(principal), Keys::OfPassword(keys))
+            }
+        };
+        Ok(Acceptor { config, permitted, principal, keys })
+    }
+
+    /// Returns the context, and the reply if the client asked for mutual authentication. The error
+    /// is for the service's log, not for the client.
+    pub fn accept(&self, token: &[u8]) -> Result<(Context, Option<Vec<u8>>), Error> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(Error::new(format!("the client's token is larger than {} KiB; give its user fewer groups", MAX_TOKEN_BYTES >> 10)));
+        }
+        let request = token::unframe(token::REQUEST, token).and_then(ApRequest::read).ok_or_else(|| malformed("token"))?;
+        if request.options & USE_SESSION_KEY != 0 {
+            return Err(Error::new("the client wants user-to-user authentication, which is not supported; let it use a service ticket"));
+        }
+        let (service, ticket) = self.open_ticket(&request)?;
+        let (client, now) = (&ticket.client, SystemClock::new().now_ms() / 1000);
+        let session_key = self.permitted_key(&ticket.key, client)?;
+        let plain = request.authenticator.open(&session_key, Usage::Authenticator);
+        let plain =
+            plain.ok_or_else(|| Error::new(format!("the sender of a ticket of {client} does not have its key; let it run kinit")))?;
+        let authenticator = Authenticator::read(&plain).ok_or_else(|| malformed("authenticator"))?;
+        self.check(&ticket, &authenticator, &service, now)?;
+        let flags = authenticator.checksum.as_ref().and_then(token::flags).ok_or_else(|| malformed("checksum"))?;
+        let key = authenticator.subkey.as_ref().map_or_else(|| Ok(session_key.clone()), |subkey| self.permitted_key(subkey, client))?;
+
+        let mut replays = REPLAYS.lock().unwrap_or_else(PoisonError::into_inner);
+        replays.admit(client, authenticator.time, &request.authenticator.cipher, now, self.config.clock_skew_secs)?;
+        drop(replays);
+
+        let sequence = u64::from(authenticator.sequence.unwrap_or(0));
+        let mut context = Context {
+            client: ticket.client,
+            service,
+            key,
+            is_acceptor: true,
+            has_acceptor_subkey: false,
+            next_sent: sequence,
+            next_received: sequence,
+            may_receive_zero: false,
+        };
+        if flags & MUTUAL == 0 && request.options & MUTUAL_REQUIRED == 0 {
+            return Ok((context, None));
+        }
+        let (subkey, sequence) = (Key::random(context.key.enctype())?, random_number()?);
+        let reply = ApReply { time: authenticator.time, subkey: Some(Typed::of_key(&subkey)), sequence: Some(sequence) };
+        (context.key, context.has_acceptor_subkey, context.next_sent) = (subkey, true, sequence.into());
+        Ok((context, Some(token::frame(token::REPLY, &reply.seal(&session_key)?))))
+    }
+
+    /// Returns the ticket's content, and the name that belongs to the key which opened it.
+    fn open_ticket(&self, request: &ApRequest) -> Result<(Principal, EncTicketPart), Error> {
+        let (named, version) = (&request.service, request.ticket.key_version);
+        if let Some(own) = self.principal.as_ref().filter(|own| !own.eq_ignore_case(named)) {
+            return Err(Error::new(format!("the ticket is for {named}, but this service is {own}; connect by the name in its principal")));
+        }
+        let subject = format!("the ticket for {named}");
+        let enctype = self.permit(Enctype::require(request.ticket.enctype, &subject)?, &subject)?;
+        let mut keys = match &self.keys {
+            Keys::InKeytab(keytab) => keytab.keys(Some(self.principal.as_ref().unwrap_or(named)))?,
+            Keys::OfPassword(keys) => keys.clone(),
+        };
+        keys.retain(|entry| entry.key.enctype() == enctype);
+        // Like Java it tries other versions too, because ktpass often writes a wrong one.
+        keys.sort_by_key(|entry| Some(entry.version) != version);
+        for entry in keys.iter().take(MAX_KEYS_TRIED) {
+            if let Some(plain) = request.ticket.open(&entry.key, Usage::Ticket) {
+                return Ok((entry.principal.clone(), EncTicketPart::read(&plain).ok_or_else(|| malformed("ticket"))?));
+            }
+        }
+        let Keys::InKeytab(keytab) = &self.keys else {
+            return Err(Error::new(format!("the service's password does not open {subject}; correct it, or use a keytab")));
+        };
+        let (keytab, enctype) = (keytab.name(), enctype.name());
+        let versions = some_of(&keys.iter().map(|entry| entry.version.to_string()).collect::<Vec<_>>());
+        Err(Error::new(match (keys.first(), version) {
+            (None, _) => format!("{subject} needs a key of the type {enctype}, which {keytab} lacks; export the keytab again"),
+            (Some(newest), Some(version)) if version != newest.version => {
+                let step = if version > newest.version { "export the keytab again" } else { "let the client run kinit" };
+                format!("{subject} needs key version {version}, but {keytab} has only {versions}; {step}")
+            }
+            _ => format!("the key in {keytab} does not open {subject}, so the KDC has another; export the keytab again"),
+        }))
+    }
+
+    fn check(&self, ticket: &EncTicketPart, authenticator: &Authenticator, service: &Principal, now: i64) -> Result<(), Error> {
+        let (client, skew) = (&ticket.client, self.config.clock_skew_secs);
+        let refused = |cause: &str| Err(Error::new(format!("the ticket of {client} {cause}")));
+        if authenticator.client != *client {
+            return refused(&format!("was sent in the name of {}; let the client run kinit", authenticator.client));
+        }
+        if (authenticator.time.secs - now).abs() > skew {
+            return Err(clock_skew(&client.to_string(), authenticator.time.secs - now));
+        }
+        if ticket.flags & INVALID != 0 {
+            return refused("is postdated and not validated; let the client run kinit -v");
+        }
+        if ticket.times.start - now > skew {
+            return refused(&format!(
+                "is not valid before {}; set the clocks of the KDC and this machine by NTP",
+                date(ticket.times.start)
+            ));
+        }
+        if now - ticket.times.end > skew {
+            return refused(&format!("expired at {}; let the client run kinit", date(ticket.times.end)));
+        }
+        if client.components == ["WELLKNOWN", "ANONYMOUS"] {
+            return refused("is anonymous; let the client run kinit with its name");
+        }
+        if ticket.flags & TRANSITED_POLICY_CHECKED == 0 && !self.trusts(&ticket.transited.bytes, client, service) {
+            let realms = String::from_utf8_lossy(&ticket.transited.bytes);
+            return refused(&format!("came through the realms {realms:.200}, which the KDC has not checked; list them in [capaths]"));
+        }
+        match ticket.authorization.iter().chain(&authenticator.authorization).find(|data| !OPTIONAL_AUTHORIZATION.contains(&data.kind)) {
+            Some(data) => refused(&format!("has a restriction of the unknown type {}; let the client get one without it", data.kind)),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether `[capaths]` lists each realm that a ticket came through. A name in one of
+    /// the abbreviated forms of RFC 4120, 3.3.3.2, is in no list, and so is refused.
+    fn trusts(&self, transited: &[u8], client: &Principal, service: &Principal) -> bool {
+        let listed = self.config.realms_between(&client.realm, &service.realm);
+        transited.is_empty() || transited.split(|byte| *byte == b',').all(|realm| listed.iter().any(|listed| listed.as_bytes() == realm))
+    }
+
+    fn permitted_key(&self, key: &Typed, client: &Principal) -> Result<Key, Error> {
+        let subject = format!("the session with {client}");
+        let key = key.to_key(&subject)?;
+        self.permit(key.enctype(), &subject).map(|_| key)
+    }
+
+    fn permit(&self, enctype: Enctype, subject: &str) -> Result<Enctype, Error> {
+        if self.permitted.contains(&enctype) {
+            return Ok(enctype);
+        }
+        Err(Error::new(format!("{subject} uses {}; add it to permitted_enctypes in {}", enctype.name(), self.config.origin())))
+    }
+}
+
+fn malformed(part: &str) -> Error {
+    Error::new(format!("the client's {part} is not one of Kerberos 5's GSS-API mechanism; check that it uses GSSAPI, and not SPNEGO"))
+}

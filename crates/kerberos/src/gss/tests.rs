@@ -1,0 +1,247 @@
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use tempfile::NamedTempFile;
+
+use super::acceptor::TRANSITED_POLICY_CHECKED;
+use super::replay::ReplayCache;
+use super::token;
+use crate::credential::moment;
+use crate::crypto::{Enctype, Key, Usage};
+use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, Encrypted, INVALID, Moment, Typed, flag};
+use crate::{Acceptor, Config, Context, Credential, Initiator, Keytab, Principal, ServiceKeys, TestKdc};
+
+struct Service {
+    kdc: TestKdc,
+    keytab: NamedTempFile,
+    acceptor: Acceptor,
+}
+
+impl Service {
+    fn new(settings: &str) -> Service {
+        let (kdc, keytab) = (TestKdc::start("A"), NamedTempFile::new().unwrap());
+        let principal = Some(kdc.add("kafka/b1", "one"));
+        kdc.add("http/b1", "two");
+        std::fs::write(&keytab, kdc.keytab(&["http/b1", "kafka/b1"])).unwrap();
+        let keys = ServiceKeys::Keytab { principal, keytab: Keytab::open(keytab.path().to_str().unwrap()).unwrap() };
+        Service { acceptor: Acceptor::new(Arc::new(Config::parse(settings).unwrap()), keys).unwrap(), kdc, keytab }
+    }
+
+    fn ticket_for(&self, service: &str, change: impl Fn(&mut EncTicketPart)) -> Credential {
+        let (client, service) = (self.kdc.principal("ann"), self.kdc.principal(service));
+        let mut part = self.kdc.realm().new_ticket(&client);
+        change(&mut part);
+        self.kdc.realm().issue(&service, &part)
+    }
+
+    fn ticket(&self) -> Credential {
+        self.ticket_for("kafka/b1", |_| {})
+    }
+
+    /// Returns the acceptor's error, or "accepted".
+    fn verdict(&self, ticket: &Credential, change: impl Fn(&mut Authenticator)) -> String {
+        let time = moment(self.kdc.realm().clock.now_ms());
+        let (client, checksum) = (ticket.client.clone(), Some(token::checksum(0)));
+        let mut authenticator = Authenticator { client, checksum, time, subkey: None, sequence: None, authorization: Vec::new() };
+        change(&mut authenticator);
+        let sealed = Encrypted::new(&ticket.key, Usage::Authenticator, &authenticator.write()).unwrap();
+        let token = token::frame(token::REQUEST, &ApRequest::write(0, &ticket.ticket, &sealed));
+        self.acceptor.accept(&token).map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
+    }
+
+    fn establish(&self, mutual: bool) -> (Context, Context) {
+        let (initiator, token) = Initiator::start(&self.ticket(), mutual).unwrap();
+        let (server, reply) = self.acceptor.accept(&token).unwrap();
+        assert_eq!(reply.is_some(), mutual);
+        (initiator.finish(reply.as_deref()).unwrap(), server)
+    }
+}
+
+#[track_caller]
+fn has(text: impl ToString, part: &str) {
+    assert!(text.to_string().contains(part), "{:?} lacks {part:?}", text.to_string());
+}
+
+fn typed(kind: i64, bytes: &[u8]) -> Typed {
+    Typed { kind, bytes: bytes.to_vec() }
+}
+
+#[test]
+fn both_sides_learn_the_names_and_exchange_messages() {
+    let service = Service::new("");
+    for (mutual, confidential) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut client, mut server) = service.establish(mutual);
+        assert_eq!((server.client().to_string(), server.service().to_string()), ("ann@A".to_owned(), "kafka/b1@A".to_owned()));
+        for message in [&b""[..], b"a secret"] {
+            let token = server.wrap(message, confidential).unwrap();
+            assert_eq!(token.windows(8).any(|part| part == message), !confidential && !message.is_empty());
+            assert_eq!(client.unwrap(&token).unwrap(), message);
+            assert_eq!(server.unwrap(&client.wrap(message, confidential).unwrap()).unwrap(), message);
+        }
+    }
+}
+
+#[test]
+fn each_check_of_the_ticket_refuses() {
+    let service = Service::new("[capaths]\nFAR = {\nA = NEAR\n}");
+    let from_afar = |part: &mut EncTicketPart, realms: &[u8]| (part.client.realm, part.transited) = ("FAR".to_owned(), typed(1, realms));
+    let verdict = |change: &dyn Fn(&mut EncTicketPart)| service.verdict(&service.ticket_for("kafka/b1", change), |_| {});
+    has(verdict(&|part| part.flags |= INVALID), "not validated");
+    has(verdict(&|part| part.times.start += 400), "not valid before");
+    has(verdict(&|part| part.times.start += 200), "accepted");
+    has(verdict(&|part| part.times.end = part.times.start - 400), "expired at");
+    has(verdict(&|part| part.times.end = part.times.start - 200), "accepted");
+    has(verdict(&|part| part.client.components = vec!["WELLKNOWN".to_owned(), "ANONYMOUS".to_owned()]), "anonymous");
+    has(verdict(&|part| part.authorization = vec![typed(1, b""), typed(77, b"")]), "unknown type 77");
+    has(verdict(&|part| part.authorization = vec![typed(1, &[0; 65_000])]), "accepted");
+    has(verdict(&|part| part.authorization = vec![typed(1, &[0; 132_000])]), "larger than 128 KiB");
+    has(verdict(&|part| from_afar(part, b"NEAR")), "accepted");
+    has(verdict(&|part| from_afar(part, b"NEAR,OTHER")), "[capaths]");
+    has(verdict(&|part| from_afar(part, b"NEAR,")), "[capaths]");
+    has(verdict(&|part| (part.flags, ()) = (TRANSITED_POLICY_CHECKED, from_afar(part, b"OTHER"))), "accepted");
+}
+
+#[test]
+fn each_check_of_the_authenticator_refuses() {
+    let service = Service::new("[libdefaults]\npermitted_enctypes = aes256-cts");
+    let ticket = service.ticket();
+    has(service.verdict(&ticket, |it| it.client.components[0] = "Ann".to_owned()), "in the name of Ann@A");
+    has(service.verdict(&ticket, |it| it.client.realm = "B\x1b[2J".to_owned()), "in the name of ann@B\\u001b[2J");
+    has(service.verdict(&ticket, |it| it.time.secs += 400), "seconds ahead of this machine's");
+    has(service.verdict(&ticket, |it| it.time.secs -= 400), "seconds behind this machine's");
+    has(service.verdict(&ticket, |it| it.time.secs -= 200), "accepted");
+    has(service.verdict(&ticket, |it| it.checksum = None), "checksum");
+    has(service.verdict(&ticket, |it| it.checksum.as_mut().unwrap().kind = 16), "checksum");
+    has(service.verdict(&ticket, |it| it.checksum.as_mut().unwrap().bytes.truncate(23)), "checksum");
+    has(service.verdict(&ticket, |it| it.subkey = Some(typed(23, &[0; 16]))), "the weak rc4-hmac");
+    has(service.verdict(&ticket, |it| it.subkey = Some(typed(17, &[0; 16]))), "permitted_enctypes");
+    has(service.verdict(&ticket, |it| it.subkey = Some(typed(18, &[0; 5]))), "5 bytes");
+    has(service.verdict(&ticket, |it| it.authorization = vec![typed(8, b"")]), "unknown type 8");
+    has(service.verdict(&Credential { key: Key::random(Enctype::Aes256Sha1).unwrap(), ..ticket.clone() }, |_| {}), "does not have its key");
+    let sealed = Encrypted::new(&ticket.key, Usage::Authenticator, b"").unwrap();
+    let user_to_user = token::frame(token::REQUEST, &ApRequest::write(flag(1), &ticket.ticket, &sealed));
+    has(service.acceptor.accept(&user_to_user).unwrap_err(), "user-to-user");
+}
+
+#[test]
+fn a_ticket_for_another_service_of_the_keytab_is_refused_under_either_name() {
+    let service = Service::new("");
+    let mut ticket = service.ticket_for("http/b1", |_| {});
+    has(service.verdict(&ticket, |_| {}), "is for http/b1@A, but this service is kafka/b1@A");
+    let (kafka, mut realm) = (service.kdc.principal("kafka/b1"), service.kdc.realm());
+    let http = realm.accounts[&ticket.service].clone();
+    realm.accounts.insert(kafka, http);
+    drop(realm);
+    ticket = service.ticket();
+    has(service.verdict(&ticket, |_| {}), "does not open");
+}
+
+#[test]
+fn a_service_may_have_any_name_of_its_keytab_or_a_password() {
+    let mut service = Service::new("");
+    let (config, keytab) = (Arc::new(Config::default()), Keytab::open(service.keytab.path().to_str().unwrap()).unwrap());
+    service.acceptor = Acceptor::new(config.clone(), ServiceKeys::Keytab { principal: None, keytab }).unwrap();
+    has(service.verdict(&service.ticket_for("http/b1", |_| {}), |_| {}), "accepted");
+    has(service.verdict(&service.ticket_for("krbtgt/A", |_| {}), |_| {}), "has no key of krbtgt/A@A");
+    let keys = ServiceKeys::Password { principal: service.kdc.principal("kafka/b1"), password: "one".to_owned() };
+    service.acceptor = Acceptor::new(config, keys).unwrap();
+    has(service.verdict(&service.ticket(), |_| {}), "accepted");
+}
+
+#[test]
+fn a_rotated_key_counts_as_soon_as_the_keytab_has_it() {
+    let service = Service::new("");
+    let (old, old_keytab) = (service.ticket(), service.kdc.keytab(&["kafka/b1"]));
+    service.kdc.add("kafka/b1", "new");
+    let (new, new_keytab) = (service.ticket(), service.kdc.keytab(&["kafka/b1"]));
+    has(service.verdict(&new, |_| {}), "needs key version 2, but the keytab");
+    std::fs::write(&service.keytab, [&old_keytab, &new_keytab[2..]].concat()).unwrap();
+    assert_eq!([service.verdict(&old, |_| {}), service.verdict(&new, |_| {})], ["accepted"; 2]);
+    std::fs::write(&service.keytab, new_keytab).unwrap();
+    has(service.verdict(&old, |_| {}), "has only 2; let the client run kinit");
+}
+
+#[test]
+fn a_token_is_taken_once_and_only_whole() {
+    let service = Service::new("");
+    let (_, token) = Initiator::start(&service.ticket(), true).unwrap();
+    service.acceptor.accept(&token).unwrap();
+    has(service.acceptor.accept(&token).unwrap_err(), "replay");
+    // A change to a part that nothing protects must not make it a new token either.
+    for at in 0..token.len() {
+        let mut changed = token.clone();
+        changed[at] ^= 1 << (at % 8);
+        assert!(service.acceptor.accept(&changed).is_err() && service.acceptor.accept(&token[..at]).is_err(), "byte {at}");
+    }
+}
+
+#[test]
+fn the_client_takes_only_the_reply_to_its_own_request() {
+    let (service, start) = (Service::new(""), |ticket| Initiator::start(ticket, true).unwrap());
+    let ticket = service.ticket();
+    let (_, of_another) = service.acceptor.accept(&start(&ticket).1).unwrap();
+    let forged = ApReply { time: moment(0), subkey: None, sequence: None }.seal(&Key::random(Enctype::Aes256Sha1).unwrap()).unwrap();
+    for reply in [None, Some(Vec::new()), of_another, Some(token::frame(token::REPLY, &forged))] {
+        has(start(&ticket).0.finish(reply.as_deref()).unwrap_err(), "did not prove that it is kafka/b1@A");
+    }
+    has(start(&ticket).0.finish(Some(&token::frame(token::ERROR, &service.kdc.realm().error(37)))).unwrap_err(), "clock skew");
+}
+
+#[test]
+fn a_wrap_token_is_refused_if_reflected_repeated_skipped_or_changed() {
+    let service = Service::new("");
+    for (mutual, confidential) in [(true, true), (false, false)] {
+        let (mut client, mut server) = service.establish(mutual);
+        let [first, second] = [b"1", b"2"].map(|message| client.wrap(message, confidential).unwrap());
+        has(client.unwrap(&first).unwrap_err(), "wrong sender");
+        has(server.unwrap(&second).unwrap_err(), "out of order");
+        for at in 0..first.len() {
+            let mut changed = first.clone();
+            changed[at] ^= 1 << (at % 8);
+            assert!(server.unwrap(&changed).is_err() && server.unwrap(&first[..at]).is_err(), "byte {at}");
+        }
+        server.unwrap(&first).unwrap();
+        has(server.unwrap(&first).unwrap_err(), "repeated");
+    }
+}
+
+#[test]
+fn the_tokens_of_windows_are_read_with_their_rotation_filler_and_first_number() {
+    let (mut client, server) = Service::new("").establish(false);
+    let mut header = [5, 4, 3, 0xff, 0, 16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let mut body = server.key.encrypt(Usage::AcceptorSeal, &[&b"text"[..], &[0xff; 16], &header].concat()).unwrap();
+    header[7] = 200;
+    let len = body.len();
+    body.rotate_right(200 % len);
+    let token = [&header[..], &body].concat();
+    assert_eq!(client.unwrap(&token).unwrap(), b"text");
+    has(client.unwrap(&token).unwrap_err(), "repeated");
+}
+
+#[test]
+fn a_flood_fills_neither_the_replay_cache_nor_the_place_of_others() {
+    let mut cache = ReplayCache::default();
+    (cache.max_of_a_client, cache.max_of_all) = (2, 4);
+    let mut admit = |name: &str, secs: i64, now: i64| {
+        cache.admit(&Principal::parse(name, Some("A")).unwrap(), Moment { secs, micros: 0 }, b"", now, 300)
+    };
+    (1200..1210).for_each(|secs| admit("flood", secs, 1000).unwrap());
+    has(admit("flood", 1200, 1000).unwrap_err(), "replay");
+    admit("ann", 1000, 1000).unwrap();
+    admit("bob", 1000, 1000).unwrap();
+    has(admit("eve", 1000, 1000).unwrap_err(), "fill the replay cache");
+    admit("eve", 1400, 1400).unwrap();
+    has(admit("ann", 1000, 1000).unwrap_err(), "replay");
+}
+
+proptest! {
+    #[test]
+    fn no_authenticator_is_admitted_twice_however_the_clock_moves(steps in prop::collection::vec((0..2u8, -30..30i64, 0..200i64), 0..200)) {
+        let (mut cache, mut admitted) = (ReplayCache::default(), std::collections::HashSet::new());
+        (cache.max_of_a_client, cache.max_of_all) = (4, 7);
+        for (client, ahead, now) in steps {
+            let (name, time) = (Principal::service("c", &client.to_string(), "A"), Moment { secs: 1000 + now + ahead, micros: 0 });
+            prop_assert!(cache.admit(&name, time, b"", 1000 + now, 30).is_err() || admitted.insert((client, time.secs)));
+        }
+    }
+}

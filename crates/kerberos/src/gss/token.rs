@@ -1,0 +1,44 @@
+//! The frame around the tokens that establish a context, and the flags that the first one carries
+//! (RFC 4121, 4.1).
+
+use crate::asn1::{self, APPLICATION, Value};
+use crate::messages::{Typed, flag};
+
+/// 1.2.840.113554.1.2.2, with its tag and length.
+const MECHANISM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
+
+pub(super) const REQUEST: u8 = 1;
+pub(super) const REPLY: u8 = 2;
+pub(super) const ERROR: u8 = 3;
+
+/// An option of the request.
+pub(super) const MUTUAL_REQUIRED: u32 = flag(2);
+
+/// Flags of the context.
+pub(super) const MUTUAL: u32 = 2;
+pub(super) const REPLAY_SEQUENCE_CONFIDENTIALITY_INTEGRITY: u32 = 4 | 8 | 16 | 32;
+
+const CHECKSUM_TYPE: i64 = 0x8003;
+/// The length of the hash of the channel bindings. SASL's GSSAPI has none, so the hash is zeros.
+const BINDINGS: [u8; 4] = 16u32.to_le_bytes();
+
+pub(super) fn frame(kind: u8, message: &[u8]) -> Vec<u8> {
+    asn1::tagged(APPLICATION, &[MECHANISM, &[kind, 0], message].concat())
+}
+
+/// Returns the message in a token of this kind.
+pub(super) fn unframe(kind: u8, token: &[u8]) -> Option<&[u8]> {
+    let frame = Value::read(token).filter(|frame| frame.tag == APPLICATION && frame.encoded.len() == token.len())?;
+    frame.content.strip_prefix(MECHANISM)?.strip_prefix(&[kind, 0])
+}
+
+/// Returns the "checksum" of an authenticator, which in this mechanism only carries the flags.
+pub(super) fn checksum(flags: u32) -> Typed {
+    Typed { kind: CHECKSUM_TYPE, bytes: [&BINDINGS[..], &[0; 16], &flags.to_le_bytes()].concat() }
+}
+
+/// Passes over the channel bindings, as an acceptor does that has none, and over delegated tickets.
+pub(super) fn flags(checksum: &Typed) -> Option<u32> {
+    let flags = checksum.bytes.strip_prefix(&BINDINGS).filter(|_| checksum.kind == CHECKSUM_TYPE)?.get(16..20)?;
+    flags.try_into().ok().map(u32::from_le_bytes)
+}

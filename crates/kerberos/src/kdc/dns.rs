@@ -1,0 +1,106 @@
+//! Asks DNS for the KDCs of a realm (SRV records, RFC 2782) and for the full name of a host.
+//!
+//! The system's resolver has no safe call for SRV records, and a resolver library would take longer
+//! to build than this crate. A forged answer can only deny service, since a KDC proves itself by
+//! its keys.
+
+use std::cmp::Reverse;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use super::net;
+use crate::binary::{Cursor, read_file};
+use crate::crypto::random;
+
+const SRV: u16 = 33;
+const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the name servers of this machine.
+pub(super) fn name_servers() -> Vec<SocketAddr> {
+    let file = read_file(Path::new("/etc/resolv.conf"), 1 << 20).unwrap_or_default();
+    let address = |line: &str| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok();
+    String::from_utf8_lossy(&file).lines().filter_map(address).map(|ip| SocketAddr::new(ip, 53)).take(3).collect()
+}
+
+/// Returns the hosts and ports of the service `name`, the best first, or `None` without an answer.
+pub(super) async fn services(name_servers: &[SocketAddr], name: &str) -> Option<Vec<(String, u16)>> {
+    let Some(query) = query(name) else { return Some(Vec::new()) };
+    for &server in name_servers {
+        let ask = async {
+            let answer = net::by_udp(server, &query, PATIENCE).await.ok()?;
+            let is_truncated = answer.get(2)? & 2 != 0;
+            if is_truncated { net::by_tcp(server, &query, 2).await.ok() } else { Some(answer) }
+        };
+        let answer = tokio::time::timeout(TIMEOUT, ask).await.ok().flatten();
+        if let Some(found) = answer.filter(|answer| answer.starts_with(&query[..2])).and_then(|answer| parse(&answer)) {
+            return Some(found);
+        }
+    }
+    None
+}
+
+fn query(name: &str) -> Option<Vec<u8>> {
+    // An id, the wish for recursion, and one question.
+    let mut query = [&random::<2>().ok()?[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
+    for label in name.trim_end_matches('.').split('.') {
+        query.push(u8::try_from(label.len()).ok().filter(|len| (1..64).contains(len))?);
+        query.extend(label.bytes());
+    }
+    query.extend([0, 0, SRV as u8, 0, 1]);
+    (name.len() < 254).then_some(query)
+}
+
+pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
+    let mut rest = Cursor(message);
+    let (_id, flags, questions, answers, _other_counts) = (rest.u16()?, rest.u16()?, rest.u16()?, rest.u16()?, rest.u32()?);
+    // Only "no error" and "no such name" settle the question.
+    if !matches!(flags & 0x800f, 0x8000 | 0x8003) {
+        return None;
+    }
+    for _ in 0..questions {
+        name(&mut rest, message)?;
+        rest.u32()?;
+    }
+    let mut found = Vec::new();
+    for _ in 0..answers {
+        name(&mut rest, message)?;
+        let (kind, _class, _lifetime, mut data) = (rest.u16()?, rest.u16()?, rest.u32()?, Cursor(rest.counted16()?));
+        if kind == SRV {
+            let (priority, weight, port) = (data.u16()?, data.u16()?, data.u16()?);
+            found.push(((priority, Reverse(weight)), name(&mut data, message)?, port));
+        }
+    }
+    found.sort_by_key(|(rank, ..)| *rank);
+    Some(found.into_iter().filter(|(_, host, _)| !host.is_empty()).map(|(_, host, port)| (host, port)).collect())
+}
+
+/// Reads a name, whose end may be a pointer into `message`. Pointers can form a circle.
+fn name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
+    let mut elsewhere = None;
+    let mut labels = Vec::new();
+    for _ in 0..128 {
+        let rest = elsewhere.as_mut().unwrap_or(&mut *start);
+        match rest.u8()? {
+            0 => return Some(labels.join(".")),
+            len @ 1..64 => labels.push(str::from_utf8(rest.take(len.into())?).ok()?),
+            high => {
+                let offset = u16::from_be_bytes([high.checked_sub(0xc0)?, rest.u8()?]);
+                elsewhere = Some(Cursor(message.get(offset.into()..)?));
+            }
+        }
+    }
+    None
+}
+
+/// Returns the full name of a short one. Like Java it takes only a name that continues the short
+/// one, so that a forged record cannot lead to the service of any other host.
+pub(crate) async fn full_name(host: &str) -> Option<String> {
+    let host = host.to_owned();
+    let look_up = move || {
+        let name = dns_lookup::lookup_addr(&dns_lookup::lookup_host(&host).ok()?.next()?).ok()?.to_ascii_lowercase();
+        name.strip_prefix(&host)?.starts_with('.').then_some(name)
+    };
+    tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(look_up)).await.ok()?.ok()?
+}

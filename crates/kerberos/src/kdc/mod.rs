@@ -1,0 +1,200 @@
+//! The client's exchanges with KDCs (RFC 4120, 3.1 and 3.3): the first ticket, its renewal, and
+//! tickets for services, across realms by trust and by referrals (RFC 6806).
+
+pub(crate) mod dns;
+mod net;
+mod refusal;
+pub(crate) mod secret;
+mod transport;
+
+use std::sync::Arc;
+
+use ottla_wire::common::clock::Clock;
+
+use self::refusal::{BAD_INTEGRITY, PREAUTH_FAILED, PREAUTH_REQUIRED};
+use self::secret::Secret;
+use self::transport::Transport;
+use crate::config::Config;
+use crate::credential::{Credential, moment};
+use crate::crypto::{Enctype, Usage, random_number};
+use crate::error::{Error, Kind, clock_skew};
+use crate::messages::{
+    AS_REQ, ApRequest, Authenticator, EncKdcReplyPart, Encrypted, EtypeInfo, KdcReply, KdcRequest, KrbError, PA_ENC_TIMESTAMP,
+    PA_FX_COOKIE, PA_TGS_REQ, RENEWABLE, TGS_REQ, Typed, flag,
+};
+use crate::principal::Principal;
+
+/// Options of a request.
+const CANONICALIZE: u32 = flag(15);
+pub(crate) const RENEW: u32 = flag(30);
+
+/// MIT's limit on the realms that one request may pass through.
+const MAX_HOPS: usize = 10;
+
+pub(crate) struct Kdcs {
+    config: Arc<Config>,
+    clock: Arc<dyn Clock>,
+    pub(crate) transport: Transport,
+}
+
+impl Kdcs {
+    pub(crate) fn new(config: Arc<Config>, clock: Arc<dyn Clock>) -> Kdcs {
+        Kdcs { transport: Transport::new(config.clone()), config, clock }
+    }
+
+    fn now(&self) -> i64 {
+        self.clock.now_ms() / 1000
+    }
+
+    /// Returns a ticket-granting ticket. It presents the secret once, so that a wrong one counts
+    /// once towards locking the account.
+    pub(crate) async fn log_in(&self, client: &Principal, secret: &Secret<'_>) -> Result<Credential, Error> {
+        let enctypes = &secret.enctypes(self.config.enctypes("default_tkt_enctypes")?)?;
+        let service = &Principal::ticket_granting(&client.realm, &client.realm);
+        let till = self.now() + self.config.ticket_lifetime_secs;
+        let mut request = KdcRequest { options: 0, client: Some(client), service, till, nonce: random_number()?, enctypes };
+        let mut answer = self.transport.send(&client.realm, &request.write(AS_REQ, &[])).await?;
+        let (mut hints, mut proven) = (Vec::new(), None);
+        if let Some(demand) = KrbError::read(&answer).filter(|error| error.code == PREAUTH_REQUIRED) {
+            hints = EtypeInfo::find_all(&demand.padata);
+            let shared = hints.iter().filter_map(|hint| Enctype::find(hint.enctype)).find(|enctype| enctypes.contains(enctype));
+            if let (None, Some(hint)) = (shared, hints.first()) {
+                Enctype::require(hint.enctype, &format!("the account {client}"))?;
+            }
+            let key = secret.keys(client, shared.unwrap_or(enctypes[0]), &hints).await?.swap_remove(0);
+            let timestamp = Encrypted::new(&key, Usage::Timestamp, &moment(self.clock.now_ms()).write())?;
+            let mut padata: Vec<Typed> = demand.padata.into_iter().filter(|data| data.kind == PA_FX_COOKIE).collect();
+            padata.push(Typed { kind: PA_ENC_TIMESTAMP, bytes: timestamp.write() });
+            (request.nonce, proven) = (random_number()?, Some(key));
+            answer = self.transport.send(&client.realm, &request.write(AS_REQ, &padata)).await?;
+        }
+        if KrbError::read(&answer).is_some_and(|error| [PREAUTH_FAILED, BAD_INTEGRITY].contains(&error.code)) {
+            return Err(secret.is_wrong(client));
+        }
+        let reply = self.reply(&answer, AS_REQ, client, service)?;
+        let mut plain = proven.and_then(|key| reply.encrypted.open(&key, Usage::AsReply));
+        if plain.is_none() {
+            let enctype = Enctype::require(reply.encrypted.enctype, &format!("the account {client}"))?;
+            if !enctypes.contains(&enctype) {
+                return Err(mismatch(service, "encryption type"));
+            }
+            hints.splice(..0, EtypeInfo::find_all(&reply.padata));
+            plain = secret.keys(client, enctype, &hints).await?.iter().find_map(|key| reply.encrypted.open(key, Usage::AsReply));
+        }
+        let ticket = credential(reply, &plain.ok_or_else(|| secret.is_wrong(client))?, &request, client)?;
+        let ahead = ticket.times.start - self.now();
+        if !ticket.service.eq_ignore_case(service) {
+            Err(mismatch(service, "service"))
+        } else if ahead.abs() > self.config.clock_skew_secs {
+            Err(clock_skew(&format!("the KDC of {}", client.realm), ahead))
+        } else {
+            Ok(ticket)
+        }
+    }
+
+    pub(crate) async fn renew(&self, granting: &Credential) -> Result<Credential, Error> {
+        let renewed = self.ask(granting, &granting.service, RENEW | RENEWABLE, granting.times.renew_till).await?;
+        if renewed.service.eq_ignore_case(&granting.service) { Ok(renewed) } else { Err(mismatch(&granting.service, "service")) }
+    }
+
+    /// Returns a ticket for `service/host`. The realm is the one that krb5.conf gives the host.
+    /// Without one, the client's KDC is asked, which may refer to another, and then the default's.
+    pub(crate) async fn service_ticket(&self, granting: &Credential, service: &str, host: &str) -> Result<Credential, Error> {
+        let mapped = self.config.realm_of_host(host);
+        let first = mapped.unwrap_or(&granting.client.realm);
+        let result = self.follow_referrals(granting, Principal::service(service, host, first)).await;
+        match (result, self.config.default_realm().filter(|realm| mapped.is_none() && *realm != first)) {
+            (Err(error), Some(realm)) if error.kind == Kind::UnknownService => {
+                self.follow_referrals(granting, Principal::service(service, host, realm)).await.map_err(|_| error)
+            }
+            (result, _) => result,
+        }
+    }
+
+    async fn follow_referrals(&self, home: &Credential, mut service: Principal) -> Result<Credential, Error> {
+        let mut granting = self.reach(home, &service.realm).await?;
+        for _ in 0..MAX_HOPS {
+            let ticket = self.ask(&granting, &service, CANONICALIZE, granting.times.end).await?;
+            if ticket.service.eq_ignore_case(&service) {
+                return Ok(ticket);
+            }
+            service.realm = ticket.service.granted_realm().ok_or_else(|| mismatch(&service, "service"))?.to_owned();
+            granting = ticket;
+        }
+        Err(endless(&service))
+    }
+
+    /// Returns a ticket that the KDC of `target` takes. A KDC that has no trust with the realm for
+    /// which it is asked may answer with a ticket for one that is nearer to it.
+    async fn reach(&self, home: &Credential, target: &str) -> Result<Credential, Error> {
+        let mut path = self.config.realms_between(&home.client.realm, target);
+        path.push(target);
+        let (mut granting, mut ahead) = (home.clone(), &path[..]);
+        for _ in 0..MAX_HOPS {
+            let here = granting.service.granted_realm().ok_or_else(|| mismatch(&granting.service, "service"))?;
+            ahead = &ahead[ahead.iter().rposition(|realm| realm.eq_ignore_ascii_case(here)).map_or(0, |at| at + 1)..];
+            let Some(next) = ahead.first() else { return Ok(granting) };
+            granting = self.ask(&granting, &Principal::ticket_granting(next, here), 0, granting.times.end).await?;
+        }
+        Err(endless(&Principal::ticket_granting(target, &home.client.realm)))
+    }
+
+    /// Asks the KDC of the service's realm. The caller checks which service the ticket is for.
+    async fn ask(&self, granting: &Credential, service: &Principal, options: u32, till: i64) -> Result<Credential, Error> {
+        let (client, key) = (&granting.client, &granting.key);
+        let enctypes = &self.config.enctypes("default_tgs_enctypes")?;
+        let request = KdcRequest { options, client: None, service, till, nonce: random_number()?, enctypes };
+        let proof = Typed { kind: PA_TGS_REQ, bytes: self.proof(granting, &request)? };
+        let answer = self.transport.send(&service.realm, &request.write(TGS_REQ, &[proof])).await?;
+        let reply = self.reply(&answer, TGS_REQ, client, service)?;
+        let plain = reply.encrypted.open(key, Usage::TgsReply).ok_or_else(|| mismatch(service, "key"))?;
+        credential(reply, &plain, &request, client)
+    }
+
+    fn proof(&self, granting: &Credential, request: &KdcRequest<'_>) -> Result<Vec<u8>, Error> {
+        let key = &granting.key;
+        let authenticator = Authenticator {
+            client: granting.client.clone(),
+            checksum: Some(Typed { kind: key.enctype().checksum_type(), bytes: key.checksum(Usage::TgsChecksum, &request.body()) }),
+            time: moment(self.clock.now_ms()),
+            subkey: None,
+            sequence: None,
+            authorization: Vec::new(),
+        };
+        Ok(ApRequest::write(0, &granting.ticket, &Encrypted::new(key, Usage::TgsAuthenticator, &authenticator.write())?))
+    }
+
+    fn reply(&self, answer: &[u8], request: u8, client: &Principal, service: &Principal) -> Result<KdcReply, Error> {
+        match KrbError::read(answer) {
+            Some(error) => Err(refusal::explain(&error, client, service, self.now(), self.config.clock_skew_secs)),
+            None => KdcReply::read(answer, request).ok_or_else(|| mismatch(service, "form")),
+        }
+    }
+}
+
+/// Checks that a reply answers this request of this client.
+fn credential(reply: KdcReply, plain: &[u8], request: &KdcRequest<'_>, client: &Principal) -> Result<Credential, Error> {
+    let part = EncKdcReplyPart::read(plain).ok_or_else(|| mismatch(request.service, "form"))?;
+    if part.nonce != request.nonce {
+        return Err(mismatch(request.service, "nonce"));
+    }
+    if !reply.client.eq_ignore_case(client) {
+        return Err(mismatch(request.service, "client"));
+    }
+    if !part.service.realm.eq_ignore_ascii_case(&request.service.realm) {
+        return Err(mismatch(request.service, "realm"));
+    }
+    let key = part.key.to_key(&format!("the session with {}", part.service))?;
+    if !request.enctypes.contains(&key.enctype()) {
+        return Err(mismatch(request.service, "encryption type"));
+    }
+    Ok(Credential { client: reply.client, service: part.service, key, flags: part.flags, times: part.times, ticket: reply.ticket })
+}
+
+fn mismatch(service: &Principal, what: &str) -> Error {
+    Error::new(format!("the answer to the request for {service} has the wrong {what}; check that krb5.conf names the realm's real KDC"))
+}
+
+fn endless(service: &Principal) -> Error {
+    Error::new(format!("the way to {service} leads through more than {MAX_HOPS} realms; set its realm in [domain_realm] and [capaths]"))
+}

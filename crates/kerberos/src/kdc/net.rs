@@ -1,0 +1,41 @@
+//! One request and its answer, by UDP or TCP. The caller bounds the wait.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UdpSocket};
+
+/// Active Directory's largest tickets have 64 KiB.
+const MAX_ANSWER_BYTES: usize = 1 << 20;
+
+/// Sends `request` again whenever `patience` has passed without an answer.
+pub(super) async fn by_udp(address: SocketAddr, request: &[u8], patience: Duration) -> io::Result<Vec<u8>> {
+    let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
+    socket.connect(address).await?;
+    let mut answer = vec![0; 1 << 16];
+    loop {
+        socket.send(request).await?;
+        if let Ok(len) = tokio::time::timeout(patience, socket.recv(&mut answer)).await {
+            answer.truncate(len?);
+            return Ok(answer);
+        }
+    }
+}
+
+/// Each message follows its length, which has `length_bytes` bytes: 4 in Kerberos and 2 in DNS.
+pub(super) async fn by_tcp(address: SocketAddr, request: &[u8], length_bytes: usize) -> io::Result<Vec<u8>> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.write_all(&[&(request.len() as u32).to_be_bytes()[4 - length_bytes..], request].concat()).await?;
+    let mut length = [0; 4];
+    stream.read_exact(&mut length[4 - length_bytes..]).await?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > MAX_ANSWER_BYTES {
+        return Err(io::Error::other("the answer is not Kerberos"));
+    }
+    let mut answer = vec![0; length];
+    stream.read_exact(&mut answer).await?;
+    Ok(answer)
+}

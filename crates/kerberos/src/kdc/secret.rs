@@ -1,0 +1,55 @@
+//! The long-term secret with which a client proves itself to its KDC.
+
+use crate::crypto::{Enctype, Key};
+use crate::error::{Error, Kind};
+use crate::keytab::Entry;
+use crate::messages::EtypeInfo;
+use crate::principal::Principal;
+
+pub(crate) enum Secret<'a> {
+    Password(&'a str),
+    /// The keys, the newest first, and the name of their keytab.
+    Keys(Vec<Entry>, String),
+}
+
+impl Secret<'_> {
+    /// Returns those of `allowed` for which there is a key. The types of the newest version come
+    /// first, because the KDC may have dropped the older keys.
+    pub(super) fn enctypes(&self, mut allowed: Vec<Enctype>) -> Result<Vec<Enctype>, Error> {
+        let Secret::Keys(keys, keytab) = self else { return Ok(allowed) };
+        let newest = |enctype: Enctype| keys.iter().find(|entry| entry.key.enctype() == enctype).map(|entry| entry.version);
+        allowed.retain(|enctype| newest(*enctype).is_some());
+        allowed.sort_by_key(|enctype| std::cmp::Reverse(newest(*enctype)));
+        if allowed.is_empty() {
+            return Err(Error::new(format!("{keytab} has no key of a type that krb5.conf allows; widen default_tkt_enctypes")));
+        }
+        Ok(allowed)
+    }
+
+    /// Returns the keys that may be the KDC's, the likeliest first. `hints` are the KDC's.
+    pub(super) async fn keys(&self, client: &Principal, enctype: Enctype, hints: &[EtypeInfo]) -> Result<Vec<Key>, Error> {
+        match self {
+            Secret::Keys(keys, _) => {
+                Ok(keys.iter().filter(|entry| entry.key.enctype() == enctype).map(|entry| entry.key.clone()).collect())
+            }
+            Secret::Password(password) => {
+                let hint = hints.iter().find(|hint| hint.enctype == enctype as i64);
+                let salt = hint.and_then(|hint| hint.salt.clone()).unwrap_or_else(|| client.default_salt());
+                let (password, iterations) = ((*password).to_owned(), hint.and_then(|hint| hint.iterations));
+                let key = tokio::task::spawn_blocking(move || Key::from_password(enctype, &password, &salt, iterations)).await;
+                Ok(vec![key.map_err(|_| Error::new("the program is shutting down"))??])
+            }
+        }
+    }
+
+    pub(super) fn is_wrong(&self, client: &Principal) -> Error {
+        let text = match self {
+            Secret::Password(_) => format!("the password of {client} is wrong; check it with kinit"),
+            Secret::Keys(keys, keytab) => {
+                let version = keys.first().map_or(0, |entry| entry.version);
+                format!("the KDC has another key for {client} than version {version} in {keytab}; export the keytab again")
+            }
+        };
+        Error::of(Kind::WrongSecret, &text)
+    }
+}

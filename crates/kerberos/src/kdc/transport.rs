@@ -1,0 +1,206 @@
+//! Finds the KDCs of a realm, and gets an answer from one of them.
+//!
+//! The next address is tried as soon as one fails or has been silent for a second, and the silent
+//! one may still answer. A dead KDC thus costs a second, and a slow one is not given up.
+
+use std::collections::{HashMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::{dns, net};
+use crate::asn1::Value;
+use crate::config::Config;
+use crate::error::{Error, Kind, some_of};
+use crate::messages::{AS_REQ, KrbError, TGS_REQ};
+
+const PORT: u16 = 88;
+const HEAD_START: Duration = Duration::from_secs(1);
+/// No further address is tried after this time.
+const LAST_START: Duration = Duration::from_secs(20);
+/// For this time the requests that have queued behind a failure share it.
+const FAILURE_LASTS: Duration = Duration::from_millis(500);
+
+const SERVICE_UNAVAILABLE: i64 = 29;
+const RESPONSE_TOO_BIG: i64 = 52;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Protocol {
+    Udp,
+    Tcp,
+}
+
+#[derive(Clone, PartialEq)]
+enum Step {
+    Resolve(String, u16, Protocol),
+    Ask(SocketAddr, Protocol),
+}
+
+enum Outcome {
+    Addresses(Vec<Step>),
+    Answer(Vec<u8>),
+}
+
+/// How the last request to a realm ended.
+#[derive(Clone)]
+enum Last {
+    AnsweredBy(Step),
+    Failed(Instant, Error),
+}
+
+pub(crate) struct Transport {
+    config: Arc<Config>,
+    pub(crate) name_servers: Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>,
+    last: Mutex<HashMap<String, Last>>,
+}
+
+impl Transport {
+    pub(crate) fn new(config: Arc<Config>) -> Transport {
+        Transport { config, name_servers: Box::new(dns::name_servers), last: Mutex::default() }
+    }
+
+    fn last(&self) -> MutexGuard<'_, HashMap<String, Last>> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a KDC's reply or its error message.
+    pub(crate) async fn send(&self, realm: &str, request: &[u8]) -> Result<Vec<u8>, Error> {
+        let is_short = request.len() <= self.config.udp_preference_limit;
+        let last = self.last().get(realm).cloned();
+        let proven = match last {
+            Some(Last::Failed(at, error)) if at.elapsed() < FAILURE_LASTS => return Err(error),
+            Some(Last::AnsweredBy(Step::Ask(address, _))) if !is_short => Some(Step::Ask(address, Protocol::Tcp)),
+            Some(Last::AnsweredBy(step)) => Some(step),
+            _ => None,
+        };
+        let protocols = if is_short { [Protocol::Udp, Protocol::Tcp] } else { [Protocol::Tcp, Protocol::Udp] };
+        let result = match self.locate(realm, protocols).await {
+            Ok(steps) => self.race(realm, proven.into_iter().chain(steps).collect(), request.into()).await,
+            Err(error) => Err(error),
+        };
+        let last =
+            result.as_ref().map_or_else(|error| Last::Failed(Instant::now(), error.clone()), |(step, _)| Last::AnsweredBy(step.clone()));
+        self.last().insert(realm.to_owned(), last);
+        result.map(|(_, answer)| answer)
+    }
+
+    async fn locate(&self, realm: &str, protocols: [Protocol; 2]) -> Result<Vec<Step>, Error> {
+        let (entries, origin) = (self.config.kdcs(realm), self.config.origin());
+        let mut steps: Vec<Step> =
+            entries.iter().flat_map(|entry| protocols.into_iter().filter_map(|protocol| step(entry, protocol))).collect();
+        let mut cause = (Kind::Other, "dns_lookup_kdc is off".to_owned());
+        if let Some(entry) = entries.first() {
+            cause.1 = format!("\"{entry}\" is not HOST or HOST:PORT, and a KDC proxy is not supported");
+        } else if self.config.dns_lookup_kdc {
+            let name_servers = (self.name_servers)();
+            cause.1 = format!("DNS has no SRV record _kerberos._tcp.{realm}");
+            for (service, offered) in [("_tcp", &protocols[..]), ("_udp", &[Protocol::Udp])] {
+                let Some(found) = dns::services(&name_servers, &format!("_kerberos.{service}.{realm}")).await else {
+                    cause = (Kind::Passing, "no name server answers".to_owned());
+                    break;
+                };
+                steps.extend(
+                    found.iter().flat_map(|(host, port)| offered.iter().map(|protocol| Step::Resolve(host.clone(), *port, *protocol))),
+                );
+                if !steps.is_empty() {
+                    break;
+                }
+            }
+        }
+        if steps.is_empty() {
+            let advice = format!("add {realm} = {{ kdc = HOST }} to [realms] in {origin}, or set KRB5_CONFIG");
+            return Err(Error::of(cause.0, &format!("no KDC is known for the realm {realm}: {}; {advice}", cause.1)));
+        }
+        Ok(steps)
+    }
+
+    async fn race(&self, realm: &str, mut steps: VecDeque<Step>, request: Arc<[u8]>) -> Result<(Step, Vec<u8>), Error> {
+        let (began, limit) = (Instant::now(), self.config.kdc_timeout);
+        let (mut running, mut tried, mut failures) = (JoinSet::new(), Vec::new(), Vec::new());
+        loop {
+            steps.retain(|step| !tried.contains(step) && began.elapsed() < LAST_START);
+            if let Some(step) = steps.pop_front() {
+                tried.push(step.clone());
+                let (request, patience) = (request.clone(), limit / self.config.max_retries);
+                running.spawn(async move {
+                    let outcome = timeout(limit, take(&step, &request, patience)).await;
+                    (step, outcome.unwrap_or_else(|_| Err(io::Error::other(format!("no answer in {limit:?}")))))
+                });
+            }
+            match timeout(HEAD_START, running.join_next()).await {
+                Ok(Some(Ok((step, Ok(Outcome::Answer(answer)))))) => return Ok((step, answer)),
+                Ok(Some(Ok((_, Ok(Outcome::Addresses(found)))))) => found.into_iter().rev().for_each(|step| steps.push_front(step)),
+                Ok(Some(Ok((step, Err(error))))) => failures.push(match step {
+                    Step::Resolve(host, ..) => format!("{host} ({error})"),
+                    Step::Ask(address, Protocol::Udp) => format!("{address} by UDP ({error})"),
+                    Step::Ask(address, Protocol::Tcp) => format!("{address} by TCP ({error})"),
+                }),
+                Ok(Some(Err(_))) | Err(_) => {}
+                Ok(None) => break,
+            }
+        }
+        failures.dedup();
+        let (failures, origin) = (some_of(&failures), self.config.origin());
+        Err(Error::of(
+            Kind::Passing,
+            &format!("no KDC of {realm} is reachable: tried {failures}; check the network and the kdc in {origin}"),
+        ))
+    }
+}
+
+/// Reads `host`, `host:88`, `[::1]:88`, or one of them behind Heimdal's `tcp/` or `udp/`.
+fn step(entry: &str, protocol: Protocol) -> Option<Step> {
+    let address = match entry.split_once('/') {
+        None => entry,
+        Some(("tcp", address)) if protocol == Protocol::Tcp => address,
+        Some(("udp", address)) if protocol == Protocol::Udp => address,
+        Some(_) => return None,
+    };
+    let (host, port) = match address.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !host.contains(':')) {
+        Some((host, port)) => (host, port.parse().ok()?),
+        None => (address, PORT),
+    };
+    Some(Step::Resolve(host.trim_matches(['[', ']']).to_owned(), port, protocol))
+}
+
+async fn take(step: &Step, request: &[u8], patience: Duration) -> io::Result<Outcome> {
+    let code = |answer: &[u8]| KrbError::read(answer).map(|error| error.code);
+    let answer = match *step {
+        Step::Resolve(ref host, port, protocol) => {
+            let addresses = tokio::net::lookup_host((host.as_str(), port)).await?;
+            return Ok(Outcome::Addresses(addresses.map(|address| Step::Ask(address, protocol)).collect()));
+        }
+        Step::Ask(address, Protocol::Tcp) => net::by_tcp(address, request, 4).await?,
+        Step::Ask(address, Protocol::Udp) => match net::by_udp(address, request, patience).await? {
+            answer if code(&answer) == Some(RESPONSE_TOO_BIG) => net::by_tcp(address, request, 4).await?,
+            answer => answer,
+        },
+    };
+    let is_reply = || Value::read(&answer).and_then(|reply| reply.message(AS_REQ + 1).or_else(|| reply.message(TGS_REQ + 1))).is_some();
+    match code(&answer) {
+        Some(SERVICE_UNAVAILABLE) => Err(io::Error::other("it is out of service")),
+        None if !is_reply() => Err(io::Error::other("the answer is not Kerberos")),
+        _ => Ok(Outcome::Answer(answer)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_a_host_with_or_without_a_port() {
+        for (entry, host, port) in
+            [("a", "a", 88), ("a:750", "a", 750), ("[::1]:7", "::1", 7), ("[::1]", "::1", 88), ("::1", "::1", 88), ("tcp/a:7", "a", 7)]
+        {
+            assert!(step(entry, Protocol::Tcp) == Some(Step::Resolve(host.to_owned(), port, Protocol::Tcp)), "{entry}");
+        }
+        for entry in ["udp/a", "https://a/KdcProxy", "a:port", "a:65536"] {
+            assert!(step(entry, Protocol::Tcp).is_none(), "{entry}");
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Keytab files, in the format 0x0502 that MIT, Heimdal, Java and `ktpass` write.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::binary::{Cursor, MAX_FILE_BYTES, read_file};
+use crate::crypto::{Enctype, Key};
+use crate::error::{Error, some_of};
+use crate::principal::Principal;
+
+pub(crate) const MAGIC: [u8; 2] = [5, 2];
+
+/// A keytab file. Each use reads it again, as MIT does, so that a key counts from the moment at
+/// which it is added, and no longer than until it is removed.
+#[derive(Debug, Clone)]
+pub struct Keytab {
+    path: PathBuf,
+    principals: Arc<[Principal]>,
+}
+
+/// A long-term key.
+#[derive(Clone)]
+pub(crate) struct Entry {
+    pub(crate) principal: Principal,
+    pub(crate) version: u32,
+    pub(crate) key: Key,
+}
+
+/// An entry as the file has it, whose key may be of any type.
+pub(crate) struct Stored<'a> {
+    principal: Principal,
+    version: u32,
+    enctype: i64,
+    key: &'a [u8],
+}
+
+impl Keytab {
+    /// Reads the file that `name` stands for: a path, with or without `FILE:`.
+    pub fn open(name: &str) -> Result<Keytab, Error> {
+        let path = ["FILE:", "WRFILE:", "file:"].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name);
+        let keytab = Keytab { path: path.into(), principals: Arc::default() };
+        let principals = principals(&keytab.parse(&keytab.read()?)?).into();
+        Ok(Keytab { principals, ..keytab })
+    }
+
+    /// Returns each principal that the file had when it was opened, once and in the file's order.
+    pub fn principals(&self) -> Vec<Principal> {
+        self.principals.to_vec()
+    }
+
+    /// Fails unless the file has a usable key of `principal`, and then names what it has.
+    pub fn check(&self, principal: &Principal) -> Result<(), Error> {
+        self.keys(Some(principal)).map(drop)
+    }
+
+    /// Returns the usable keys of `principal` or of all, the newest first. There is at least one.
+    /// A name in another case stands in for a missing one, since Active Directory ignores case.
+    pub(crate) fn keys(&self, principal: Option<&Principal>) -> Result<Vec<Entry>, Error> {
+        let bytes = self.read()?;
+        let all = self.parse(&bytes)?;
+        let has_exact = all.iter().any(|entry| Some(&entry.principal) == principal);
+        let is_wanted = |name| principal.is_none_or(|wanted| if has_exact { wanted == name } else { wanted.eq_ignore_case(name) });
+        let wanted: Vec<&Stored<'_>> = all.iter().filter(|entry| is_wanted(&entry.principal)).collect();
+        let (name, whose) = (self.name(), principal.map(|principal| format!(" of {principal}")).unwrap_or_default());
+        let Some(first) = wanted.first() else {
+            let present = some_of(&principals(&all).iter().map(Principal::to_string).collect::<Vec<_>>());
+            return Err(Error::new(format!(
+                "{name} has no key{whose}; it has {present}; correct the principal, or add its key with ktadd"
+            )));
+        };
+        let mut keys = Vec::new();
+        for entry in wanted.iter().filter(|entry| Enctype::find(entry.enctype).is_some()) {
+            keys.push(Entry {
+                principal: entry.principal.clone(),
+                version: entry.version,
+                key: Key::new(entry.enctype, entry.key, &name)?,
+            });
+        }
+        if keys.is_empty() {
+            Enctype::require(first.enctype, &format!("the key{whose} in {name}"))?;
+        }
+        keys.sort_by_key(|entry| Reverse(entry.version));
+        Ok(keys)
+    }
+
+    /// Returns what a message calls the file.
+    pub(crate) fn name(&self) -> String {
+        format!("the keytab {}", self.path.display())
+    }
+
+    fn read(&self) -> Result<Vec<u8>, Error> {
+        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::new(format!("cannot read {}: {error}", self.name())))
+    }
+
+    fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Stored<'a>>, Error> {
+        parse(bytes).ok_or_else(|| {
+            let cause = match bytes {
+                [] => "is empty; write it with ktadd, ktutil or ktpass",
+                [5, 2, ..] => "is cut off or damaged; copy it again, as binary",
+                [b'B', b'Q', b'I', ..] => "is in base64; decode it with base64 -d",
+                [5, 3 | 4, ..] => "is a ticket cache; name a keytab, or use the cache",
+                _ => "is not a keytab; write one with ktadd, ktutil or ktpass",
+            };
+            Error::new(format!("{} {cause}", self.name()))
+        })
+    }
+}
+
+fn principals(entries: &[Stored<'_>]) -> Vec<Principal> {
+    let mut seen = HashSet::new();
+    entries.iter().map(|entry| &entry.principal).filter(|principal| seen.insert(*principal)).cloned().collect()
+}
+
+pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<Stored<'_>>> {
+    let mut file = Cursor(bytes.strip_prefix(&MAGIC)?);
+    let mut entries = Vec::new();
+    while !file.0.is_empty() {
+        // A negative size marks the hole that a removed entry leaves, and zero the end.
+        let size = file.u32()? as i32;
+        let record = file.take(size.unsigned_abs() as usize)?;
+        match size {
+            0 => break,
+            1.. => entries.push(parse_entry(Cursor(record))?),
+            _ => {}
+        }
+    }
+    Some(entries)
+}
+
+fn parse_entry(mut record: Cursor<'_>) -> Option<Stored<'_>> {
+    let count = record.u16()?;
+    let mut text = || Some(String::from_utf8_lossy(record.counted16()?).into_owned());
+    let realm = text()?;
+    let components = (0..count).map(|_| text()).collect::<Option<_>>()?;
+    let (_name_type, _written, short_version) = (record.u32()?, record.u32()?, record.u8()?);
+    let (enctype, key) = (i64::from(record.u16()? as i16), record.counted16()?);
+    let version = record.u32().filter(|version| *version != 0).unwrap_or(short_version.into());
+    Some(Stored { principal: Principal { components, realm }, version, enctype, key })
+}

@@ -1,0 +1,285 @@
+//! Keeps the tickets of one client fresh for all of its connections.
+//!
+//! A ticket is replaced when it is next needed after most of its life. Until it ends, a failure to
+//! replace it is only logged, so a KDC that is down stops nobody who has a ticket. Only a renewal
+//! cannot wait for the next use, because a ticket that has ended cannot be renewed.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::task::JoinSet;
+
+use crate::cache;
+use crate::config::Config;
+use crate::credential::Credential;
+use crate::crypto::random;
+use crate::error::{Error, Kind, date};
+use crate::kdc::secret::Secret;
+use crate::kdc::{Kdcs, dns};
+use crate::keytab::Keytab;
+use crate::principal::Principal;
+
+/// A boxed future, which the crates that await it need not compile again.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+
+/// Where a login gets its ticket-granting ticket.
+#[derive(Clone)]
+pub enum Source {
+    /// Without a name: `KRB5CCNAME`, `default_ccache_name`, or `/tmp/krb5cc_UID`. With `renew`, a
+    /// renewable ticket is renewed in memory before it ends. The cache is never written.
+    Cache {
+        name: Option<String>,
+        principal: Option<Principal>,
+        renew: bool,
+    },
+    Keytab {
+        principal: Principal,
+        keytab: Keytab,
+    },
+    Password {
+        principal: Principal,
+        password: String,
+    },
+}
+
+/// When a login replaces a ticket. The defaults are those of Kafka's `sasl.kerberos.*`.
+#[derive(Debug, Clone, Copy)]
+pub struct Refresh {
+    /// The part of a ticket's life after which it is replaced.
+    pub window_factor: f64,
+    /// The most that chance adds to that part.
+    pub jitter: f64,
+    /// The pause after a failure to replace a ticket, and after a wrong password or key.
+    pub min_time_before_relogin: Duration,
+}
+
+impl Default for Refresh {
+    fn default() -> Refresh {
+        Refresh { window_factor: 0.8, jitter: 0.05, min_time_before_relogin: Duration::from_secs(60) }
+    }
+}
+
+/// The tickets of one client. Its clones share them.
+#[derive(Clone)]
+pub struct Login(Arc<Shared>);
+
+struct Shared {
+    config: Arc<Config>,
+    sources: Vec<Source>,
+    refresh: Refresh,
+    clock: Arc<dyn Clock>,
+    kdcs: Kdcs,
+    state: Mutex<State>,
+    /// Held while a KDC is asked, so that many connections cause one request.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct State {
+    tickets: HashMap<Purpose, Held>,
+    /// For the index of a source: the error of its wrong secret, and when it may be tried again.
+    refused: HashMap<usize, (Error, u64)>,
+    /// Ends its task when the last clone of the login is dropped.
+    renewer: JoinSet<()>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Purpose {
+    Granting,
+    Service { service: String, host: String },
+}
+
+struct Held {
+    ticket: Credential,
+    due_ms: i64,
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login").finish_non_exhaustive()
+    }
+}
+
+impl Login {
+    /// Does no I/O and needs no runtime. Each login tries `sources` in order.
+    pub fn new(config: Arc<Config>, sources: Vec<Source>, refresh: Refresh) -> Login {
+        Login::with_clock(config, sources, refresh, SystemClock::shared())
+    }
+
+    pub(crate) fn with_clock(config: Arc<Config>, sources: Vec<Source>, refresh: Refresh, clock: Arc<dyn Clock>) -> Login {
+        let kdcs = Kdcs::new(config.clone(), clock.clone());
+        Login(Arc::new(Shared { config, sources, refresh, clock, kdcs, state: Mutex::default(), turn: tokio::sync::Mutex::new(()) }))
+    }
+
+    /// Logs in if that is due, and returns the client's name.
+    pub fn principal(&self) -> Pending<'_, Principal> {
+        Box::pin(async { Ok(self.ticket(&Purpose::Granting).await?.client) })
+    }
+
+    /// Returns a ticket for `service/host`, and logs in first if that is due.
+    pub fn service_ticket<'a>(&'a self, service: &'a str, host: &'a str) -> Pending<'a, Credential> {
+        let purpose = Purpose::Service { service: service.to_owned(), host: host.trim_end_matches('.').to_ascii_lowercase() };
+        Box::pin(async move { self.ticket(&purpose).await })
+    }
+
+    /// Drops a ticket that its service has refused, so that the next call asks the KDC.
+    pub fn forget(&self, ticket: &Credential) {
+        self.state().tickets.retain(|_, held| held.ticket.ticket != ticket.ticket);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn ticket<'a>(&'a self, purpose: &'a Purpose) -> Pending<'a, Credential> {
+        Box::pin(async move {
+            let old = match self.claim(purpose) {
+                Ok(ticket) => return Ok(ticket),
+                Err(old) => old,
+            };
+            let _turn = self.0.turn.lock().await;
+            self.replace(purpose, old).await
+        })
+    }
+
+    /// Returns a ticket that is not due, or else the one that the caller must replace. Others go on
+    /// with that one for a while, even if the caller is cancelled.
+    fn claim(&self, purpose: &Purpose) -> Result<Credential, Option<Box<Credential>>> {
+        let (now_ms, mut state) = (self.0.clock.now_ms(), self.state());
+        let held = state.tickets.get_mut(purpose).filter(|held| now_ms < held.ticket.times.end * 1000).ok_or(None)?;
+        if now_ms < held.due_ms {
+            return Ok(held.ticket.clone());
+        }
+        held.due_ms = self.next_attempt_ms(&held.ticket);
+        Err(Some(Box::new(held.ticket.clone())))
+    }
+
+    /// The pause shrinks towards the end of a ticket, so that another attempt fits before it.
+    fn next_attempt_ms(&self, ticket: &Credential) -> i64 {
+        let now_ms = self.0.clock.now_ms();
+        now_ms + self.pause_ms().min((ticket.times.end * 1000 - now_ms) / 2)
+    }
+
+    fn pause_ms(&self) -> i64 {
+        self.0.refresh.min_time_before_relogin.as_millis().min(u32::MAX.into()) as i64
+    }
+
+    /// The caller holds the turn.
+    fn replace<'a>(&'a self, purpose: &'a Purpose, old: Option<Box<Credential>>) -> Pending<'a, Credential> {
+        Box::pin(async move {
+            // Without an old ticket, another caller may have got one in the meantime.
+            let old = match old.map_or_else(|| self.claim(purpose), |old| Err(Some(old))) {
+                Ok(ticket) => return Ok(ticket),
+                Err(old) => old,
+            };
+            let result = match purpose {
+                Purpose::Granting => self.log_in(old.as_deref()).await,
+                Purpose::Service { service, host } => self.fetch(service, host).await,
+            };
+            match (result, old.filter(|old| self.0.clock.now_ms() < old.times.end * 1000)) {
+                (Ok(ticket), _) => Ok(self.keep(purpose, ticket)),
+                (Err(error), Some(old)) => {
+                    tracing::warn!("cannot replace the Kerberos {old:?}, which ends at {}: {error}", date(old.times.end));
+                    Ok(*old)
+                }
+                (Err(error), None) => Err(error),
+            }
+        })
+    }
+
+    fn keep(&self, purpose: &Purpose, ticket: Credential) -> Credential {
+        let Refresh { window_factor, jitter, .. } = self.0.refresh;
+        let chance = random::<1>().map_or(0.0, |[byte]| f64::from(byte) / 255.0);
+        // The last twentieth is left for the request, and for a service whose clock is ahead.
+        let part = (window_factor + jitter * chance).clamp(0.0, 0.95);
+        let due_ms = ticket.times.start * 1000 + ((ticket.times.end - ticket.times.start) as f64 * 1000.0 * part) as i64;
+        let held = Held { ticket: ticket.clone(), due_ms: due_ms.max(self.next_attempt_ms(&ticket)) };
+        let (now, mut state) = (self.0.clock.now_ms() / 1000, self.state());
+        // After a kinit as somebody else, no connection may go on under the former name.
+        state.tickets.retain(|_, other| other.ticket.client == ticket.client && now < other.ticket.times.end);
+        state.tickets.insert(purpose.clone(), held);
+        let renews = self.0.sources.iter().any(|source| matches!(source, Source::Cache { renew: true, .. }));
+        while state.renewer.try_join_next().is_some() {}
+        if renews && ticket.is_renewable() && state.renewer.is_empty() {
+            state.renewer.spawn(renew_in_time(Arc::downgrade(&self.0)));
+        }
+        ticket
+    }
+
+    async fn fetch(&self, service: &str, host: &str) -> Result<Credential, Error> {
+        let mut granting = self.replace(&Purpose::Granting, None).await?;
+        let mut result = self.0.kdcs.service_ticket(&granting, service, host).await;
+        if result.as_ref().is_err_and(|error| error.kind == Kind::StaleTicket) {
+            self.forget(&granting);
+            granting = self.replace(&Purpose::Granting, None).await?;
+            result = self.0.kdcs.service_ticket(&granting, service, host).await;
+        }
+        if result.as_ref().is_err_and(|error| error.kind == Kind::UnknownService)
+            && self.0.config.dns_canonicalize_hostname
+            && let Some(host) = dns::full_name(host).await
+        {
+            return self.0.kdcs.service_ticket(&granting, service, &host).await;
+        }
+        result
+    }
+
+    async fn log_in(&self, old: Option<&Credential>) -> Result<Credential, Error> {
+        let mut failure = Error::new("the Kerberos login has no keytab, password or ticket cache; name one");
+        for (index, source) in self.0.sources.iter().enumerate() {
+            let refused = self.state().refused.get(&index).filter(|(_, until)| self.0.clock.monotonic_ms() < *until).cloned();
+            let result = match (source, &refused) {
+                (_, Some((error, _))) => Err(error.clone()),
+                (Source::Cache { name, principal, renew }, _) => self.read_cache(name.as_deref(), principal.as_ref(), *renew, old).await,
+                (Source::Password { principal, password }, _) => self.0.kdcs.log_in(principal, &Secret::Password(password)).await,
+                (Source::Keytab { principal, keytab }, _) => match keytab.keys(Some(principal)) {
+                    Ok(keys) => self.0.kdcs.log_in(principal, &Secret::Keys(keys, keytab.name())).await,
+                    Err(error) => Err(error),
+                },
+            };
+            let error = match result {
+                Ok(ticket) => return Ok(ticket),
+                Err(error) => error,
+            };
+            if error.kind == Kind::WrongSecret && refused.is_none() {
+                self.state().refused.insert(index, (error.clone(), self.0.clock.monotonic_ms() + self.pause_ms() as u64));
+            }
+            failure = if index == 0 { error } else { Error::of(error.kind, &format!("{error} (tried before: {failure})")) };
+        }
+        Err(failure)
+    }
+
+    /// Returns a ticket that lasts longer than `old`: the cache's, or else a renewed one.
+    async fn read_cache(
+        &self,
+        name: Option<&str>,
+        client: Option<&Principal>,
+        renew: bool,
+        old: Option<&Credential>,
+    ) -> Result<Credential, Error> {
+        let cached = cache::read(&self.0.config, name, client, self.0.clock.now_ms() / 1000);
+        let Some(old) = old else { return cached };
+        match cached {
+            Ok(cached) if cached.client != old.client || cached.times.end > old.times.end => Ok(cached),
+            _ if renew && old.is_renewable() => self.0.kdcs.renew(old).await,
+            Ok(_) => Err(Error::new("the ticket cache has no newer ticket; run kinit")),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Looks at the wall clock each minute, because timers stand still while a laptop sleeps.
+async fn renew_in_time(shared: Weak<Shared>) {
+    while let Some(login) = shared.upgrade().map(Login) {
+        // A failure is logged while the ticket lasts, and after that the next connection gets it.
+        let _ = login.principal().await;
+        let now_ms = login.0.clock.now_ms();
+        let due_ms = login.state().tickets.get(&Purpose::Granting).map_or(i64::MAX, |held| held.due_ms);
+        drop(login);
+        let wait_ms = if due_ms < now_ms - 1000 { 60_000 } else { (due_ms - now_ms).clamp(100, 60_000) };
+        tokio::time::sleep(Duration::from_millis(wait_ms as u64)).await;
+    }
+}
