@@ -68,3 +68,10 @@ pub(crate) fn some_of(items: &[String]) -> String {
         _ => items.join(", "),
     }
 }
+
+/// Asserts that a message has `part` in it.
+#[cfg(test)]
+#[track_caller]
+pub(crate) fn has(text: impl ToString, part: &str) {
+    assert!(text.to_string().contains(part), "{:?} lacks {part:?}", text.to_string());
+}

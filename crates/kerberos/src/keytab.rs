@@ -139,3 +139,47 @@ fn parse_entry(mut record: Cursor<'_>) -> Option<Stored<'_>> {
     let version = record.u32().filter(|version| *version != 0).unwrap_or(short_version.into());
     Some(Stored { principal: Principal { components, realm }, version, enctype, key })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::has;
+    use crate::messages::Typed;
+    use crate::test_kdc::keytab_entry;
+
+    fn name(text: &str) -> Principal {
+        Principal::parse(text, Some("A")).unwrap()
+    }
+
+    fn entry(principal: &str, version: u32, kind: i64) -> Vec<u8> {
+        keytab_entry(&name(principal), version, &Typed { kind, bytes: vec![7; 16] })
+    }
+
+    #[test]
+    fn holes_and_weak_keys_are_passed_over_and_the_newest_key_comes_first() {
+        let hole = [&(-3i32).to_be_bytes()[..], &[9; 3]].concat();
+        // An old program writes only the 8 bits of a version.
+        let mut short = entry("ann", 258, 17);
+        short.truncate(short.len() - 4);
+        short[3] -= 4;
+        let entries = [MAGIC.to_vec(), short, hole, entry("ann", 300, 17), entry("ann", 301, 23), entry("old", 1, 23), vec![0; 9]];
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, entries.concat()).unwrap();
+        let keytab = Keytab::open(&format!("FILE:{}", file.path().display())).unwrap();
+        assert_eq!(keytab.principals(), [name("ann"), name("old")]);
+        assert_eq!(keytab.keys(Some(&name("ANN"))).unwrap().iter().map(|entry| entry.version).collect::<Vec<_>>(), [300, 2]);
+        has(keytab.check(&name("old")).unwrap_err(), "uses the weak rc4-hmac");
+        has(keytab.check(&name("bob")).unwrap_err(), "has no key of bob@A; it has ann@A, old@A");
+    }
+
+    #[test]
+    fn another_file_is_refused_with_its_cause() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (bytes, cause) in
+            [(&b""[..], "empty"), (b"BQIAAAA", "base64"), (b"\x05\x04", "ticket cache"), (b"\x05\x02\x7f\0\0\0", "cut off")]
+        {
+            std::fs::write(&file, bytes).unwrap();
+            has(Keytab::open(file.path().to_str().unwrap()).unwrap_err(), cause);
+        }
+    }
+}

@@ -16,6 +16,7 @@ mod config;
 mod credential;
 mod crypto;
 mod error;
+mod fuzz;
 mod gss;
 mod kdc;
 mod keytab;
@@ -27,6 +28,8 @@ mod test_kdc;
 pub use config::Config;
 pub use credential::Credential;
 pub use error::Error;
+#[doc(hidden)]
+pub use fuzz::fuzz;
 pub use gss::acceptor::{Acceptor, ServiceKeys};
 pub use gss::context::Context;
 pub use gss::initiator::Initiator;

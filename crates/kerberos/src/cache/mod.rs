@@ -4,6 +4,8 @@
 
 pub(crate) mod format;
 mod kcm;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::path::Path;

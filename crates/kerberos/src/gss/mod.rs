@@ -8,3 +8,24 @@ mod replay;
 #[cfg(test)]
 mod tests;
 mod token;
+
+use crate::crypto::{Enctype, Key};
+use crate::messages::ApRequest;
+use crate::principal::Principal;
+
+/// Hands bytes to the parsers of tokens.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    token::unframe(token::REQUEST, bytes).and_then(ApRequest::read);
+    let (name, Ok(key)) = (Principal::ticket_granting("A", "A"), Key::random(Enctype::Aes128Sha1)) else { return };
+    let mut context = context::Context {
+        client: name.clone(),
+        service: name,
+        key,
+        is_acceptor: true,
+        has_acceptor_subkey: false,
+        next_sent: 0,
+        next_received: 0,
+        may_receive_zero: false,
+    };
+    assert!(context.unwrap(bytes).is_err(), "a token was made without the key");
+}

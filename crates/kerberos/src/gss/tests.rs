@@ -8,6 +8,7 @@ use super::replay::ReplayCache;
 use super::token;
 use crate::credential::moment;
 use crate::crypto::{Enctype, Key, Usage};
+use crate::error::has;
 use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, Encrypted, INVALID, Moment, Typed, flag};
 use crate::{Acceptor, Config, Context, Credential, Initiator, Keytab, Principal, ServiceKeys, TestKdc};
 
@@ -55,11 +56,6 @@ impl Service {
         assert_eq!(reply.is_some(), mutual);
         (initiator.finish(reply.as_deref()).unwrap(), server)
     }
-}
-
-#[track_caller]
-fn has(text: impl ToString, part: &str) {
-    assert!(text.to_string().contains(part), "{:?} lacks {part:?}", text.to_string());
 }
 
 fn typed(kind: i64, bytes: &[u8]) -> Typed {

@@ -5,6 +5,8 @@ pub(crate) mod dns;
 mod net;
 mod refusal;
 pub(crate) mod secret;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::sync::Arc;
@@ -34,7 +36,7 @@ const MAX_HOPS: usize = 10;
 pub(crate) struct Kdcs {
     config: Arc<Config>,
     clock: Arc<dyn Clock>,
-    pub(crate) transport: Transport,
+    transport: Transport,
 }
 
 impl Kdcs {
@@ -69,7 +71,9 @@ impl Kdcs {
             answer = self.transport.send(&client.realm, &request.write(AS_REQ, &padata)).await?;
         }
         if KrbError::read(&answer).is_some_and(|error| [PREAUTH_FAILED, BAD_INTEGRITY].contains(&error.code)) {
-            return Err(secret.is_wrong(client));
+            // A KDC names the account's keys that the client can use, and MIT's then has none.
+            let text = format!("the KDC has no key for {client} of an AES type that krb5.conf and the keytab allow; give it AES keys");
+            return Err(if hints.is_empty() && proven.is_some() { Error::of(Kind::WrongSecret, &text) } else { secret.is_wrong(client) });
         }
         let reply = self.reply(&answer, AS_REQ, client, service)?;
         let mut plain = proven.and_then(|key| reply.encrypted.open(&key, Usage::AsReply));

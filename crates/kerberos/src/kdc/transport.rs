@@ -54,7 +54,7 @@ enum Last {
 
 pub(crate) struct Transport {
     config: Arc<Config>,
-    pub(crate) name_servers: Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>,
+    pub(super) name_servers: Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>,
     last: Mutex<HashMap<String, Last>>,
 }
 

@@ -283,3 +283,6 @@ async fn renew_in_time(shared: Weak<Shared>) {
         tokio::time::sleep(Duration::from_millis(wait_ms as u64)).await;
     }
 }
+
+#[cfg(test)]
+mod tests;

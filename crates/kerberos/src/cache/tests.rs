@@ -1,0 +1,75 @@
+use std::io::{Read, Write};
+use std::os::unix::net::UnixListener;
+
+use super::*;
+use crate::TestKdc;
+use crate::binary::counted32;
+use crate::error::has;
+use crate::test_kdc::{cached_name, cached_ticket};
+
+fn granting(kdc: &TestKdc, client: &str, end: i64) -> Credential {
+    let (client, service, realm) = (kdc.principal(client), kdc.principal("krbtgt/A"), kdc.realm());
+    let mut part = realm.new_ticket(&client);
+    part.times.end = end;
+    realm.issue(&service, &part)
+}
+
+#[test]
+fn the_longest_ticket_counts_and_settings_and_a_torn_end_do_not() {
+    let (kdc, file) = (TestKdc::start("A"), tempfile::NamedTempFile::new().unwrap());
+    let read = |wanted, now| read(&Config::default(), file.path().to_str(), wanted, now);
+    let setting =
+        Credential { service: Principal::service("krb5_ccache_conf_data", "pa_type", "X-CACHECONF:"), ..granting(&kdc, "ann", 900) };
+    let tickets = [setting, granting(&kdc, "ann", 200), granting(&kdc, "ann", 100), granting(&kdc, "bob", 800), granting(&kdc, "ann", 700)];
+    let header = [&[5, 4, 0, 12, 0, 1, 0, 8][..], &[0; 8], &cached_name(&tickets[0].client)].concat();
+    let bytes = [header, tickets.iter().flat_map(cached_ticket).collect()].concat();
+    std::fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
+    assert_eq!(read(None, 0).unwrap().ticket, tickets[1].ticket);
+    has(read(None, 200).unwrap_err(), "expired at 1970-01-01T00:03:20Z; run kinit");
+    has(read(Some(&tickets[3].client), 0).unwrap_err(), "belongs to ann@A; run kinit bob@A");
+
+    let (name, mut ticket) = (cached_name(&tickets[1].client), cached_ticket(&tickets[1]));
+    let key_at = name.len() + cached_name(&tickets[1].service).len();
+    ticket.splice(key_at..key_at, [0, 18]);
+    std::fs::write(&file, [&[5, 3][..], &name, &ticket].concat()).unwrap();
+    assert_eq!(read(None, 0).unwrap().ticket, tickets[1].ticket, "version 3");
+}
+
+#[test]
+fn a_collection_gives_its_primary_cache_or_that_of_the_principal() {
+    let (kdc, folder) = (TestKdc::start("A"), tempfile::tempdir().unwrap());
+    let read = |wanted| read(&Config::default(), Some(&format!("DIR:{}", folder.path().display())), wanted, 0);
+    has(read(None).unwrap_err(), "there is no Kerberos ticket in DIR:");
+    for (file, bytes) in [("tktA", kdc.ticket_cache("ann", 60)), ("tktB", kdc.ticket_cache("bob", 60)), ("primary", b"tktB\n".to_vec())] {
+        std::fs::write(folder.path().join(file), bytes).unwrap();
+    }
+    let ann = kdc.principal("ann");
+    assert_eq!((read(None).unwrap().client, read(Some(&ann)).unwrap().client), (kdc.principal("bob"), ann.clone()));
+    has(super::read(&Config::default(), Some("API:1"), None, 0).unwrap_err(), "export KRB5CCNAME=FILE:");
+}
+
+#[test]
+fn a_kcm_daemon_is_only_asked_to_read() {
+    let (kdc, folder) = (TestKdc::start("A"), tempfile::tempdir().unwrap());
+    let (socket, ticket) = (folder.path().join("kcm"), granting(&kdc, "ann", 100));
+    let config = Config::parse(&format!("[libdefaults]\nkcm_socket = {}", socket.display())).unwrap();
+    has(read(&config, Some("KCM:"), None, 0).unwrap_err(), "no KCM daemon at");
+    let script = [
+        (b"\x14".to_vec(), b"7\0".to_vec()),
+        (b"\x087\0".to_vec(), cached_name(&ticket.client)),
+        (b"\x097\0".to_vec(), vec![3; 16]),
+        ([&b"\x0a7\0"[..], &[3; 16]].concat(), cached_ticket(&ticket)),
+    ];
+    let listener = UnixListener::bind(socket).unwrap();
+    let daemon = std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        for (request, reply) in script {
+            let mut received = vec![0; 7 + request.len()];
+            stream.read_exact(&mut received).unwrap();
+            assert_eq!(received, counted32(&[vec![2, 0, 0], request].concat()));
+            stream.write_all(&[&(reply.len() as u32 + 4).to_be_bytes()[..], &[0; 8], &reply].concat()).unwrap();
+        }
+    });
+    assert_eq!(read(&config, Some("KCM:"), None, 0).unwrap().ticket, ticket.ticket);
+    daemon.join().unwrap();
+}

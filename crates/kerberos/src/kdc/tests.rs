@@ -1,0 +1,160 @@
+use std::net::SocketAddr;
+
+use ottla_wire::common::clock::{ManualClock, SystemClock};
+use tokio::net::UdpSocket;
+
+use super::*;
+use crate::TestKdc;
+use crate::asn1::Value;
+use crate::crypto::Key;
+use crate::error::has;
+
+/// Returns a client of these KDCs. `first` comes before their settings, and so wins.
+fn client(first: &str, kdcs: &[&TestKdc]) -> Kdcs {
+    let text = kdcs.iter().fold(format!("{first}\n"), |text, kdc| text + &kdc.krb5_conf());
+    Kdcs::new(Arc::new(Config::parse(&text).unwrap()), SystemClock::shared())
+}
+
+async fn log_in(kdcs: &Kdcs, name: &str) -> Result<Credential, Error> {
+    kdcs.log_in(&Principal::parse(name, Some("A")).unwrap(), &Secret::Password("p")).await
+}
+
+fn with_ann() -> TestKdc {
+    let kdc = TestKdc::start("A");
+    kdc.add("ann", "p");
+    kdc
+}
+
+fn trust(from: &TestKdc, to: &TestKdc, name: &str) {
+    let (name, key) = (from.principal(name), Key::random(Enctype::Aes256Sha1).unwrap());
+    [from, to].iter().for_each(|kdc| drop(kdc.realm().accounts.insert(name.clone(), (1, key.clone()))));
+}
+
+/// Answers datagrams until the test ends.
+async fn serve_udp(mut answer: impl FnMut(&[u8]) -> Vec<u8> + Send + 'static) -> SocketAddr {
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let address = socket.local_addr().unwrap();
+    tokio::spawn(async move {
+        let mut request = [0; 4096];
+        while let Ok((len, peer)) = socket.recv_from(&mut request).await {
+            socket.send_to(&answer(&request[..len]), peer).await.unwrap();
+        }
+    });
+    address
+}
+
+fn by_udp_first(addresses: &[SocketAddr]) -> String {
+    let entries: String = addresses.iter().map(|address| format!("kdc = udp/{address}\n")).collect();
+    format!("[libdefaults]\nudp_preference_limit = 4000\n[realms]\nA = {{\n{entries}}}")
+}
+
+#[tokio::test]
+async fn the_salt_is_the_one_that_the_kdc_names() {
+    let kdc = TestKdc::start("A");
+    kdc.realm().salt = Some("AAnn.Before.Marriage".to_owned());
+    kdc.add("ann", "p");
+    log_in(&client("", &[&kdc]), "ann").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_refusal_names_its_cause() {
+    let kdc = with_ann();
+    let kdcs = client("", &[&kdc]);
+    has(log_in(&kdcs, "bob").await.unwrap_err(), "does not know the principal bob@A");
+    has(log_in(&kdcs, "ann@B").await.unwrap_err(), "no KDC is known for the realm B");
+    let granting = log_in(&kdcs, "ann").await.unwrap();
+    has(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap_err(), "does not know the service kafka/b1@A");
+    kdc.realm().clock = Arc::new(ManualClock::new(1_000_000));
+    has(log_in(&kdcs, "ann").await.unwrap_err(), "clock skew too great: the clock of the KDC of A");
+}
+
+#[tokio::test]
+async fn a_silent_a_foreign_and_an_unavailable_kdc_are_passed_over() {
+    let kdc = with_ann();
+    let (silent, unavailable) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), kdc.realm().error(29));
+    let bad = [silent.local_addr().unwrap(), serve_udp(|_| b"HTTP/1.1 400".to_vec()).await, serve_udp(move |_| unavailable.clone()).await];
+    log_in(&client(&by_udp_first(&bad), &[&kdc]), "ann").await.unwrap();
+
+    let error = log_in(&client(&format!("[libdefaults]\nkdc_timeout = 100\n{}", by_udp_first(&bad[..1])), &[]), "ann").await.unwrap_err();
+    has(&error, &format!("no KDC of A is reachable: tried {} by UDP (no answer in 100ms)", bad[0]));
+    assert!(error.is_retriable());
+}
+
+#[tokio::test]
+async fn a_recorded_reply_is_refused() {
+    let (kdc, mut recorded) = (with_ann(), None);
+    let replayer = serve_udp(move |request| {
+        let answer = kdc.realm().answer(request);
+        if KrbError::read(&answer).is_some() { answer } else { recorded.get_or_insert(answer).clone() }
+    });
+    let kdcs = client(&by_udp_first(&[replayer.await]), &[]);
+    log_in(&kdcs, "ann").await.unwrap();
+    has(log_in(&kdcs, "ann").await.unwrap_err(), "has the wrong nonce");
+}
+
+#[tokio::test]
+async fn a_reply_for_another_service_or_client_is_refused() {
+    let kdc = with_ann();
+    kdc.add("kafka/b2", "q");
+    let granting = log_in(&client("", &[&kdc]), "ann").await.unwrap();
+    let renamer = serve_udp(move |request| {
+        let (mut request, body) = (request.to_vec(), Value::read(request).unwrap().message(TGS_REQ).unwrap().get(4).unwrap().encoded.len());
+        let body_at = request.len() - body;
+        let at = request[body_at..].windows(4).position(|part| part.starts_with(b"\x1b\x02b")).unwrap();
+        request[body_at + at + 3] = b'2';
+        kdc.realm().answer(&request)
+    });
+    let kdcs = client(&by_udp_first(&[renamer.await]), &[]);
+    has(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap_err(), "has the wrong service");
+    let of_bob = Credential { client: Principal::parse("bob@A", None).unwrap(), ..granting };
+    has(kdcs.service_ticket(&of_bob, "kafka", "b2").await.unwrap_err(), "has the wrong client");
+}
+
+#[tokio::test]
+async fn other_realms_are_reached_by_paths_and_referrals_but_not_in_circles() {
+    let (a, b, c) = (with_ann(), TestKdc::start("B"), TestKdc::start("C"));
+    [(&a, &b, "krbtgt/B"), (&b, &c, "krbtgt/C"), (&c, &a, "krbtgt/A")].into_iter().for_each(|(from, to, name)| trust(from, to, name));
+    let service = c.add("kafka/h.c", "q");
+    let mapped = client("[domain_realm]\n.c = C\n[capaths]\nA = {\nC = B\n}", &[&a, &b, &c]);
+    let granting = log_in(&mapped, "ann").await.unwrap();
+    assert_eq!(mapped.service_ticket(&granting, "kafka", "h.c").await.unwrap().service, service);
+    has(client("[domain_realm]\n.c = C", &[&a]).service_ticket(&granting, "kafka", "h.c").await.unwrap_err(), "no trust");
+
+    [(&a, "B"), (&b, "C"), (&c, "A")].into_iter().for_each(|(kdc, next)| kdc.realm().refers_to = Some(next.to_owned()));
+    let unmapped = client("", &[&a, &b, &c]);
+    assert_eq!(unmapped.service_ticket(&granting, "kafka", "h.c").await.unwrap().service, service);
+    has(unmapped.service_ticket(&granting, "kafka", "nowhere").await.unwrap_err(), "more than 10 realms");
+}
+
+/// Returns an answer to `query` with a record for each priority, target and port.
+fn srv_answer(query: &[u8], records: &[(u8, &[u8], u16)]) -> Vec<u8> {
+    let mut answer = query.to_vec();
+    (answer[2], answer[7]) = (0x81, records.len() as u8);
+    for (priority, target, port) in records {
+        let head = [0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 0, 0, 6 + target.len() as u8, 0, *priority, 0, 0];
+        answer.extend([&head[..], &port.to_be_bytes(), target].concat());
+    }
+    answer
+}
+
+#[tokio::test]
+async fn dns_names_the_kdc_of_a_realm_that_the_file_lacks() {
+    let kdc = with_ann();
+    let port = kdc.address.port();
+    let name_server = serve_udp(move |query| {
+        let is_known = query[12..].starts_with(b"\x09_kerberos\x04_tcp\x01A\0");
+        srv_answer(query, &[(0, &b"\x03127\x010\x010\x011\0"[..], port)][..usize::from(is_known)])
+    });
+    let (name_server, mut kdcs) = (name_server.await, client("[libdefaults]\nudp_preference_limit = 1", &[]));
+    kdcs.transport.name_servers = Box::new(move || vec![name_server]);
+    log_in(&kdcs, "ann").await.unwrap();
+    has(log_in(&kdcs, "ann@B").await.unwrap_err(), "DNS has no SRV record _kerberos._tcp.B");
+}
+
+#[test]
+fn records_come_by_priority_and_a_circle_of_pointers_is_refused() {
+    let query = b"\0\0\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x21\0\x01";
+    let answer = srv_answer(query, &[(9, b"\x01x\xc0\x0c", 1), (0, b"\0", 0), (1, b"\x01y\0", 2)]);
+    assert_eq!(dns::parse(&answer).unwrap(), [("y".to_owned(), 2), ("x.a".to_owned(), 1)]);
+    assert_eq!(dns::parse(&srv_answer(query, &[(0, &[0xc0, query.len() as u8 + 18], 1)])), None);
+}

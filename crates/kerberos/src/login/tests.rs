@@ -1,0 +1,145 @@
+use ottla_wire::common::clock::ManualClock;
+use tempfile::NamedTempFile;
+
+use super::*;
+use crate::TestKdc;
+use crate::error::has;
+
+const HOUR: i64 = 3_600_000;
+
+/// A KDC whose tickets last ten hours by a clock that the test moves.
+struct Site {
+    kdc: TestKdc,
+    clock: Arc<ManualClock>,
+    file: NamedTempFile,
+}
+
+impl Site {
+    fn new() -> Site {
+        let (kdc, clock) = (TestKdc::start("A"), Arc::new(ManualClock::new(1000 * HOUR)));
+        kdc.realm().clock = clock.clone();
+        kdc.add("ann", "p");
+        kdc.add("kafka/b1", "q");
+        Site { kdc, clock, file: NamedTempFile::new().unwrap() }
+    }
+
+    fn login(&self, sources: Vec<Source>) -> Login {
+        Login::with_clock(Arc::new(Config::parse(&self.kdc.krb5_conf()).unwrap()), sources, Refresh::default(), self.clock.clone())
+    }
+
+    fn password(&self, password: &str) -> Source {
+        Source::Password { principal: self.kdc.principal("ann"), password: password.to_owned() }
+    }
+
+    fn cache(&self, renew: bool) -> Source {
+        Source::Cache { name: Some(self.file.path().display().to_string()), principal: None, renew }
+    }
+
+    fn kinit(&self, name: &str) {
+        std::fs::write(&self.file, self.kdc.ticket_cache(name, 36_000)).unwrap();
+    }
+
+    fn requests(&self) -> usize {
+        std::mem::take(&mut self.kdc.realm().requests)
+    }
+}
+
+async fn ticket(login: &Login) -> Result<Credential, Error> {
+    login.service_ticket("kafka", "B1.").await
+}
+
+#[tokio::test]
+async fn many_connections_share_one_ticket_until_most_of_its_life_is_over() {
+    let site = Site::new();
+    let login = site.login(vec![site.password("p")]);
+    let (one, other) = tokio::join!(ticket(&login), ticket(&login));
+    assert_eq!((one.unwrap().ticket, site.requests()), (other.unwrap().ticket, 3));
+    site.clock.advance(7 * HOUR);
+    let old = ticket(&login).await.unwrap();
+    assert_eq!(site.requests(), 0);
+    site.clock.advance(2 * HOUR);
+    let new = ticket(&login).await.unwrap();
+    assert_eq!((new.times.end - old.times.end, site.requests()), (9 * 3600, 3));
+    login.forget(&new);
+    ticket(&login).await.unwrap();
+    assert_eq!(site.requests(), 1);
+}
+
+#[tokio::test]
+async fn a_ticket_serves_to_its_end_while_the_kdc_refuses() {
+    let site = Site::new();
+    let login = site.login(vec![site.password("p")]);
+    let old = ticket(&login).await.unwrap();
+    site.kdc.realm().accounts.clear();
+    site.clock.advance(9 * HOUR);
+    assert_eq!(ticket(&login).await.unwrap().ticket, old.ticket);
+    site.requests();
+    assert_eq!((ticket(&login).await.unwrap().ticket, site.requests()), (old.ticket, 0));
+    site.clock.advance(HOUR);
+    has(ticket(&login).await.unwrap_err(), "does not know the principal");
+}
+
+#[tokio::test]
+async fn a_wrong_password_is_presented_once_a_minute() {
+    let site = Site::new();
+    let login = site.login(vec![site.cache(false), site.password("hunter2")]);
+    for (pause_ms, requests) in [(0, 2), (30_000, 0), (30_000, 2)] {
+        site.clock.advance(pause_ms);
+        let error = ticket(&login).await.unwrap_err();
+        has(&error, "the password of ann@A is wrong; check it with kinit (tried before: cannot read the ticket cache");
+        assert_eq!(site.requests(), requests);
+        assert!(!format!("{error:?}{login:?}").contains("hunter2"));
+    }
+    site.kinit("ann");
+    ticket(&login).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_new_keytab_and_a_new_key_of_the_kdc_need_no_restart() {
+    let site = Site::new();
+    std::fs::write(&site.file, site.kdc.keytab(&["ann"])).unwrap();
+    let keytab = Keytab::open(site.file.path().to_str().unwrap()).unwrap();
+    let login = site.login(vec![Source::Keytab { principal: site.kdc.add("ann", "new"), keytab }]);
+    has(login.principal().await.unwrap_err(), "another key for ann@A than version 1 in the keytab");
+    std::fs::write(&site.file, site.kdc.keytab(&["ann"])).unwrap();
+    site.clock.advance(60_000);
+    login.principal().await.unwrap();
+    site.kdc.add("krbtgt/A", "new");
+    ticket(&login).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_expired_cache_asks_for_kinit_and_the_next_user_gets_no_ticket_of_the_last() {
+    let site = Site::new();
+    let login = site.login(vec![site.cache(false)]);
+    site.kinit("ann");
+    ticket(&login).await.unwrap();
+    site.clock.advance(10 * HOUR);
+    has(ticket(&login).await.unwrap_err(), "expired at 1970-02-12T02:00:00Z; run kinit");
+    site.kinit("ann");
+    site.clock.advance(7 * HOUR);
+    ticket(&login).await.unwrap();
+    site.kinit("bob");
+    site.clock.advance(2 * HOUR);
+    assert_eq!([login.principal().await.unwrap(), ticket(&login).await.unwrap().client].map(|name| name.to_string()), ["bob@A"; 2]);
+}
+
+#[tokio::test]
+async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
+    let site = Site::new();
+    let login = site.login(vec![site.cache(true)]);
+    site.kinit("ann");
+    let before = std::fs::read(&site.file).unwrap();
+    login.principal().await.unwrap();
+    // The renewing task first runs when this one waits.
+    site.clock.advance(9 * HOUR);
+    let renewed = async {
+        while login.state().tickets[&Purpose::Granting].ticket.times.end * 1000 < 1019 * HOUR {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), renewed).await.unwrap();
+    site.clock.advance(2 * HOUR);
+    ticket(&login).await.unwrap();
+    assert_eq!(std::fs::read(&site.file).unwrap(), before);
+}
