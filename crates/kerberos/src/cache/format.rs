@@ -1,4 +1,4 @@
-//! The bytes of a ticket cache, in versions 3 and 4. A KCM daemon uses those of version 4.
+//! The bytes of a ticket cache, in versions 3 and 4. KCM and the keyring use those of version 4.
 
 use crate::binary::Cursor;
 use crate::messages::{Times, Typed};

@@ -4,6 +4,8 @@
 
 pub(crate) mod format;
 mod kcm;
+#[cfg(target_os = "linux")]
+mod keyring;
 #[cfg(test)]
 mod tests;
 
@@ -26,9 +28,11 @@ pub(crate) fn read(config: &Config, name: Option<&str>, wanted: Option<&Principa
         ("FILE" | "file", path) => file(Path::new(path)),
         ("DIR", path) => path.strip_prefix(':').map_or_else(|| directory(Path::new(path), wanted), |path| file(Path::new(path))),
         ("KCM", cache) => kcm::read(config.kcm_socket(), cache),
+        #[cfg(target_os = "linux")]
+        ("KEYRING", cache) => keyring::read(cache, wanted),
         (kind, _) => {
             return Err(Error::new(format!(
-                "the ticket cache {name} is of the type {kind}, and only FILE, DIR and KCM can be read; \
+                "the ticket cache {name} is of the type {kind}, which cannot be read; \
                  export KRB5CCNAME=FILE:$HOME/krb5cc and {kinit}"
             )));
         }

@@ -14,6 +14,7 @@ const MAX_FILES: usize = 1000;
 const MAX_DEPTH: usize = 16;
 /// Each relation holds a copy of the names above it.
 const MAX_NAME_BYTES: usize = 255;
+const MAX_RELATIONS: usize = 100_000;
 
 /// The relations of all files in the order of reading, each with the names that lead to it.
 #[derive(Debug, Clone, Default)]
@@ -100,6 +101,9 @@ impl Profile {
             }
             if path.len() > MAX_DEPTH || path.last().is_some_and(|name| name.len() > MAX_NAME_BYTES) {
                 return Err(malformed("this group is nested too deeply, or its name is too long"));
+            }
+            if self.relations.len() > MAX_RELATIONS {
+                return Err(malformed(&format!("there are more than {MAX_RELATIONS} settings; set KRB5_CONFIG to a shorter file")));
             }
         }
         Ok(())

@@ -84,5 +84,6 @@ fn a_mistake_is_refused_with_its_place() {
     has(libdefaults("}").unwrap_err(), "line 2: this } closes nothing");
     has(libdefaults("A = {\n[realms]").unwrap_err(), "line 3: a group before");
     has(libdefaults(&"A = {\n".repeat(100)).unwrap_err(), "nested too deeply");
+    has(libdefaults(&"a = b\n".repeat(100_001)).unwrap_err(), "more than 100000 settings");
     assert_eq!(["90", "1d 2h3m4s", "2:03", "1h30", "-1"].map(seconds), [Some(90), Some(93_784), Some(7380), Some(3630), None]);
 }

@@ -81,6 +81,21 @@ async fn a_silent_a_foreign_and_an_unavailable_kdc_are_passed_over() {
 }
 
 #[tokio::test]
+async fn a_reply_that_is_too_big_for_udp_comes_by_tcp() {
+    // Another test may hold the same port for UDP.
+    let (kdc, socket) =
+        std::iter::repeat_with(with_ann).find_map(|kdc| std::net::UdpSocket::bind(kdc.address).ok().map(|socket| (kdc, socket))).unwrap();
+    let too_big = kdc.realm().error(52);
+    let refuser = std::thread::spawn(move || {
+        for _first_request_and_proof in 0..2 {
+            socket.send_to(&too_big, socket.recv_from(&mut [0; 4096]).unwrap().1).unwrap();
+        }
+    });
+    log_in(&client(&by_udp_first(&[kdc.address]), &[]), "ann").await.unwrap();
+    refuser.join().unwrap();
+}
+
+#[tokio::test]
 async fn a_recorded_reply_is_refused() {
     let (kdc, mut recorded) = (with_ann(), None);
     let replayer = serve_udp(move |request| {

@@ -199,7 +199,7 @@ impl Login {
         let due_ms = ticket.times.start * 1000 + ((ticket.times.end - ticket.times.start) as f64 * 1000.0 * part) as i64;
         let held = Held { ticket: ticket.clone(), due_ms: due_ms.max(self.next_attempt_ms(&ticket)) };
         let (now, mut state) = (self.0.clock.now_ms() / 1000, self.state());
-        // After a kinit as somebody else, no connection may go on under the former name.
+        // A cache that now belongs to somebody else ends the tickets of the former name.
         state.tickets.retain(|_, other| other.ticket.client == ticket.client && now < other.ticket.times.end);
         state.tickets.insert(purpose.clone(), held);
         let renews = self.0.sources.iter().any(|source| matches!(source, Source::Cache { renew: true, .. }));
@@ -214,8 +214,8 @@ impl Login {
         let mut granting = self.replace(&Purpose::Granting, None).await?;
         let mut result = self.0.kdcs.service_ticket(&granting, service, host).await;
         if result.as_ref().is_err_and(|error| error.kind == Kind::StaleTicket) {
-            self.forget(&granting);
-            granting = self.replace(&Purpose::Granting, None).await?;
+            // The old ticket stays if there is no other, since only one realm may have refused it.
+            granting = self.keep(&Purpose::Granting, self.log_in(None).await?);
             result = self.0.kdcs.service_ticket(&granting, service, host).await;
         }
         if result.as_ref().is_err_and(|error| error.kind == Kind::UnknownService)

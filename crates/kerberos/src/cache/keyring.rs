@@ -1,0 +1,115 @@
+//! Reads a ticket cache from the keyrings of Linux, where RHEL without KCM and many SSSD sites keep
+//! it. MIT's layout is a collection, in it a keyring for each cache, and in that a key for each
+//! ticket.
+
+use std::io;
+
+use linux_keyutils::{Key, KeyRing, KeyRingIdentifier, KeySerialId};
+
+use super::format::{self, Contents};
+use crate::binary::Cursor;
+use crate::principal::Principal;
+
+const PROCESS: i32 = KeyRingIdentifier::Process as i32;
+const SESSION: i32 = KeyRingIdentifier::Session as i32;
+/// The kernel's limit for a key.
+const MAX_KEY_BYTES: usize = 1 << 20;
+
+/// Returns the description and the content of a key. A keyring's content is the ids of its keys.
+type Keys<'a> = &'a dyn Fn(i32) -> Option<(String, Vec<u8>)>;
+
+/// `name` is `persistent:UID`, `user:NAME`, `session:NAME` or `NAME`, and may go on with `:CACHE`.
+pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Contents> {
+    let mut parts = name.splitn(3, ':');
+    let (anchor, collection) = match (parts.next().unwrap_or_default(), parts.next()) {
+        ("persistent", Some(uid)) => (persistent(uid)?, "_krb".to_owned()),
+        ("user", Some(name)) => (user(), format!("_krb_{name}")),
+        ("session" | "legacy", Some(name)) | (name, None) => (SESSION, format!("_krb_{name}")),
+        _ => return Err(io::Error::other("only a persistent, user or session keyring outlasts kinit")),
+    };
+    find(&of_kernel, anchor, &collection, parts.next(), wanted).ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+/// Returns the id of the user's persistent keyring. The kernel hands it out only as a link in
+/// another keyring, for which the process's own serves. Without one, MIT uses the user's keyring.
+fn persistent(uid: &str) -> io::Result<i32> {
+    if !uid.is_empty() && uid.parse() != Ok(rustix::process::geteuid().as_raw()) {
+        return Err(io::Error::other("it belongs to another user"));
+    }
+    let linked = KeyRing::get_persistent(KeyRingIdentifier::Process).ok().and_then(|_| members(&of_kernel, PROCESS));
+    Ok(linked.into_iter().flatten().find(|member| member.name.starts_with("_persistent.")).map_or_else(user, |member| member.id))
+}
+
+/// Returns the id of the user's keyring, whose keys a process may read once it has a link to it.
+fn user() -> i32 {
+    let _ = KeyRing::from_special_id(KeyRingIdentifier::Process, true).and_then(|own| own.link_keyring_id(KeyRingIdentifier::User));
+    KeyRingIdentifier::User as i32
+}
+
+fn of_kernel(id: i32) -> Option<(String, Vec<u8>)> {
+    let (key, mut content) = (Key::from_id(KeySerialId::new(id)), vec![0; MAX_KEY_BYTES]);
+    let len = key.read(&mut content).ok()?;
+    Some((key.metadata().ok()?.get_description().to_owned(), content.get(..len)?.to_vec()))
+}
+
+struct Member {
+    id: i32,
+    name: String,
+    content: Vec<u8>,
+}
+
+fn members(keys: Keys<'_>, keyring: i32) -> Option<Vec<Member>> {
+    let (_, ids) = keys(keyring)?;
+    let ids = ids.as_chunks().0.iter().map(|id| i32::from_ne_bytes(*id));
+    Some(ids.filter_map(|id| keys(id).map(|(name, content)| Member { id, name, content })).collect())
+}
+
+/// Returns the cache `named`; else that of `wanted`; else the primary one.
+fn find(keys: Keys<'_>, anchor: i32, collection: &str, named: Option<&str>, wanted: Option<&Principal>) -> Option<Contents> {
+    let mut caches = members(keys, members(keys, anchor)?.iter().find(|member| member.name == collection)?.id)?;
+    let primary = caches.swap_remove(caches.iter().position(|member| member.name == "krb_ccache:primary")?);
+    // The name of the primary cache follows a version.
+    let name = named.map(str::as_bytes).or_else(|| Cursor(primary.content.get(4..)?).counted32())?;
+    let contents = |cache: &Member| {
+        let members = members(keys, cache.id)?;
+        let owner = format::principal(&mut Cursor(&members.iter().find(|member| member.name == "__krb5_princ__")?.content))?;
+        Some(Contents { owner, tickets: members.iter().filter_map(|member| format::ticket(&mut Cursor(&member.content), false)).collect() })
+    };
+    let chosen = caches.iter().find(|cache| cache.name.as_bytes() == name).and_then(contents);
+    let is_wanted = |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));
+    if named.is_some() || wanted.is_none() || chosen.as_ref().is_some_and(is_wanted) {
+        return chosen;
+    }
+    caches.iter().filter_map(contents).find(is_wanted).or(chosen)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TestKdc;
+    use crate::test_kdc::{cached_name, cached_ticket};
+
+    /// The kernel's side is a list here, because containers usually forbid these system calls.
+    #[test]
+    fn a_collection_gives_the_named_the_wanted_or_the_primary_cache() {
+        let kdc = TestKdc::start("A");
+        let (ann, bob, service, realm) = (kdc.principal("ann"), kdc.principal("bob"), kdc.principal("krbtgt/A"), kdc.realm());
+        let ring = |ids: &[i32]| ids.iter().flat_map(|id| id.to_ne_bytes()).collect::<Vec<u8>>();
+        let keys = [
+            ("_persistent.0", ring(&[1])),
+            ("_krb", ring(&[2, 3, 4])),
+            ("krb_ccache:primary", b"\0\0\0\x01\0\0\0\x03two".to_vec()),
+            ("one", ring(&[5])),
+            ("two", ring(&[6, 7, 99])),
+            ("__krb5_princ__", cached_name(&ann)),
+            ("__krb5_princ__", cached_name(&bob)),
+            ("krbtgt/A@A", cached_ticket(&realm.issue(&service, &realm.new_ticket(&bob)))),
+        ];
+        let keys = |id| keys.get(id as usize).map(|(name, content)| ((*name).to_owned(), content.clone()));
+        let found = |named, wanted| find(&keys, 0, "_krb", named, wanted).map(|contents| (contents.owner, contents.tickets.len()));
+        assert_eq!(found(None, None), Some((bob.clone(), 1)));
+        assert_eq!(found(None, Some(&ann)), Some((ann.clone(), 0)));
+        assert_eq!(found(Some("one"), Some(&bob)), Some((ann.clone(), 0)));
+        assert_eq!(found(Some("three"), None), None);
+    }
+}
