@@ -2,10 +2,13 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixListener;
 
 use super::*;
-use crate::TestKdc;
+use crate::asn1::Value;
 use crate::binary::counted32;
+use crate::crypto::{Enctype, Usage};
 use crate::error::has;
+use crate::messages::{EncTicketPart, Encrypted, TICKET};
 use crate::test_kdc::{cached_name, cached_ticket};
+use crate::{Keytab, TestKdc};
 
 fn granting(kdc: &TestKdc, client: &str, end: i64) -> Credential {
     let (client, service, realm) = (kdc.principal(client), kdc.principal("krbtgt/A"), kdc.realm());
@@ -72,4 +75,20 @@ fn a_kcm_daemon_is_only_asked_to_read() {
     });
     assert_eq!(read(&config, Some("KCM:"), None, 0).unwrap().ticket, ticket.ticket);
     daemon.join().unwrap();
+}
+
+/// `kinit`, `kvno` and `ktadd` of MIT Kerberos 1.20 wrote the files, in a realm that no longer exists.
+#[test]
+fn the_keytab_of_mit_opens_the_tickets_in_its_cache() {
+    let keytab = Keytab::open(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/mit.keytab")).unwrap();
+    let Contents { owner, tickets } = format::file(include_bytes!("../../testdata/mit.ccache")).unwrap();
+    let mut enctypes = Vec::new();
+    for stored in tickets.iter().filter(|stored| stored.service.components[0] == "kafka") {
+        let sealed = Value::read(&stored.ticket).and_then(|ticket| Encrypted::read(ticket.message(TICKET)?.get(3)?)).unwrap();
+        let key = &keytab.keys(Some(&stored.service)).unwrap()[0].key;
+        let ticket = EncTicketPart::read(&sealed.open(key, Usage::Ticket).unwrap()).unwrap();
+        assert_eq!((&ticket.client, &ticket.key.bytes, ticket.times.end), (&owner, &stored.key.bytes, stored.times.end));
+        enctypes.push(key.enctype());
+    }
+    assert_eq!(enctypes, Enctype::ALL);
 }
