@@ -21,6 +21,7 @@ const CRATES: &[(&str, &str)] = &[
     ("ottla_cli", "ottla::tools"),
     ("ottla_client", "ottla::client"),
     ("ottla_coordinator", "ottla::coordinator"),
+    ("ottla_kerberos", "ottla::kerberos"),
     ("ottla_log", "ottla"),
     ("ottla_node", "ottla"),
     ("ottla_record_tools", "ottla::tools"),
@@ -90,7 +91,7 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "coordinator" | "registry" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
+        "client" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {
                 let place = MOVED.iter().find_map(|(name, place)| moved(path, name, place));
