@@ -1,2 +1,40 @@
 //! Kerberos 5 and its GSS-API mechanism, as far as SASL needs them. This crate has no API: any
 //! release may change all of it.
+//!
+//! A client makes a [`Login`] from a [`Config`] and its [`Source`]s, gets a [`Credential`] for a
+//! service, and starts an [`Initiator`] with it. A service hands that token to its [`Acceptor`].
+//! Both end with a [`Context`].
+//!
+//! Invariant: it writes no file, and links no Kerberos library.
+//! Invariant: no key or password appears in an error or in `Debug`.
+//! Invariant: it knows only the AES types, so no peer or setting can choose a weak one.
+
+mod asn1;
+mod binary;
+mod cache;
+mod config;
+mod credential;
+mod crypto;
+mod error;
+mod fuzz;
+mod gss;
+mod kdc;
+mod keytab;
+mod login;
+mod messages;
+mod principal;
+mod test_kdc;
+
+pub use config::Config;
+pub use credential::Credential;
+pub use error::Error;
+#[doc(hidden)]
+pub use fuzz::fuzz;
+pub use gss::acceptor::{Acceptor, ServiceKeys};
+pub use gss::context::Context;
+pub use gss::initiator::Initiator;
+pub use keytab::Keytab;
+pub use login::{Login, Pending, Refresh, Source};
+pub use principal::Principal;
+#[doc(hidden)]
+pub use test_kdc::TestKdc;
