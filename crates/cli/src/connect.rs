@@ -1,7 +1,8 @@
 //! Builds a client's configuration from flags, files and the environment.
 //!
 //! Precedence: flag, `--command-property`, `--command-config` file, `--profile`, environment,
-//! the profile in use, default (KIP-1147).
+//! the profile in use, default (KIP-1147). Only ottla's own commands have a default address
+//! ([`Session::default_to_local_broker`]).
 
 mod waiting;
 
@@ -83,7 +84,8 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
         return false;
     }
     let says_where = |properties: &BTreeMap<String, String>| properties.keys().any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
-    environment(session).is_some()
+    session.local_broker().is_some()
+        || environment(session).is_some()
         // An error in the profile counts as an address here, because the tool reports that error
         // later, when it uses the profile.
         || profile::Choice::read(session, session.asked_profile()).map_or(true, |choice| choice.has_address())

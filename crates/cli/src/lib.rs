@@ -35,6 +35,7 @@ pub mod exit;
 mod format;
 pub mod java_json;
 pub mod json_fields;
+mod local_broker;
 mod progress;
 pub mod secret_text;
 pub mod select;

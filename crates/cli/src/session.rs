@@ -20,9 +20,11 @@ use super::connect_error::{self, ConnectError};
 use super::consent::{Consent, is_yes};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::format::{Format, wants_color};
+use super::local_broker::{self, LocalBroker};
 use super::progress::{self, Accompanied, Boxed};
 use super::terminal::{Guarded, printable};
 use super::{denied, secret_text};
+use crate::client::ClientError;
 use crate::common::{inert, loggers};
 
 /// The time after which the user gets a notice if a cluster does not answer, or a topic does not
@@ -60,6 +62,8 @@ pub struct Session {
     /// The user's name for the current cluster.
     cluster: Option<String>,
     consent: Arc<Consent>,
+    /// `None` in Kafka's tools, which have no default address.
+    local_broker: Option<Arc<LocalBroker>>,
     /// The parts of the command line that contain a secret, the longest first, each with the text
     /// that replaces it.
     secrets: Vec<(String, String)>,
@@ -112,6 +116,7 @@ impl Session {
             asked_profile: None,
             cluster: None,
             consent: Arc::new(Consent::new(terminals.stdin && terminals.stderr)),
+            local_broker: None,
             secrets: Vec::new(),
             has_advised: false,
         }
@@ -120,6 +125,25 @@ impl Session {
     /// Creates a session for tests of arguments. It has no terminal, and its output is discarded.
     pub fn unheard(environment: BTreeMap<String, String>) -> Session {
         Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
+    }
+
+    /// Makes the broker on this machine the cluster of clients for which no flag, file, variable or
+    /// profile names one. It is for commands that Kafka does not have, so it also turns off
+    /// `KAFKA_CLI_COMPAT`. Call it before [`Session::choose`].
+    pub fn default_to_local_broker(&mut self) {
+        self.local_broker = Some(Arc::default());
+        if std::mem::take(&mut self.compat) && !self.terminals.stderr {
+            self.err = Box::new(Guarded::errors(std::mem::replace(&mut self.err, Box::new(io::sink()))));
+        }
+    }
+
+    pub(crate) fn local_broker(&self) -> Option<&Arc<LocalBroker>> {
+        self.local_broker.as_ref()
+    }
+
+    /// Returns whether the error says that no cluster was named, and no broker runs on this machine.
+    pub(crate) fn lacks_local_broker(&self, error: &ClientError) -> bool {
+        self.local_broker.as_ref().is_some_and(|local| local.is_absent(error))
     }
 
     /// Applies the options that every tool has (`--output`, `--color`, `--quiet`, `--yes`,
@@ -267,7 +291,9 @@ impl Session {
         let explained = error.downcast_ref::<ConnectError>().filter(|_| !self.compat).map(ConnectError::explained);
         let kafkas = error.downcast_ref::<Failure>().filter(|_| self.compat).map(|failure| failure.message.clone());
         let mut line = explained.map(|failure| failure.to_string()).or(kafkas).unwrap_or_else(|| super::exit::one_line(error));
-        if let Some(advice) = connect_error::advice(error).filter(|_| !self.compat) {
+        let lacks_broker = error.chain().filter_map(|cause| cause.downcast_ref()).any(|cause| self.lacks_local_broker(cause));
+        let advice = if lacks_broker { Some(local_broker::ADVICE) } else { connect_error::advice(error) };
+        if let Some(advice) = advice.filter(|_| !self.compat) {
             line = format!("{line}; {advice}");
         }
         let line = self.for_user(line);

@@ -167,6 +167,8 @@ fn limited(session: &Session, config: &ClientConfig) -> ClientConfig {
 fn may_pass(session: &Session, error: &ClientError) -> bool {
     match error {
         _ if error.authentication().is_some() => false,
+        // The user may have meant another cluster. Only `--timeout` asks to wait for this one.
+        _ if session.lacks_local_broker(error) && session.wait_limit().is_none() => false,
         // Kafka's tools cannot even create a client without an address.
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {

@@ -1,7 +1,8 @@
 //! Decides which profile gives a client its properties, and which profiles guard its cluster.
 //!
 //! The address comes from the first of these: the command line and its files, `--profile`,
-//! `KAFKA_PROFILE` or `KAFKA_BOOTSTRAP_SERVERS` (which must agree), the profile in use.
+//! `KAFKA_PROFILE` or `KAFKA_BOOTSTRAP_SERVERS` (which must agree), the profile in use, and for
+//! ottla's own commands the local broker.
 //!
 //! Invariant: a profile's login goes only to its own addresses and to the nodes that its cluster
 //! has named, unless one command line names both the profile and another address. Invariant: a
@@ -19,6 +20,7 @@ use super::clusters::{COMMON_IDS, Clusters, Seen};
 use super::store::{Entry, Profiles};
 use crate::client::{ChangeGuard, Profile, ProfileChooser};
 use crate::consent::Consent;
+use crate::local_broker::LocalBroker;
 use crate::protocol::api_key::ApiKey;
 use crate::session::Session;
 
@@ -105,6 +107,7 @@ pub(crate) struct Choice {
     is_compat: bool,
     clusters: Clusters,
     consent: Arc<Consent>,
+    local_broker: Option<Arc<LocalBroker>>,
 }
 
 impl Choice {
@@ -133,7 +136,8 @@ impl Choice {
         let guarded = profiles.profiles.iter().filter(|(_, entry)| entry.read_only || entry.ask_first);
         let mut guarded: Vec<Known> = guarded.map(|(name, entry)| lenient(name, entry)).collect();
         guarded.sort_by_key(|profile| !profile.read_only);
-        Ok(Choice { chosen, guarded, is_compat: session.compat(), clusters, consent: Arc::clone(session.consent()) })
+        let (consent, local_broker) = (Arc::clone(session.consent()), session.local_broker().cloned());
+        Ok(Choice { chosen, guarded, is_compat: session.compat(), clusters, consent, local_broker })
     }
 
     /// Returns whether the chosen profile says where to connect.
@@ -175,7 +179,15 @@ impl Choice {
     }
 
     pub(crate) fn into_chooser(self) -> ProfileChooser {
-        Arc::new(move |named: Option<&str>, variable: Option<&str>| self.choose(named, variable))
+        Arc::new(move |named: Option<&str>, variable: Option<&str>| match &self.local_broker {
+            Some(local) if named.is_none() && variable.is_none() && !self.has_address() => {
+                let address = local.take();
+                let mut profile = self.choose(Some(address), None)?;
+                profile.properties.insert("bootstrap.servers".to_owned(), address.to_owned());
+                Ok(profile)
+            }
+            _ => self.choose(named, variable),
+        })
     }
 
     /// Returns the profile for a client. `named` are the addresses on the command line, and
@@ -268,4 +280,49 @@ impl Choice {
 fn seen(id: Option<&str>, mut nodes: Vec<String>) -> Seen {
     nodes.sort();
     Seen { id: id.filter(|id| !id.is_empty()).map(str::to_owned), nodes }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::{ClientConfig, ClientKind};
+
+    const PROFILES: &str = r#"{"profiles": {
+        "far": {"properties": {"bootstrap.servers": "far:1"}},
+        "bare": {"properties": {"client.id": "me"}},
+        "here": {"properties": {"bootstrap.servers": "127.0.0.1:9092"}, "readOnly": true}
+    }}"#;
+
+    /// Returns the address that a client gets, or why it gets none. It connects to nothing.
+    fn address(kind: ClientKind, is_own: bool, variables: &[(&str, &str)], file: &[(&str, &str)]) -> String {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("profiles.json"), PROFILES).unwrap();
+        let mut environment = BTreeMap::from([("KAFKA_CONFIG_DIR".to_owned(), dir.path().display().to_string())]);
+        environment.extend(variables.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+        let mut session = Session::unheard(environment);
+        if is_own {
+            session.default_to_local_broker();
+        }
+        let builder = ClientConfig::builder(kind).profile_from(Choice::read(&session, None).unwrap().into_chooser());
+        let built = builder.environment(session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)).file(file.iter().copied()).build();
+        built.map_or_else(|error| error.to_string(), |config| config.bootstrap_servers()[0].to_string())
+    }
+
+    #[test]
+    fn the_local_broker_comes_last() {
+        let own = |variables: &[(&str, &str)], file: &[(&str, &str)]| address(ClientKind::Admin, true, variables, file);
+        assert_eq!(own(&[], &[]), "localhost:9092");
+        assert_eq!(own(&[("KAFKA_PROFILE", "bare")], &[("client.id", "you")]), "localhost:9092");
+        assert_eq!(own(&[], &[("bootstrap.servers", "file:1")]), "file:1");
+        assert_eq!(own(&[("KAFKA_BOOTSTRAP_SERVERS", "variable:1"), ("KAFKA_CLI_COMPAT", "4.3")], &[]), "variable:1");
+        assert_eq!(own(&[("KAFKA_PROFILE", "far"), ("KAFKA_CLI_COMPAT", "4.3")], &[]), "far:1");
+        assert!(address(ClientKind::Admin, false, &[], &[]).contains("bootstrap.servers"));
+    }
+
+    #[test]
+    fn a_guard_protects_the_local_broker() {
+        for variables in [&[][..], &[("KAFKA_PROFILE", "bare")]] {
+            assert!(address(ClientKind::Producer, true, variables, &[]).contains("profile 'here' is read-only"), "{variables:?}");
+        }
+    }
 }

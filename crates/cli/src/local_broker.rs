@@ -1,0 +1,54 @@
+//! The broker on this machine, to which ottla's own commands connect if nothing names a cluster.
+//!
+//! Invariant: Kafka's tools never take this address by themselves, and the guards of profiles
+//! protect it as if the user had typed it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::client::ClientError;
+use crate::client::conn::ConnectError;
+
+/// Where `ottla serve` listens unless it is told otherwise.
+pub(crate) const ADDRESS: &str = "localhost:9092";
+
+/// What to do if nothing listens there.
+pub(crate) const ADVICE: &str = "start a broker here with 'ottla serve', or name a cluster with --bootstrap-server or 'ottla profile'";
+
+/// Whether a client of this call got the address because nothing named another.
+#[derive(Debug, Default)]
+pub(crate) struct LocalBroker {
+    is_taken: AtomicBool,
+}
+
+impl LocalBroker {
+    pub(crate) fn take(&self) -> &'static str {
+        self.is_taken.store(true, Ordering::Relaxed);
+        ADDRESS
+    }
+
+    /// Returns whether the error says that nothing listens at an address that the user never named.
+    pub(crate) fn is_absent(&self, error: &ClientError) -> bool {
+        let ClientError::Connect(failures) = error else { return false };
+        self.is_taken.load(Ordering::Relaxed)
+            && failures.failures.iter().all(|failure| failure.server == ADDRESS && matches!(failure.error, ConnectError::Io(_)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::conn::{ConnectFailure, ConnectFailures};
+
+    fn refused_at(server: &str) -> ClientError {
+        let error = ConnectError::Io("connection refused".to_owned());
+        ClientError::Connect(ConnectFailures { failures: vec![ConnectFailure { server: server.to_owned(), address: None, error }] })
+    }
+
+    #[test]
+    fn only_an_address_that_nobody_named_counts_as_absent() {
+        let local = LocalBroker::default();
+        assert!(!local.is_absent(&refused_at(ADDRESS)));
+        assert!(local.is_absent(&refused_at(local.take())));
+        assert!(!local.is_absent(&refused_at("localhost:9093")));
+    }
+}
