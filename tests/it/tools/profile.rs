@@ -173,11 +173,13 @@ async fn a_guard_holds_however_the_address_is_given() {
     });
     done(at_home(home, &format!("ottla profile create prod --bootstrap-server {front} --read-only"))).await;
     done(at_home(home, &format!("ottla profile create test --bootstrap-server {}", test.address))).await;
+    done(at_home(home, "ottla profile create nowhere --schema-registry http://127.0.0.1:1")).await;
     let file = home.join("client.properties");
     for address in [front.to_string(), format!("PLAINTEXT://LOCALHOST:{}", front.port()), behind.to_string()] {
         std::fs::write(&file, format!("bootstrap.servers={address}\n")).expect("a file");
         for line in [
             "kafka-topics --delete --topic t",
+            "kafka-topics --create --topic u",
             "kafka-console-producer --topic new",
             "kafka-console-consumer --topic t --group g --exit-at-end",
         ] {
@@ -185,6 +187,7 @@ async fn a_guard_holds_however_the_address_is_given() {
             for call in [
                 by_flag(),
                 by_flag().argument("--profile=test"),
+                by_flag().argument("--profile=nowhere"),
                 by_flag().variable("KAFKA_PROFILE", "test"),
                 at_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &address),
                 at_home(home, &format!("{line} --command-config {}", file.display())),
@@ -196,9 +199,6 @@ async fn a_guard_holds_however_the_address_is_given() {
         refused(as_kafka.variable("KAFKA_CLI_COMPAT", "4.3"), "profile 'prod' is read-only").await;
     }
     assert_eq!(done(at_home(home, "kafka-topics --list --profile prod")).await, "t\n");
-    let create = || at_home(home, &format!("kafka-topics --create --topic u --bootstrap-server {behind}"));
-    refused(create().variable("KAFKA_PROFILE", "test"), "profile 'prod' is read-only").await;
-    done(create()).await;
     let elsewhere = format!("kafka-topics --create --topic u --bootstrap-server {}", test.address);
     done(at_home(home, &elsewhere).variable("KAFKA_PROFILE", "prod")).await;
 }
