@@ -14,11 +14,13 @@
 //!
 //! Beyond Kafka: users may shorten a name as long as it stays unambiguous, and `--execute=false` is
 //! refused instead of read as `--execute`. The parser also understands flags of earlier releases
-//! (`former`), and the dashes and quotes of web pages (`pasted`).
+//! (`former`), and the dashes and quotes of web pages (`pasted`). The short commands also have flags
+//! of one letter (`letters`).
 
 mod commands;
 mod former;
 mod later;
+mod letters;
 mod misplaced;
 mod pasted;
 mod rewrite;
@@ -34,7 +36,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use super::exit::Usage;
 use super::secret_text::is_secret;
-use rewrite::rewrite;
+use rewrite::{Rewritten, rewrite};
 
 pub use commands::{Commands, ToolCommand};
 pub use misplaced::as_option;
@@ -204,6 +206,7 @@ pub struct Options {
     typed: Vec<String>,
     /// The flags as `--name` and `--name=value`, in the order in which they were given.
     given: Vec<String>,
+    is_short: bool,
 }
 
 impl Options {
@@ -217,6 +220,27 @@ impl Options {
     /// that have it.
     pub fn parse_among(other_tools: OtherTools, command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
         let rewritten = rewrite(&command, args, strict, other_tools)?;
+        Options::of_rewritten(command, rewritten, args, strict)
+    }
+
+    /// Returns the options of a tool for those of a short command. `words` are `--name` and
+    /// `--name=value`, and their values are taken as they are.
+    pub fn translated(&self, command: Command, words: Vec<String>) -> Result<Options, Usage> {
+        let rewritten = Rewritten { words, notices: self.notices.clone(), ..Rewritten::default() };
+        Ok(Options { is_short: true, ..Options::of_rewritten(command, rewritten, &self.typed, false)? })
+    }
+
+    /// Returns whether the user has typed a short command, such as `ottla consume orders`.
+    pub fn is_short(&self) -> bool {
+        self.is_short
+    }
+
+    /// Returns the flags as `--name` and `--name=value`, in the order in which they were given.
+    pub fn given(&self) -> &[String] {
+        &self.given
+    }
+
+    fn of_rewritten(command: Command, rewritten: Rewritten, args: &[String], strict: bool) -> Result<Options, Usage> {
         let name = command.get_name().to_owned();
         let long = |word: &String| word.trim_start_matches('-').split('=').next().unwrap_or_default().to_owned();
         let renamed = command.get_arguments().filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())));
@@ -226,7 +250,8 @@ impl Options {
         let matches =
             command.try_get_matches_from(std::iter::once(name).chain(rewritten.words)).map_err(|error| explain(&error, strict))?;
         let (typed, stray, notices) = (args.to_vec(), rewritten.stray, rewritten.notices);
-        Ok(Options { matches, stray, stray_after: rewritten.stray_after, leading, notices, longs, in_kafkas_words: strict, typed, given })
+        let stray_after = rewritten.stray_after;
+        Ok(Options { matches, stray, stray_after, leading, notices, longs, in_kafkas_words: strict, typed, given, is_short: false })
     }
 
     /// Selects Kafka's error messages or ours.
@@ -411,146 +436,4 @@ pub fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usa
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn sample() -> Command {
-        with_general_args(command("sample", "for tests").args(connection_args()).args([
-            flag("list", ""),
-            flag("execute", ""),
-            flag("exact", ""),
-            value("topic", "T", ""),
-            value("topic-id", "T", ""),
-            value("include", "REGEX", ""),
-            value("key", "KEY", ""),
-            optional_value("state", "S", ""),
-            value("shift-by", "N", "").alias("shift"),
-            values("property", "NAME=VALUE", ""),
-        ]))
-    }
-
-    fn words(line: &str) -> Vec<String> {
-        line.split(' ').map(str::to_owned).collect()
-    }
-
-    fn rewrite(command: &Command, args: &[String], strict: bool) -> Result<rewrite::Rewritten, Usage> {
-        super::rewrite(command, args, strict, |_| Vec::new())
-    }
-
-    fn rewritten(line: &str) -> Result<String, String> {
-        rewrite(&sample(), &words(line), false).map(|it| it.words.join(" ")).map_err(|it| it.0)
-    }
-
-    #[test]
-    fn one_dash_two_dashes_equals_and_blank_are_the_same() {
-        for line in ["--topic t", "--topic=t", "-topic t", "-topic=t", "--topic==t", "--topic = t"] {
-            assert_eq!(rewritten(line), Ok("--topic=t".into()), "{line}");
-        }
-    }
-
-    #[test]
-    fn a_needed_value_is_the_next_word_whatever_it_looks_like() {
-        assert_eq!(rewritten("--shift-by -5 --topic --list"), Ok("--shift-by=-5 --topic=--list".into()));
-        assert_eq!(rewritten("--list --topic"), Err("--topic needs a value: --topic T".into()));
-    }
-
-    #[test]
-    fn an_optional_value_is_the_next_word_unless_it_is_a_flag() {
-        assert_eq!(rewritten("--state --list"), Ok("--state --list".into()));
-        assert_eq!(rewritten("--state Empty --list"), Ok("--state=Empty --list".into()));
-        assert_eq!(rewritten("--list --state"), Ok("--list --state".into()));
-        assert_eq!(rewritten("--state -1"), Ok("--state=-1".into()));
-    }
-
-    #[test]
-    fn a_flag_of_many_values_takes_all_words_up_to_the_next_flag() {
-        assert_eq!(rewritten("--property a=1 b=2 --list c"), Ok("--property=a=1 --property=b=2 --list".into()));
-        assert_eq!(rewritten("--property=a=1 b=2"), Ok("--property=a=1 --property=b=2".into()));
-        let options = Options::parse(sample(), &words("--property a=1 b=-2 --list --property=c"), false).unwrap();
-        assert_eq!(options.values("property"), ["a=1", "b=-2", "c"]);
-    }
-
-    #[test]
-    fn unambiguous_beginnings_are_enough_but_not_in_strict_mode() {
-        assert_eq!(rewritten("--exe"), Ok("--execute".into()));
-        assert_eq!(rewritten("--topic t"), Ok("--topic=t".into()));
-        assert_eq!(rewritten("--shift 3"), Ok("--shift-by=3".into()));
-        assert_eq!(rewritten("--ex"), Err("--ex is ambiguous; it could be --execute or --exact".into()));
-        assert_eq!(rewritten("--exekute"), Err("unknown option --exekute; did you mean --execute?".into()));
-        let strict = rewrite(&sample(), &words("--exe"), true);
-        assert_eq!(strict, Err(Usage("exe is not a recognized option".into())));
-    }
-
-    #[test]
-    fn a_value_for_a_bare_flag_is_refused() {
-        assert_eq!(rewritten("--execute=false"), Err("--execute takes no value; leave out '=false'".into()));
-    }
-
-    #[test]
-    fn stray_words_are_kept_apart() {
-        let result = rewrite(&sample(), &words("one --list two -- --three"), false).unwrap();
-        assert_eq!((result.words, result.stray), (words("--list"), words("one two --three")));
-    }
-
-    #[test]
-    fn what_a_web_page_made_of_a_command_line_is_read_as_it_was_meant() {
-        for line in ["—-list", "–list", "—list", "−−list", "-‑list", "\u{a0}--list", "--list\u{a0}"] {
-            assert_eq!(rewritten(line), Ok("--list".into()), "{line}");
-        }
-        assert_eq!(rewritten("--bootstrap‑server h:1 ––topic=t"), Ok("--bootstrap-server=h:1 --topic=t".into()));
-        assert_eq!(rewritten("--topic\u{a0}t\u{a0}--list"), Ok("--topic=t --list".into()));
-        assert_eq!(rewritten("--topic “t” --include ‘a|b’ --property “a=b”"), Ok("--topic=t --include=a|b --property=a=b".into()));
-        // Values that are the user's own text may contain any character.
-        assert_eq!(rewritten("--key “–k” --property a=\u{a0}"), Ok("--key=“–k” --property=a=\u{a0}".into()));
-        assert_eq!(rewritten("--key==k --include==k"), Ok("--key==k --include==k".into()));
-        assert!(rewrite(&sample(), &words("–list"), true).unwrap().words.is_empty());
-    }
-
-    #[test]
-    fn flags_of_earlier_releases_name_their_successors() {
-        let read = |line: &str| rewrite(&sample(), &words(line), false).map(|it| (it.words.join(" "), it.notices.join("; ")));
-        let renamed = "--broker-list is now called --bootstrap-server";
-        assert_eq!(read("--broker-list h:1"), Ok(("--bootstrap-server=h:1".into(), renamed.into())));
-        let unneeded = "--new-consumer has no effect: there is no other consumer now";
-        assert_eq!(read("--new-consumer --list"), Ok(("--list".into(), unneeded.into())));
-        assert_eq!(read("--threads 5 --list").unwrap().0, "--list");
-        assert_eq!(read("--threads=5 --list").unwrap().0, "--list");
-        assert_eq!(
-            rewritten("--list --zookeeper localhost:2181"),
-            Err("Kafka no longer uses ZooKeeper; in place of --zookeeper, name a broker: --bootstrap-server localhost:9092".into())
-        );
-        assert!(rewritten("--zookeeper=zk1:2181,zk2:2181/kafka").unwrap_err().ends_with("--bootstrap-server HOST:9092"));
-        assert!(rewritten("--blacklist t").unwrap_err().starts_with("--blacklist no longer exists: use --include"));
-        for former in ["--broker-list", "--zookeeper", "--whitelist"] {
-            assert!(rewrite(&sample(), &words(&format!("{former} x")), true).unwrap_err().0.ends_with(" is not a recognized option"));
-        }
-    }
-
-    #[test]
-    fn values_are_read_by_name() {
-        let line = words("--topic a --topic b --shift-by x --state");
-        let options = Options::parse(sample(), &line, false).unwrap();
-        assert_eq!(options.values("topic"), ["a", "b"]);
-        assert_eq!(options.value("topic"), Err(Usage("--topic takes one value, but was given 'a' and 'b'".into())));
-        assert_eq!(options.value("state"), Ok(Some("")));
-        assert_eq!(options.parsed::<i64>("shift-by"), Err(Usage("--shift-by takes a number, not 'x'".into())));
-        assert!(!options.has("list"));
-        assert_eq!(options.value("topic-id"), Ok(None));
-        let strict = Options::parse(sample(), &line, true).unwrap();
-        assert_eq!(strict.value("topic"), Err(Usage("Found multiple arguments for option topic, but you asked for only one".into())));
-        assert_eq!(strict.parsed::<i64>("shift-by"), Err(Usage("Cannot parse argument 'x' of option shift-by".into())));
-    }
-
-    #[test]
-    fn a_missing_flag_is_found_in_a_stray_word() {
-        let missing = |line| Options::parse(sample(), &words(line), false).unwrap().require("topic").unwrap_err().0;
-        assert_eq!(missing("--list"), "--topic is missing");
-        assert_eq!(missing("--list orders"), "--topic is missing; did you mean --topic orders?");
-    }
-
-    #[test]
-    fn a_wrong_choice_names_the_right_ones() {
-        let error = Options::parse(sample(), &words("--output xml"), false).unwrap_err();
-        assert_eq!(error.0, "--output takes plain, table or json, not 'xml'");
-    }
-}
+mod tests;

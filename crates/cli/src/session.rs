@@ -67,6 +67,8 @@ pub struct Session {
     /// The parts of the command line that contain a secret, the longest first, each with the text
     /// that replaces it.
     secrets: Vec<(String, String)>,
+    /// Phrases in messages, each with the text that replaces it.
+    wording: &'static [(&'static str, &'static str)],
     /// Whether the user was told what to do about a missing right.
     has_advised: bool,
 }
@@ -118,6 +120,7 @@ impl Session {
             consent: Arc::new(Consent::new(terminals.stdin && terminals.stderr)),
             local_broker: None,
             secrets: Vec::new(),
+            wording: &[],
             has_advised: false,
         }
     }
@@ -201,6 +204,13 @@ impl Session {
         let _ = logging.log_internal_errors(false).event_format(loggers::Line).try_init();
     }
 
+    /// Lets messages speak in the form that the user has typed. They get these phrases replaced, and
+    /// begin with `program` if there is one.
+    pub fn reword(&mut self, program: Option<String>, wording: &'static [(&'static str, &'static str)]) {
+        self.program = program.unwrap_or_else(|| std::mem::take(&mut self.program));
+        self.wording = wording;
+    }
+
     pub fn program(&self) -> &str {
         &self.program
     }
@@ -273,6 +283,7 @@ impl Session {
     /// advice.
     fn for_user(&mut self, message: String) -> Failure {
         let message = self.secrets.iter().fold(message, |message, (secret, hidden)| message.replace(secret, hidden));
+        let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
         Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice }

@@ -1,6 +1,6 @@
 //! The command-line tools: `kafka-topics`, `kafka-console-producer`, `kafka-console-consumer`,
 //! `kafka-consumer-groups` and others. They also run as `ottla topics`, `ottla console-producer`
-//! and so on.
+//! and so on, and behind the short commands such as `ottla consume orders` (`short`).
 //!
 //! [`ottla`] finds the tool in `TOOLS` by the name of the executable, or by the first argument
 //! after `ottla`. `tool` parses the arguments and runs the tool in a `Session`, which has the
@@ -55,6 +55,7 @@ mod overview;
 mod profile;
 mod quickstart;
 mod schemas;
+mod short;
 
 // Code that several tools share.
 mod feature_levels;
@@ -176,7 +177,7 @@ fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>) -> E
         }
     }
     session.log_to_stderr();
-    let result = tool::parse_and_run(tool, &mut session, args);
+    let result = tool::parse_and_run(tool, &mut session, args, short::print_forms);
     session.conclude(result)
 }
 
@@ -253,15 +254,19 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
     if let Some(tool) = by_program_name(&called) {
         return run(tool, tool.name.to_owned(), Exit::FAILURE, args).into();
     }
-    // This handles `ottla help topics`.
-    if let [help, command] = &args[..]
+    // This handles `ottla help topics` and `ottla help topics create`.
+    if let [help, command, verb @ ..] = &args[..]
         && help == "help"
         && command != "--all"
+        && (verb.is_empty() || matches!(verb, [verb] if short::is_verb(command, verb)))
     {
-        args = vec![command.clone(), "--help".into()];
+        args = args[1..].iter().cloned().chain(["--help".into()]).collect();
     }
     let first = args.first().and_then(|word| word.to_str()).unwrap_or_default().to_owned();
     let rest: Vec<OsString> = args.into_iter().skip(1).collect();
+    if let Some(exit) = short::run(&first, &rest) {
+        return exit.into();
+    }
     if let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == first || tool.name == first) {
         return run(tool, format!("ottla {}", tool.noun()), Exit(2), rest).into();
     }
@@ -295,7 +300,9 @@ fn commands(others: &[OwnCommand]) -> Vec<(String, String)> {
     let about = |command: &Command| command.get_about().map(ToString::to_string).unwrap_or_default();
     let tools = TOOLS.iter().map(|tool| (tool.noun().to_owned(), about(&(tool.command)())));
     let others = others.iter().map(|other| (other.command)()).map(|command| (command.get_name().to_owned(), about(&command)));
-    let mut commands: Vec<(String, String)> = tools.chain(others).collect();
+    // The short commands with verbs have the names of tools.
+    let shorts = short::SHORT_COMMANDS.iter().filter(|it| it.verbs.is_empty()).map(|it| (it.name(), it.about.to_owned()));
+    let mut commands: Vec<(String, String)> = tools.chain(others).chain(shorts).collect();
     commands.sort();
     commands
 }

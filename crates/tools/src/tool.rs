@@ -1,7 +1,7 @@
 //! The steps from a tool's arguments to its work.
 
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{self, Write};
 
 use ottla_cli::tool::{Parser, Tool};
 
@@ -11,8 +11,13 @@ use crate::session::Session;
 use crate::{KAFKA_COMMIT, KAFKA_VERSION, help, other_tools, version};
 
 /// Parses the words after the name of a tool, answers `--help` and `--version`, and otherwise runs
-/// the tool.
-pub(crate) fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
+/// the tool. `after_help` prints what follows the help.
+pub(crate) fn parse_and_run(
+    tool: &Tool,
+    session: &mut Session,
+    words: Vec<OsString>,
+    after_help: fn(&mut Session, &Tool) -> io::Result<()>,
+) -> anyhow::Result<Exit> {
     let command = (tool.command)();
     let words = args::utf8(words)?;
     session.hide_secrets_of(&words);
@@ -27,7 +32,11 @@ pub(crate) fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsStr
     let asks_nothing = words.is_empty() && !(by_argparse && takes_words) && tool.parser != Parser::JoptWithRequired;
     if options.has("help") || (session.compat() && asks_nothing) {
         let is_success = (takes_words || words.is_empty()) && tool.parser != Parser::Argparse4jOrFail;
-        return help(session, command, by_argparse, is_success);
+        let exit = help(session, command, by_argparse, is_success)?;
+        if !session.compat() {
+            after_help(session, tool)?;
+        }
+        return Ok(exit);
     }
     if options.has("version") {
         // Of Kafka's tools that use argparse4j, only one has `--version`, with the short form `-v`.
@@ -52,12 +61,17 @@ pub(crate) fn parse_and_run(tool: &Tool, session: &mut Session, words: Vec<OsStr
     for word in options.stray().iter().filter(|_| !takes_words) {
         session.warn(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
     }
+    run(tool, session, &options)
+}
+
+/// Runs a tool with options that the session has already chosen from.
+pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     for notice in options.notices() {
         session.warn(notice);
     }
-    session.warn_of_secrets(&options);
+    session.warn_of_secrets(options);
     session.limit_waits(options.wait_limit()?);
-    (tool.run)(session, &options)
+    (tool.run)(session, options)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use clap::{Arg, Command};
 
 use super::former::{self, Read};
-use super::{OtherTools, Takes, later, misplaced, pasted, takes};
+use super::{OtherTools, Takes, later, letters, misplaced, pasted, takes};
 use crate::exit::Usage;
 use crate::suggest;
 
@@ -42,6 +42,10 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
         return Err(Usage::new("'--=' names no option"));
     }
     let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
+    // A short command hides the flags of its tool that do not go with its verb.
+    if command.get_arguments().any(|arg| arg.get_short().is_some()) {
+        candidates.retain(|arg| !arg.is_hide_set());
+    }
     later::keep_oldest(command, &mut candidates);
     match candidates[..] {
         [arg] => Ok(arg),
@@ -79,7 +83,10 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
             rewritten.stray.extend(args);
             break;
         }
-        if !strict && let Some((plain, rest)) = pasted::flag(&word) {
+        if let Some((long, rest)) = letters::spelt_out(command, &word)? {
+            word = long;
+            rest.into_iter().for_each(|rest| args.push_front(rest));
+        } else if !strict && let Some((plain, rest)) = pasted::flag(&word) {
             word = plain;
             rest.into_iter().for_each(|rest| args.push_front(rest));
         }

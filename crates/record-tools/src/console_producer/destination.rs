@@ -36,6 +36,8 @@ pub(super) struct Asked<'a> {
 pub(super) struct Destination<'a> {
     producer: &'a Producer,
     max_block: Duration,
+    /// Whether a missing topic is an error, even if the brokers would create it.
+    needs_topic: bool,
     /// The topic of the last record, and how many partitions it has.
     known: Option<(String, i32)>,
     /// The timestamp below which a record for that topic needs a check.
@@ -51,10 +53,11 @@ pub(super) struct Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
-    pub(super) fn new(producer: &'a Producer, max_block: Duration) -> Destination<'a> {
+    pub(super) fn new(producer: &'a Producer, max_block: Duration, needs_topic: bool) -> Destination<'a> {
         Destination {
             producer,
             max_block,
+            needs_topic,
             known: None,
             oldest: i64::MIN,
             kept_since: BTreeMap::new(),
@@ -124,14 +127,28 @@ impl<'a> Destination<'a> {
         Admin::new(self.producer.cluster().clone())
     }
 
+    /// Returns whether the topic exists, or an error if it is missing and must not be created.
+    pub(super) async fn exists(&self, topic: &str) -> anyhow::Result<bool> {
+        match self.producer.cluster().topic(topic, AutoCreate::Never).await {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && self.needs_topic => {
+                let advice = match self.near(topic).await {
+                    Some(near) => format!("did you mean '{near}'? If not, add --create"),
+                    None => "add --create, or create it with 'ottla topics create'".to_owned(),
+                };
+                Err(Failure::new(format!("topic '{topic}' does not exist")).advise(advice).into())
+            }
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(false),
+            // The next request would create the topic if it is missing.
+            Err(error) if self.needs_topic => Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
+            // The next request reports other errors.
+            Ok(_) | Err(_) => Ok(true),
+        }
+    }
+
     /// Returns how many partitions the topic has. Creates a missing topic if the brokers allow it.
     async fn find(&mut self, session: &mut Session, asked: &Asked<'_>) -> anyhow::Result<i32> {
         let topic = asked.record.topic;
-        let exists = match self.producer.cluster().topic(topic, AutoCreate::Never).await {
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => false,
-            // The request below reports other errors.
-            Ok(_) | Err(_) => true,
-        };
+        let exists = self.exists(topic).await?;
         let notice = format!("topic '{topic}' does not exist yet");
         let finding = self.producer.partitions_for(topic);
         let count = match session.patiently(&format!("Looking for topic '{topic}'"), &notice, finding).await {

@@ -240,7 +240,7 @@ impl<'a> Sending<'a> {
             is_typed,
             takes_turns: is_typed && !config.is_set("partitioner.class"),
             outcomes,
-            destination: Destination::new(producer, config.millis("max.block.ms")),
+            destination: Destination::new(producer, config.millis("max.block.ms"), request.needs_topic),
             encoding,
             by_schema: request.schemas.as_ref().map_or([false; 2], Schemas::parts),
             accepted: 0,
@@ -258,6 +258,10 @@ impl<'a> Sending<'a> {
     /// and with `--sync` at the first record that fails. Returns an exit code if the user
     /// interrupted the tool.
     async fn all(&mut self, session: &mut Session) -> anyhow::Result<Option<Exit>> {
+        // The user learns of a misspelt topic before typing a record.
+        if let Some(topic) = self.request.topic.as_deref().filter(|_| self.request.needs_topic) {
+            self.destination.exists(topic).await?;
+        }
         if matches!(self.request.input, Input::OneTombstone) {
             self.line(session, &[]).await?;
             return Ok(None);

@@ -178,6 +178,8 @@ impl Input {
 pub(super) struct Request {
     /// The topic of all records. JSON records may name their own.
     pub(super) topic: Option<String>,
+    /// Whether a missing topic is an error, even if the brokers would create it.
+    pub(super) needs_topic: bool,
     pub(super) input: Input,
     pub(super) schemas: Option<Schemas>,
     pub(super) sync: bool,
@@ -327,6 +329,7 @@ impl Request {
         let timestamp = options.value("timestamp")?.map(timestamp).transpose()?;
         Ok(Request {
             topic,
+            needs_topic: options.is_short() && !options.has("create"),
             input,
             schemas,
             sync: options.has("sync"),

@@ -89,7 +89,10 @@ async fn candidates(session: &Session, admin: &Admin) -> Result<Vec<Candidate>, 
 /// Returns all topics, and the ones that `--topic` selects.
 async fn chosen(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<Candidate>, Selection)> {
     let all = candidates(session, admin).await?;
-    let selection = select::select(&all, &request.topics, request.exclude_internal, !session.compat())?;
+    let selection = match request.are_names {
+        true => select::to_change(&all, &request.topics, request.exclude_internal)?,
+        false => select::select(&all, &request.topics, request.exclude_internal, !session.compat())?,
+    };
     Ok((all, selection))
 }
 

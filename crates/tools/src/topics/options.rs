@@ -199,6 +199,8 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Request {
     pub(super) topics: Vec<String>,
+    /// Whether `topics` are names even if no topic has them.
+    pub(super) are_names: bool,
     pub(super) topic_id: Option<Uuid>,
     pub(super) partitions: Option<i32>,
     pub(super) replication_factor: Option<i16>,
@@ -271,6 +273,7 @@ impl Request {
         };
         Ok(Request {
             topics,
+            are_names: options.is_short() && action != Action::List,
             topic_id,
             partitions,
             replication_factor: replication_factor.and_then(|factor| i16::try_from(factor).ok()),

@@ -1,0 +1,169 @@
+//! `ottla acls`, the short form of `kafka-acls`: who, what, and with which resources.
+
+use clap::Arg;
+
+use super::definition::{Flags, Names, Operand, Short};
+use super::sentence::Sentence;
+use crate::args::{flag, listed, value};
+use crate::exit::Usage;
+use crate::suggest;
+
+/// The types of resources, which are also the tool's flags for them.
+pub(crate) const RESOURCE_TYPES: [&str; 6] = ["topic", "group", "cluster", "transactional-id", "delegation-token", "user-principal"];
+/// The words for all that a producer or a consumer needs, each with the tool's flag.
+pub(crate) const ROLES: [(&str, &str); 2] = [("produce", "producer"), ("consume", "consumer")];
+
+const HEADING: &str = "Who and what";
+const PRINCIPAL: Operand =
+    Operand { names: Names::Principal, usage: "USER", help: "A user, a principal such as User:alice, or '*' for all" };
+const OPERATIONS: Operand = Operand {
+    names: Names::Operations,
+    usage: "OPERATIONS",
+    help: "Such as read,describe or all. To allow also produce or consume, for all that such a client needs",
+};
+const RESOURCES: Operand = Operand {
+    names: Names::Resource,
+    usage: "RESOURCE...",
+    help: "topic NAME, group NAME, transactional-id ID, delegation-token ID, user-principal NAME or cluster. The name '*' means all",
+};
+
+pub(super) const LIST: Short = Short {
+    nouns: &["acls", "acl"],
+    verbs: &["list", "ls"],
+    about: "List the ACLs, or those of a user or of resources",
+    operands: &[Operand { usage: "[USER]", ..PRINCIPAL }, Operand { usage: "[RESOURCE]...", ..RESOURCES }],
+    tool: &crate::acls::TOOL,
+    action: Some("list"),
+    flags: Flags::Only(&["Resources", "principal"]),
+    own_flags: || vec![prefixed()],
+    letters: &[],
+    examples: &[("alice topic orders", "--list --principal User:alice --topic orders")],
+    translate: |sentence| {
+        if sentence.peek().is_some_and(|word| resource_type(word).is_none()) {
+            principal(sentence, "principal")?;
+        }
+        resources(sentence)
+    },
+};
+
+pub(super) const ALLOW: Short = Short {
+    verbs: &["allow"],
+    about: "Allow a user operations on resources",
+    operands: &[PRINCIPAL, OPERATIONS, RESOURCES],
+    action: Some("add"),
+    flags: Flags::Only(&["Resources", "allow-principal", "allow-host", "operation", "producer", "consumer", "idempotent", "dry-run"]),
+    own_flags: || vec![prefixed(), host()],
+    examples: &[
+        ("alice produce topic orders", "--add --allow-principal User:alice --producer --topic orders"),
+        ("bob consume topic orders group readers", "--add --allow-principal User:bob --consumer --topic orders --group readers"),
+        (
+            "bob read,describe topic shop- --prefixed",
+            "--add --allow-principal User:bob --operation Read --operation Describe --topic shop- --resource-pattern-type prefixed",
+        ),
+    ],
+    translate: |sentence| rule(sentence, "allow"),
+    ..LIST
+};
+
+pub(super) const DENY: Short = Short {
+    verbs: &["deny"],
+    about: "Deny a user operations on resources, whatever other ACLs allow",
+    flags: Flags::Only(&["Resources", "deny-principal", "deny-host", "operation", "dry-run"]),
+    examples: &[("bob write topic orders", "--add --deny-principal User:bob --operation Write --topic orders")],
+    translate: |sentence| rule(sentence, "deny"),
+    ..ALLOW
+};
+
+pub(super) const REMOVE: Short = Short {
+    verbs: &["remove", "rm", "delete"],
+    about: "Remove the ACLs that 'allow' adds with the same words, or with --deny those of 'deny'",
+    action: Some("remove"),
+    flags: Flags::Only(&["Resources", "operation", "producer", "consumer", "idempotent", "force", "dry-run"]),
+    own_flags: || vec![prefixed(), host(), flag("deny", "Remove ACLs that deny, in place of those that allow").help_heading(HEADING)],
+    examples: &[
+        ("alice produce topic orders --dry-run", "--remove --allow-principal User:alice --producer --topic orders --dry-run"),
+        ("bob write topic orders --deny --yes", "--remove --deny-principal User:bob --operation Write --topic orders --yes"),
+    ],
+    translate: |sentence| {
+        let side = if sentence.take("deny").is_empty() { "allow" } else { "deny" };
+        rule(sentence, side)
+    },
+    ..ALLOW
+};
+
+fn prefixed() -> Arg {
+    flag("prefixed", "The names stand for all that begin so").help_heading("Resources")
+}
+
+fn host() -> Arg {
+    value("host", "ADDRESS", "From this IP address only; may be repeated [default: *]").help_heading(HEADING)
+}
+
+/// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.
+fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
+    let principals = format!("{side}-principal");
+    if !sentence.has(&principals) || sentence.peek().is_some_and(|word| resource_type(word).is_none()) {
+        principal(sentence, &principals)?;
+    }
+    if sentence.peek().is_some_and(|word| resource_type(word).is_none()) {
+        for operation in sentence.operand("OPERATIONS")?.split(',') {
+            match ROLES.iter().find(|(word, flag)| operation == *word || operation == *flag) {
+                Some(_) if side == "deny" => {
+                    return Err(Usage(format!("'{operation}' can only be allowed; deny an operation, such as write or read")));
+                }
+                Some((_, flag)) => sentence.set(flag),
+                None => sentence.add("operation", operation.replace('-', "")),
+            }
+        }
+    }
+    // The tool would allow every operation.
+    if !sentence.has_any(&["operation", "producer", "consumer"]) {
+        return Err(Usage::new("OPERATIONS is missing after the user, such as read, write or all"));
+    }
+    for host in sentence.take("host") {
+        sentence.add(&format!("{side}-host"), host);
+    }
+    resources(sentence)?;
+    sentence.require(&RESOURCE_TYPES, "RESOURCE, such as 'topic orders',")
+}
+
+fn principal(sentence: &mut Sentence, flag: &str) -> Result<(), Usage> {
+    let user = sentence.operand("USER")?;
+    sentence.add(flag, if user.contains(':') { user } else { format!("User:{user}") });
+    Ok(())
+}
+
+fn resource_type(word: &str) -> Option<&'static str> {
+    RESOURCE_TYPES.into_iter().find(|type_| word.strip_suffix('s').unwrap_or(word) == *type_)
+}
+
+fn resources(sentence: &mut Sentence) -> Result<(), Usage> {
+    while sentence.peek().is_some() {
+        let word = sentence.operand("RESOURCE")?;
+        let Some(type_) = resource_type(&word) else {
+            let advice = match suggest::closest(&word, RESOURCE_TYPES) {
+                Some(near) => format!("did you mean '{near}'?"),
+                None => format!("each name follows {}", listed(RESOURCE_TYPES.into_iter().filter(|type_| *type_ != "cluster"), "or")),
+            };
+            return Err(Usage(format!("'{word}' is not a type of resource; {advice}")));
+        };
+        if type_ == "cluster" {
+            sentence.set(type_);
+            continue;
+        }
+        let name = sentence.operand(&format!("the name after '{word}'"))?;
+        // An ACL for such a name would apply to nothing, and a denial would deny nothing.
+        if let Some(beginning) = name.strip_suffix('*').filter(|beginning| !beginning.is_empty()) {
+            return Err(Usage(format!("'{name}' is not a pattern here; for all names that begin so, write '{beginning}' and --prefixed")));
+        }
+        sentence.add(type_, name);
+    }
+    if !sentence.take("prefixed").is_empty() {
+        // The tool leaves the cluster out of such a call.
+        if sentence.has_any(&["cluster", "idempotent"]) {
+            return Err(Usage::new("--prefixed does not apply to the cluster; give it a command of its own"));
+        }
+        sentence.add("resource-pattern-type", "prefixed");
+    }
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! `ottla configs`, the short form of `kafka-configs`.
+
+use super::definition::{Flags, Names, Operand, Short};
+use super::sentence::Sentence;
+use crate::configs::{TYPE_FLAGS, names_of};
+use crate::exit::Usage;
+use crate::{secret_text, suggest};
+
+const TYPE: Operand = Operand {
+    names: Names::EntityType,
+    usage: "TYPE",
+    help: "topic, broker, group, user, client, ip, broker-logger or client-metrics; or without a name broker-defaults, user-defaults, \
+           client-defaults or ip-defaults",
+};
+const ENTITY: Operand = Operand { names: Names::Entity, usage: "NAME", help: "The topic, the id of the broker, the user and so on" };
+
+pub(super) const GET: Short = Short {
+    nouns: &["configs", "config"],
+    verbs: &["get", "describe", "show", "list", "ls"],
+    about: "Show the configs of topics, brokers, groups, users or clients",
+    operands: &[TYPE, Operand { usage: "[NAME]...", help: "The topics, brokers and so on [default: all of the type]", ..ENTITY }],
+    tool: &crate::configs::TOOL,
+    action: Some("describe"),
+    flags: Flags::Only(&["Entities", "Describe"]),
+    own_flags: Vec::new,
+    letters: &[],
+    examples: &[("topic orders --all", "--describe --topic orders --all"), ("user", "--describe --entity-type users")],
+    translate: |sentence| match entity_type(sentence)? {
+        Some((_, type_)) if sentence.peek().is_none() => {
+            sentence.add("entity-type", type_);
+            Ok(())
+        }
+        Some((flag, _)) => sentence.operands_to(flag, "NAME"),
+        None => Ok(()),
+    },
+};
+
+pub(super) const SET: Short = Short {
+    verbs: &["set"],
+    about: "Set configs of a topic, broker, group, user or client",
+    operands: &[
+        TYPE,
+        ENTITY,
+        Operand { names: Names::NewConfig, usage: "CONFIG=VALUE...", help: "The configs; durations and sizes may have a unit" },
+    ],
+    action: Some("alter"),
+    flags: Flags::Only(&["Entities", "add-config", "add-config-file", "append-config", "subtract-config", "password-file", "dry-run"]),
+    examples: &[
+        (
+            "topic orders retention.ms=7d cleanup.policy=compact,delete",
+            "--alter --topic orders --add-config 'retention.ms=7d,cleanup.policy=[compact,delete]'",
+        ),
+        ("client-defaults producer_byte_rate=10m", "--alter --client-defaults --add-config producer_byte_rate=10m"),
+    ],
+    translate: |sentence| {
+        one_entity(sentence)?;
+        for pair in sentence.operands("CONFIG=VALUE")? {
+            sentence.add("add-config", bracketed(pair));
+        }
+        sentence.require(&["add-config", "add-config-file", "append-config", "subtract-config"], "CONFIG=VALUE")
+    },
+    ..GET
+};
+
+pub(super) const UNSET: Short = Short {
+    verbs: &["unset", "delete", "rm"],
+    about: "Go back to the defaults of configs",
+    operands: &[TYPE, ENTITY, Operand { names: Names::Config, usage: "CONFIG...", help: "The names of the configs" }],
+    flags: Flags::Only(&["Entities", "delete-config", "dry-run"]),
+    examples: &[("topic orders retention.ms", "--alter --topic orders --delete-config retention.ms")],
+    translate: |sentence| {
+        one_entity(sentence)?;
+        sentence.operands_to("delete-config", "CONFIG")?;
+        sentence.require(&["delete-config"], "CONFIG")
+    },
+    ..SET
+};
+
+/// Takes the type of the entity, and returns the flag for its name and the type as `--entity-type`
+/// takes it. Returns `None` if no name follows, because the type or a flag says it all.
+fn entity_type(sentence: &mut Sentence) -> Result<Option<(&'static str, &'static str)>, Usage> {
+    let word = sentence.peek().unwrap_or_default();
+    // The flags with a name come first in the list, so `brokers` is not `broker-defaults`.
+    let Some((flag, type_)) = TYPE_FLAGS.into_iter().find(|(flag, type_)| word == *flag || word == *type_) else {
+        let flags = TYPE_FLAGS.map(|(flag, _)| flag);
+        let choices = "topic, broker, group, user or client, as in 'ottla configs get topic orders'";
+        return match (sentence.peek(), suggest::closest(word, flags)) {
+            _ if sentence.has_any(&flags) || sentence.has("entity-type") => Ok(None),
+            (None, _) => Err(Usage(format!("TYPE is missing: {choices}"))),
+            (_, Some(near)) => Err(Usage(format!("unknown type '{word}'; did you mean '{near}'?"))),
+            (_, None) => Err(Usage(format!("unknown type '{}'; begin with {choices}", secret_text::hide(word)))),
+        };
+    };
+    sentence.operand("TYPE")?;
+    if flag.ends_with("-defaults") {
+        sentence.set(flag);
+        return Ok(None);
+    }
+    Ok(Some((flag, type_)))
+}
+
+fn one_entity(sentence: &mut Sentence) -> Result<(), Usage> {
+    let Some((flag, type_)) = entity_type(sentence)? else { return Ok(()) };
+    let name = sentence.operand("NAME")?;
+    // Users and clients need not exist, so the first config would become the name of one.
+    if let Some(config) = name.split('=').next().filter(|config| names_of(type_).contains(config)) {
+        return Err(Usage(format!("the name of the {flag} is missing before {config}")));
+    }
+    sentence.add(flag, name);
+    Ok(())
+}
+
+/// Puts a value with commas in brackets, without which the tool reads it as several configs.
+fn bracketed(pair: String) -> String {
+    match pair.split_once('=') {
+        Some((name, value)) if value.contains(',') && !value.starts_with('[') => format!("{name}=[{value}]"),
+        _ => pair,
+    }
+}

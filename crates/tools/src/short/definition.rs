@@ -1,0 +1,133 @@
+//! What defines a short command, and the clap definition that follows from it.
+
+use clap::{Arg, Command};
+
+use super::sentence::Sentence;
+use crate::Tool;
+use crate::exit::Usage;
+
+/// A short command, such as `ottla topics create` or `ottla consume`.
+pub(crate) struct Short {
+    /// The word after `ottla`, and then its other spellings.
+    pub(crate) nouns: &'static [&'static str],
+    /// The word after the noun, and then its other spellings. It is empty if the noun has no verbs.
+    /// The first verb of a noun in the table is meant if the user types none.
+    pub(crate) verbs: &'static [&'static str],
+    pub(crate) about: &'static str,
+    /// The words without a flag, in order.
+    pub(crate) operands: &'static [Operand],
+    /// The tool that does the work.
+    pub(crate) tool: &'static Tool,
+    /// The flag of the tool that the verb stands for.
+    pub(super) action: Option<&'static str>,
+    /// The flags of the tool that go with the verb.
+    pub(super) flags: Flags,
+    /// Flags that the tool does not have, or that are defined differently here.
+    pub(super) own_flags: fn() -> Vec<Arg>,
+    /// Flags of one letter, besides [`LETTERS`].
+    pub(super) letters: &'static [(char, &'static str)],
+    /// The words after the verb, each with the words of the tool that mean the same.
+    pub(super) examples: &'static [(&'static str, &'static str)],
+    /// Turns the operands and the own flags into flags of the tool.
+    pub(super) translate: fn(&mut Sentence) -> Result<(), Usage>,
+}
+
+/// A word without a flag.
+pub(crate) struct Operand {
+    pub(crate) names: Names,
+    /// How the usage shows it: in brackets if it is optional, and with dots if it may be repeated.
+    pub(crate) usage: &'static str,
+    pub(crate) help: &'static str,
+}
+
+/// What an operand names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Names {
+    Topic,
+    /// A topic that does not exist yet.
+    NewTopic,
+    /// A consumer group.
+    Group,
+    /// A flag of [`crate::configs::TYPE_FLAGS`] without its dashes. No entity follows a type that
+    /// ends in `-defaults`.
+    EntityType,
+    /// An entity of the type before it.
+    Entity,
+    /// A config of that entity.
+    Config,
+    /// `NAME=VALUE` for a config of that entity.
+    NewConfig,
+    /// A user, or a principal such as `User:alice`.
+    Principal,
+    /// Operations of ACLs with commas between them, or `produce` or `consume`.
+    Operations,
+    /// A type of resource and then its name, as in `topic orders`. `cluster` has no name.
+    Resource,
+}
+
+/// Flags of a tool, by their ids or by their headings in its help.
+pub(super) enum Flags {
+    /// These, and those for the connection and the output.
+    Only(&'static [&'static str]),
+    All,
+}
+
+/// The flags of one letter that all short commands have, if their tool has the flag.
+const LETTERS: [(char, &str); 5] = [('b', "bootstrap-server"), ('X', "command-property"), ('y', "yes"), ('q', "quiet"), ('h', "help")];
+
+impl Short {
+    /// Returns the words after `ottla`, such as `topics create`.
+    pub(crate) fn name(&self) -> String {
+        self.verbs.first().map_or_else(|| self.nouns[0].to_owned(), |verb| format!("{} {verb}", self.nouns[0]))
+    }
+
+    /// Returns the command with its operands, such as `ottla topics create TOPIC...`.
+    pub(super) fn usage(&self) -> String {
+        self.operands.iter().fold(format!("ottla {}", self.name()), |usage, operand| format!("{usage} {}", operand.usage))
+    }
+
+    /// Returns whether a flag of the tool goes with this command.
+    pub(super) fn takes(&self, arg: &Arg) -> bool {
+        let Flags::Only(names) = self.flags else { return true };
+        let is_named = |name: &&str| arg.get_id() == *name || arg.get_help_heading() == Some(*name);
+        names.iter().chain(&["Connection", "General"]).any(is_named)
+    }
+
+    /// Defines the arguments. The tool's flags that do not go with the verb are hidden, so that the
+    /// error for them can say so.
+    pub(crate) fn command(&self) -> Command {
+        let (tool, own) = ((self.tool.command)(), (self.own_flags)());
+        let operands = self.operands.iter().map(|operand| {
+            let name = operand.usage.trim_matches(['[', ']', '.']);
+            let arg = Arg::new(format!("{:?}", operand.names)).value_name(name).help(operand.help);
+            if operand.usage.ends_with("...") { arg.num_args(1..) } else { arg }
+        });
+        let inherited = tool.get_arguments().filter(|arg| own.iter().all(|own| own.get_id() != arg.get_id()));
+        let mut inherited: Vec<Arg> = inherited.map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg))).collect();
+        // The help begins with what is special about this command.
+        inherited.sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
+        let flags = own.iter().cloned().chain(inherited).map(|arg| {
+            let letter = self.letters.iter().chain(&LETTERS).find(|(_, id)| arg.get_id() == *id).map(|(letter, _)| *letter);
+            match arg.get_id().as_str() {
+                "bootstrap-server" => arg.short(letter).help(LOCAL_DEFAULT).long_help(LOCAL_DEFAULT),
+                _ => arg.short(letter),
+            }
+        });
+        crate::args::command("", self.about)
+            .name(format!("ottla {}", self.name()))
+            .override_usage(format!("{} [OPTIONS]", self.usage()))
+            .args(operands)
+            .args(flags)
+            .after_help(format!("Examples, each followed by Kafka's form:{}", self.examples_in_both_forms()))
+    }
+
+    fn examples_in_both_forms(&self) -> String {
+        let pair = |(short, long): &(&str, &str)| {
+            format!("\n  ottla {} {short}\n  {} --bootstrap-server localhost:9092 {long}", self.name(), self.tool.name)
+        };
+        self.examples.iter().map(pair).collect()
+    }
+}
+
+const LOCAL_DEFAULT: &str =
+    "The brokers to connect to first [default: those of --command-config, a profile or KAFKA_BOOTSTRAP_SERVERS, else localhost:9092]";

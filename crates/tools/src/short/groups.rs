@@ -1,0 +1,133 @@
+//! `ottla groups` and `ottla lag`, the short forms of `kafka-groups` and `kafka-consumer-groups`.
+
+use super::definition::{Flags, Names, Operand, Short};
+use super::sentence::Sentence;
+use crate::args::flag;
+use crate::exit::Usage;
+
+const GROUPS: Operand = Operand { names: Names::Group, usage: "GROUP...", help: "The consumer groups" };
+const GROUP: Operand = Operand { names: Names::Group, usage: "GROUP", help: "The consumer group, which must have no members" };
+
+pub(super) const LIST: Short = Short {
+    nouns: &["groups", "group"],
+    verbs: &["list", "ls"],
+    about: "List the groups of every type",
+    operands: &[],
+    tool: &crate::groups::TOOL,
+    action: Some("list"),
+    flags: Flags::Only(&["Which groups"]),
+    own_flags: Vec::new,
+    letters: &[],
+    examples: &[("--consumer", "--list --consumer")],
+    translate: |_| Ok(()),
+};
+
+pub(super) const DESCRIBE: Short = Short {
+    verbs: &["describe", "show", "get"],
+    about: "Show the offsets and the lag of consumer groups, or their members or state",
+    operands: &[GROUPS],
+    tool: &crate::consumer_groups::TOOL,
+    action: Some("describe"),
+    flags: Flags::Only(&["group", "all-groups", "offsets", "members", "verbose", "watch"]),
+    // The tool's flag would take a group after it as its value.
+    own_flags: || vec![flag("state", "The state of each group").help_heading("List and describe")],
+    letters: &[('w', "watch"), ('v', "verbose")],
+    examples: &[("readers", "--describe --group readers"), ("readers --state", "--describe --group readers --state")],
+    translate: |sentence| {
+        watched(sentence)?;
+        sentence.require(&["group", "all-groups"], "GROUP")
+    },
+    ..LIST
+};
+
+pub(super) const RESET: Short = Short {
+    verbs: &["reset", "seek", "reset-offsets"],
+    about: "Set a group's offsets, for all its topics unless -t names some; only --execute changes them",
+    operands: &[GROUP],
+    action: Some("reset-offsets"),
+    flags: Flags::Only(&["Groups and topics", "Reset offsets"]),
+    own_flags: Vec::new,
+    letters: &[('t', "topic")],
+    examples: &[
+        ("readers --to-earliest", "--reset-offsets --group readers --all-topics --to-earliest"),
+        ("readers -t orders --to-datetime -2h --execute", "--reset-offsets --group readers --topic orders --to-datetime -2h --execute"),
+    ],
+    translate: |sentence| {
+        one_group(sentence)?;
+        if !sentence.has_any(&["topic", "all-topics", "from-file"]) {
+            sentence.set("all-topics");
+        }
+        Ok(())
+    },
+    ..DESCRIBE
+};
+
+pub(super) const DELETE: Short = Short {
+    verbs: &["delete", "rm", "remove"],
+    about: "Delete consumer groups with all their offsets",
+    operands: &[GROUPS],
+    action: Some("delete"),
+    flags: Flags::Only(&["group", "all-groups", "dry-run"]),
+    letters: &[],
+    examples: &[("readers --dry-run", "--delete --group readers --dry-run")],
+    translate: |sentence| {
+        sentence.operands_to("group", "GROUP")?;
+        sentence.require(&["group", "all-groups"], "GROUP")
+    },
+    ..RESET
+};
+
+pub(super) const DELETE_OFFSETS: Short = Short {
+    verbs: &["delete-offsets"],
+    about: "Delete a group's offsets for the topics that -t names",
+    operands: &[Operand { help: "The consumer group", ..GROUP }],
+    action: Some("delete-offsets"),
+    flags: Flags::Only(&["group", "topic", "dry-run"]),
+    examples: &[("readers -t orders --dry-run", "--delete-offsets --group readers --topic orders --dry-run")],
+    translate: |sentence| {
+        one_group(sentence)?;
+        sentence.require(&["topic"], "-t TOPIC")
+    },
+    ..RESET
+};
+
+pub(super) const LAG: Short = Short {
+    nouns: &["lag"],
+    verbs: &[],
+    about: "Show how far consumer groups are behind",
+    operands: &[Operand { usage: "[GROUP]...", help: "The consumer groups [default: all]", ..GROUPS }],
+    flags: Flags::Only(&["group", "all-groups", "verbose", "watch"]),
+    own_flags: Vec::new,
+    examples: &[("readers", "--describe --group readers"), ("--watch", "--describe --all-groups --watch")],
+    translate: |sentence| {
+        watched(sentence)?;
+        if !sentence.has("group") {
+            sentence.set("all-groups");
+        }
+        Ok(())
+    },
+    ..DESCRIBE
+};
+
+/// Takes the groups to describe. A word after `--watch` is one of them unless it is a number.
+fn watched(sentence: &mut Sentence) -> Result<(), Usage> {
+    for value in sentence.take("watch") {
+        if value.is_empty() || value.trim_end_matches('s').parse::<f64>().is_ok() {
+            sentence.add("watch", value);
+        } else {
+            sentence.set("watch");
+            sentence.add("group", value);
+        }
+    }
+    sentence.operands_to("group", "GROUP")
+}
+
+/// Takes a single group, because a second word is more likely the rest of a value, as in
+/// `--to-datetime -1d 12h`.
+fn one_group(sentence: &mut Sentence) -> Result<(), Usage> {
+    if !sentence.has_any(&["group", "all-groups"]) {
+        let group = sentence.operand("GROUP")?;
+        sentence.add("group", group);
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! The short commands: `ottla topics create orders -p 3`, `ottla consume orders`, `ottla lag`.
+//!
+//! Each one is a row of [`SHORT_COMMANDS`]. It takes the flags of the tool behind it, turns its
+//! operands into more of these flags, and runs that tool.
+//!
+//! Invariant: nothing here talks to a cluster. The tools differ for a short command only where they
+//! ask `Options::is_short`. Invariant: an operand is a name and never a pattern. Invariant:
+//! `KAFKA_CLI_COMPAT` does not apply, because Kafka has no such commands.
+
+mod acls;
+mod configs;
+mod definition;
+mod form;
+mod groups;
+mod records;
+mod sentence;
+mod table;
+#[cfg(test)]
+mod tests;
+mod topics;
+mod wording;
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+
+use form::Form;
+use sentence::Sentence;
+
+use crate::args::{self, Options};
+use crate::exit::{Exit, Usage};
+use crate::session::Session;
+use crate::{TOOLS, Tool, examples, help, tool, version};
+
+pub(crate) use definition::Short;
+pub(crate) use table::{SHORT_COMMANDS, of_noun};
+
+/// Runs the words after `ottla NOUN`. Returns `None` if no short command begins with this noun.
+pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
+    let shorts = of_noun(noun);
+    let first = *shorts.first()?;
+    let mut session = Session::of_process(format!("ottla {}", first.nouns[0]), Exit(2));
+    session.log_to_stderr();
+    let result = args::utf8(words.to_vec()).map_err(Into::into).and_then(|text| {
+        session.hide_secrets_of(&text);
+        let Some(namesake) = TOOLS.iter().find(|tool| tool.noun() == first.nouns[0]) else {
+            return run_short(&mut session, first, false, &text);
+        };
+        match form::of(namesake, &shorts, &text, session.compat())? {
+            Form::Short(short, has_verb) => run_short(&mut session, short, has_verb, &text),
+            Form::Kafkas => tool::parse_and_run(namesake, &mut session, words.to_vec(), print_forms),
+        }
+    });
+    Some(session.conclude(result))
+}
+
+/// Returns whether these words after `ottla` are the noun and the verb of a short command.
+pub(crate) fn is_verb(noun: &OsString, verb: &OsString) -> bool {
+    of_noun(&noun.to_string_lossy()).iter().flat_map(|short| short.verbs).any(|known| verb == *known)
+}
+
+fn run_short(session: &mut Session, short: &Short, has_verb: bool, words: &[String]) -> anyhow::Result<Exit> {
+    session.default_to_local_broker();
+    session.reword(has_verb.then(|| format!("ottla {}", short.name())), wording::WORDING);
+    let command = short.command();
+    let typed = Options::parse(command.clone(), words, false)?;
+    session.choose(&typed);
+    if typed.has("help") {
+        return help(session, command, true, true);
+    }
+    if typed.has("version") {
+        return version(session);
+    }
+    let options = translate(short, &typed, has_verb)?;
+    tool::run(short.tool, session, &options)
+}
+
+/// Returns the options of the tool for those that the user has typed.
+fn translate(short: &Short, typed: &Options, has_verb: bool) -> Result<Options, Usage> {
+    let (command, own) = ((short.tool.command)(), (short.own_flags)());
+    let is_own = |arg: &clap::Arg| own.iter().any(|own| own.get_id() == arg.get_id());
+    let fits = |arg: &clap::Arg| short.takes(arg) || is_own(arg) || short.action == Some(arg.get_id().as_str());
+    if let Some(arg) = command.get_arguments().find(|arg| !fits(arg) && typed.has(arg.get_id().as_str())) {
+        let other = of_noun(short.nouns[0]).into_iter().find(|other| other.tool.name == short.tool.name && other.takes(arg));
+        let hint = other.map(|other| format!("; it is an option of 'ottla {}'", other.name())).unwrap_or_default();
+        let verb = short.verbs.first().unwrap_or(&short.nouns[0]);
+        return Err(Usage(format!("--{} cannot be used with '{verb}'{hint}", arg.get_long().unwrap_or_default())));
+    }
+    let mut sentence = Sentence::new(&typed.stray()[usize::from(has_verb)..], typed.given());
+    (short.translate)(&mut sentence)?;
+    if let Some(action) = short.action {
+        sentence.set(action);
+    }
+    // The tool reads those of the own flags that were not translated.
+    let unknown: Vec<clap::Arg> = own.into_iter().filter(|own| command.get_arguments().all(|arg| arg.get_id() != own.get_id())).collect();
+    typed.translated(command.args(unknown), sentence.into_words()?)
+}
+
+/// Prints the short commands that belong to a tool, after its help.
+pub(crate) fn print_forms(session: &mut Session, tool: &Tool) -> io::Result<()> {
+    let shorts = SHORT_COMMANDS.iter().filter(|short| short.tool.name == tool.name || short.nouns[0] == tool.noun());
+    let rows: String = shorts.map(|short| format!("\n  {}", short.usage())).collect();
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let heading = "Short forms, each with its own --help. They use localhost:9092 if nothing names a cluster:";
+    writeln!(session.out, "\n{}", examples::fitted(&format!("{heading}{rows}"), session.width().unwrap_or(80)))
+}

@@ -1,0 +1,115 @@
+//! `ottla produce` and `ottla consume`, the short forms of the console tools.
+
+use super::definition::{Flags, Names, Operand, Short};
+use super::sentence::Sentence;
+use crate::args::flag;
+use crate::exit::Usage;
+use crate::{console_consumer, console_producer};
+
+pub(super) const PRODUCE: Short = Short {
+    nouns: &["produce"],
+    verbs: &[],
+    about: "Send records to a topic: each line of standard input is one",
+    operands: &[Operand { names: Names::Topic, usage: "TOPIC", help: "The topic, which must exist unless --create is given" }],
+    tool: &console_producer::TOOL,
+    action: None,
+    flags: Flags::All,
+    own_flags: || vec![flag("create", "Create the topic if it is missing and the brokers allow that").help_heading("Records")],
+    letters: &[('t', "topic"), ('k', "key"), ('H', "header"), ('p', "partition"), ('f', "format"), ('z', "compression-codec")],
+    examples: &[
+        ("orders -k 17 -H source=web", "--topic orders --key 17 --header source:web"),
+        ("orders -f '%k:%s'", "--topic orders --format '%k:%s'"),
+    ],
+    translate: produce,
+};
+
+fn produce(sentence: &mut Sentence) -> Result<(), Usage> {
+    // JSON records and templates may name their own topics.
+    let names_topics = sentence.values("input").last() == Some(&"json") || sentence.values("format").iter().any(|it| it.contains("%t"));
+    if !sentence.has("topic") && (sentence.peek().is_some() || !names_topics) {
+        let topic = sentence.operand("TOPIC")?;
+        sentence.add("topic", topic);
+    }
+    if sentence.peek().is_some() {
+        return Err(Usage::new("records come from standard input, and go to one topic: echo VALUE | ottla produce TOPIC"));
+    }
+    // Users of kcat and rpk write NAME=VALUE.
+    for header in sentence.take("header") {
+        let has_equals = header.matches([':', '=']).next() == Some("=");
+        sentence.add("header", if has_equals { header.replacen('=', ":", 1) } else { header });
+    }
+    sentence.check_topics(None)
+}
+
+pub(super) const CONSUME: Short = Short {
+    nouns: &["consume"],
+    verbs: &[],
+    about: "Print the records of topics, from the first to the last that exists now",
+    operands: &[Operand { names: Names::Topic, usage: "TOPIC...", help: "The topics, by name" }],
+    tool: &console_consumer::TOOL,
+    action: None,
+    flags: Flags::All,
+    own_flags: || {
+        let offset = "Start at this offset of --partition, at 'start' or at 'end'; -N starts with the last N records [default: start]";
+        [
+            flag("follow", "Go on with the records that come, until Ctrl-C"),
+            crate::args::value("offset", "OFFSET", offset),
+            flag("from-beginning", "The default here").hide(true),
+            flag("exit-at-end", "The default here").hide(true),
+        ]
+        .map(|arg| arg.help_heading("Where to start and to end"))
+        .into()
+    },
+    letters: &[('t', "topic"), ('f', "follow"), ('n', "max-messages"), ('p', "partition"), ('o', "offset"), ('g', "group"), ('k', "key")],
+    examples: &[
+        ("orders", "--topic orders --from-beginning --exit-at-end"),
+        ("orders --tail 10 -f", "--topic orders --tail 10"),
+        ("orders -p 0 -o 1 -n 5", "--topic orders --partition 0 --offset 1 --max-messages 5 --exit-at-end"),
+        ("orders -g readers", "--topic orders --group readers --from-beginning --exit-at-end"),
+    ],
+    translate: consume,
+};
+
+fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
+    sentence.operands_to("topic", "TOPIC")?;
+    sentence.require(&["topic", "include"], "TOPIC")?;
+    sentence.check_topics(Some("ottla consume --include"))?;
+    let follows = !sentence.take("follow").is_empty();
+    if follows && sentence.has("exit-at-end") {
+        return Err(Usage::new("--follow and --exit-at-end cannot be used together"));
+    }
+    // `--to` is an end already, which may be in the future.
+    if !follows && !sentence.has("to") {
+        sentence.set("exit-at-end");
+    }
+    start(sentence)
+}
+
+/// Translates where to start, which is the first record unless a flag or a property names a place.
+fn start(sentence: &mut Sentence) -> Result<(), Usage> {
+    let offsets = sentence.take("offset");
+    if let Some(other) = ["from-beginning", "from", "tail"].into_iter().find(|other| sentence.has(other) && !offsets.is_empty()) {
+        return Err(Usage(format!("--offset and --{other} cannot be used together")));
+    }
+    let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
+    let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));
+    let offset = match &offsets[..] {
+        [] if has_reset || sentence.has_any(&["from", "tail"]) => return Ok(()),
+        [] => "start",
+        [offset] => offset.as_str(),
+        _ => return Err(Usage::new("--offset takes one value")),
+    };
+    // The property overrides the one in a file, which was written for an application.
+    match offset.to_ascii_lowercase().as_str() {
+        "start" | "beginning" | "earliest" | "oldest" => {
+            sentence.set("from-beginning");
+            sentence.add(properties, "auto.offset.reset=earliest");
+        }
+        "end" | "latest" | "newest" => sentence.add(properties, "auto.offset.reset=latest"),
+        _ => match offset.strip_prefix('-').filter(|count| count.parse::<u32>().is_ok()) {
+            Some(count) => sentence.add("tail", count),
+            None => sentence.add("offset", offset),
+        },
+    }
+    Ok(())
+}

@@ -1,0 +1,33 @@
+//! The table of all short commands. Help, completions and man pages are generated from it.
+
+use super::definition::Short;
+use super::{acls, configs, groups, records, topics};
+
+/// The first verb of each noun is its default.
+pub(crate) const SHORT_COMMANDS: &[Short] = &[
+    topics::LIST,
+    topics::CREATE,
+    topics::DESCRIBE,
+    topics::ALTER,
+    topics::DELETE,
+    records::PRODUCE,
+    records::CONSUME,
+    groups::LAG,
+    groups::LIST,
+    groups::DESCRIBE,
+    groups::RESET,
+    groups::DELETE,
+    groups::DELETE_OFFSETS,
+    configs::GET,
+    configs::SET,
+    configs::UNSET,
+    acls::LIST,
+    acls::ALLOW,
+    acls::DENY,
+    acls::REMOVE,
+];
+
+/// Returns the commands that begin with this word after `ottla`.
+pub(crate) fn of_noun(noun: &str) -> Vec<&'static Short> {
+    SHORT_COMMANDS.iter().filter(|short| short.nouns.contains(&noun)).collect()
+}

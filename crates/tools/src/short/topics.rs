@@ -1,0 +1,82 @@
+//! `ottla topics`, the short form of `kafka-topics`.
+
+use super::definition::{Flags, Names, Operand, Short};
+use super::sentence::Sentence;
+use crate::exit::Usage;
+
+const TOPICS: Operand = Operand { names: Names::Topic, usage: "TOPIC...", help: "The topics, by name" };
+
+pub(super) const LIST: Short = Short {
+    nouns: &["topics", "topic"],
+    verbs: &["list", "ls"],
+    about: "List the topics",
+    operands: &[],
+    tool: &crate::topics::TOOL,
+    action: Some("list"),
+    flags: Flags::Only(&["topic", "exclude-internal"]),
+    own_flags: || vec![crate::args::value("topic", "REGEX", "Only topics whose whole name matches; may be repeated")],
+    letters: &[],
+    examples: &[("--exclude-internal", "--list --exclude-internal")],
+    translate: |_| Ok(()),
+};
+
+pub(super) const CREATE: Short = Short {
+    verbs: &["create"],
+    about: "Create topics",
+    operands: &[Operand { names: Names::NewTopic, usage: "TOPIC...", help: "The names of the new topics" }],
+    action: Some("create"),
+    flags: Flags::Only(&["topic", "if-not-exists", "partitions", "replication-factor", "replica-assignment", "config", "dry-run"]),
+    own_flags: Vec::new,
+    letters: &[('p', "partitions"), ('r', "replication-factor"), ('c', "config")],
+    examples: &[(
+        "orders -p 3 -r 1 -c retention.ms=7d",
+        "--create --topic orders --partitions 3 --replication-factor 1 --config retention.ms=7d",
+    )],
+    translate: |sentence| named(sentence, None),
+    ..LIST
+};
+
+pub(super) const DESCRIBE: Short = Short {
+    verbs: &["describe", "show", "get"],
+    about: "Show the partitions, leaders, replicas and configs of topics",
+    operands: &[Operand { usage: "[TOPIC]...", help: "The topics, by name [default: all]", ..TOPICS }],
+    action: Some("describe"),
+    flags: Flags::Only(&["topic", "topic-id", "exclude-internal", "if-exists", "Describe"]),
+    own_flags: Vec::new,
+    examples: &[("orders", "--describe --topic orders"), ("--under-replicated-partitions", "--describe --under-replicated-partitions")],
+    translate: |sentence| {
+        sentence.operands_to("topic", "TOPIC")?;
+        sentence.check_topics(Some("ottla topics --describe --topic"))
+    },
+    ..LIST
+};
+
+pub(super) const ALTER: Short = Short {
+    verbs: &["alter"],
+    about: "Add partitions to topics, or change their configs",
+    operands: &[TOPICS],
+    action: Some("alter"),
+    flags: Flags::Only(&["topic", "if-exists", "partitions", "replica-assignment", "config", "delete-config", "dry-run"]),
+    letters: &[('p', "partitions"), ('c', "config")],
+    examples: &[("orders -p 6 -c retention.ms=1d", "--alter --topic orders --partitions 6 --config retention.ms=1d")],
+    translate: |sentence| named(sentence, Some("ottla topics --alter --topic")),
+    ..CREATE
+};
+
+pub(super) const DELETE: Short = Short {
+    verbs: &["delete", "rm", "remove"],
+    about: "Delete topics with all their records",
+    action: Some("delete"),
+    flags: Flags::Only(&["topic", "if-exists", "dry-run"]),
+    letters: &[],
+    examples: &[("orders --dry-run", "--delete --topic orders --dry-run")],
+    translate: |sentence| named(sentence, Some("ottla topics --delete --topic")),
+    ..ALTER
+};
+
+/// Takes at least one topic.
+fn named(sentence: &mut Sentence, for_patterns: Option<&str>) -> Result<(), Usage> {
+    sentence.operands_to("topic", "TOPIC")?;
+    sentence.require(&["topic"], "TOPIC")?;
+    sentence.check_topics(for_patterns)
+}
