@@ -8,34 +8,31 @@ use crate::output::{Tone, paint, widest, wrapped};
 use crate::session::Session;
 use crate::suggest;
 
-/// The commands of `ottla --help`, each with its purpose in words that fit on one line. The whole
-/// text must fit on a screen of 24 lines, together with the next prompt.
-const EVERYDAY: &[(&str, &[(&str, &str)])] = &[
+/// The commands of `ottla --help`, each with its purpose and, if it is a short command, with Kafka's
+/// tool behind it. The whole text must fit on a screen of 24 lines, together with the next prompt.
+const EVERYDAY: &[(&str, &[(&str, &str, &str)])] = &[
     (
-        "To begin",
+        "Every day",
         &[
-            ("quickstart", "See a broker and the tools at work"),
-            ("serve", "Run a broker on this machine"),
-            ("links", "Make the tools available under Kafka's own names"),
+            ("topics", "List, create, describe, alter, delete", "kafka-topics"),
+            ("produce", "Send each line of input to a topic", "kafka-console-producer"),
+            ("consume", "Print a topic's records; -f follows", "kafka-console-consumer"),
+            ("lag", "Show how far groups are behind", "kafka-consumer-groups"),
+            ("groups", "List, describe, reset, delete", "kafka-consumer-groups"),
+            ("configs", "Get, set, unset", "kafka-configs"),
+            ("acls", "List, allow, deny, remove", "kafka-acls"),
+            ("browse", "Look through topics, records and groups by keyboard", ""),
+            ("copy", "Copy a topic to another topic, a cluster or a file", ""),
         ],
     ),
     (
-        "Topics and records",
+        "Brokers and clusters",
         &[
-            ("topics", "Create, list, describe, alter and delete topics"),
-            ("console-producer", "Send each line of standard input to a topic"),
-            ("console-consumer", "Read records of topics and print them"),
-            ("consumer-groups", "Show the lag of consumer groups, and reset their offsets"),
-        ],
-    ),
-    (
-        "Clusters",
-        &[
-            ("health", "Say what is wrong with a cluster, and what to do"),
-            ("profile", "Keep clusters under names, and choose one"),
-            ("cluster", "Show a cluster's id and the addresses of its nodes"),
-            ("configs", "Show and change the configs of topics, brokers and users"),
-            ("acls", "List, add and remove access control lists (ACLs)"),
+            ("quickstart", "See a broker and the tools at work", ""),
+            ("serve", "Run a broker on this machine, where the commands above find it", ""),
+            ("profile", "Keep other clusters under names, and choose one", ""),
+            ("health", "Say what is wrong with a cluster, and what to do", ""),
+            ("links", "Make the tools available under Kafka's own names", ""),
         ],
     ),
 ];
@@ -43,10 +40,11 @@ const EVERYDAY: &[(&str, &[(&str, &str)])] = &[
 /// The commands of `ottla help --all` by subject, each list with the most used first. A command
 /// that is missing here is shown under [`OTHERS`].
 const GROUPS: &[(&str, &[&str])] = &[
-    ("To begin", &["quickstart", "serve", "topics", "console-producer", "console-consumer", "consumer-groups"]),
-    ("Records", &["console-share-consumer", "get-offsets", "delete-records"]),
-    ("Topics and brokers", &["configs", "log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
-    ("Groups and transactions", &["groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
+    ("Every day", &["topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "copy"]),
+    ("To begin", &["quickstart", "serve"]),
+    ("Records", &["console-producer", "console-consumer", "console-share-consumer", "get-offsets", "delete-records"]),
+    ("Topics and brokers", &["log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
+    ("Groups and transactions", &["consumer-groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
     ("The Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
     (
@@ -60,7 +58,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "protobuf-console-producer",
         ],
     ),
-    ("Security", &["certificates", "acls", "delegation-tokens"]),
+    ("Security", &["certificates", "delegation-tokens"]),
     ("Nodes and their files", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
     (
         "Measuring and testing",
@@ -81,9 +79,12 @@ const OTHERS: &str = "Other commands";
 
 /// Words that other programs for Kafka use, and the commands that do the same here.
 const SYNONYMS: &[(&[&str], &str)] = &[
-    (&["consume", "consumer", "read", "tail"], "console-consumer"),
-    (&["produce", "producer", "send", "write"], "console-producer"),
-    (&["group", "lag"], "consumer-groups"),
+    (&["consumer", "read", "tail", "cat"], "consume"),
+    (&["producer", "send", "write"], "produce"),
+    (&["create"], "topics create"),
+    (&["describe"], "topics describe"),
+    (&["ui", "tui"], "browse"),
+    (&["cp", "clone", "mirror"], "copy"),
     (&["start", "run", "server", "broker"], "serve"),
     (&["stop"], "server-stop"),
     (&["offset", "offsets"], "get-offsets"),
@@ -91,25 +92,30 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["brokers", "nodes"], "cluster"),
     (&["schema", "subject", "subjects"], "schemas"),
     (&["status", "doctor"], "health"),
-    (&["list", "ls"], "topics --list"),
+    (&["list", "ls"], "topics"),
 ];
 
 const COLUMNS: usize = 79;
+/// The width of a purpose that is followed by the name of Kafka's tool.
+const PURPOSE_COLUMNS: usize = 37;
 
 /// A title, and the name and purpose of each command below it.
-type Group<'a> = (&'a str, Vec<(&'a str, &'a str)>);
+type Group<'a> = (&'a str, Vec<(&'a str, String)>);
 
 /// Prints the everyday commands. `commands` are the names and purposes of all that exist.
 pub(super) fn print_everyday(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
-    let exists = |(name, _): &(&str, &str)| commands.iter().any(|(known, _)| known == name);
-    let groups: Vec<Group> = EVERYDAY.iter().map(|(title, rows)| (*title, rows.iter().copied().filter(exists).collect())).collect();
+    let row = |&(name, about, tool): &(&'static str, &str, &str)| {
+        let about = if tool.is_empty() { about.to_owned() } else { format!("{about:<PURPOSE_COLUMNS$}  ({tool})") };
+        commands.iter().any(|(known, _)| known == name).then_some((name, about))
+    };
+    let groups: Vec<Group> = EVERYDAY.iter().map(|(title, rows)| (*title, rows.iter().filter_map(row).collect())).collect();
     print(session, &groups)?;
     writeln!(session.out, "\n'ottla help COMMAND' explains a command. 'ottla help --all' lists all {}.", commands.len())
 }
 
 /// Prints all commands, which are given as name and purpose.
 pub(super) fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
-    let rows = || commands.iter().map(|(name, about)| (name.as_str(), about.as_str()));
+    let rows = || commands.iter().map(|(name, about)| (name.as_str(), about.clone()));
     let named = |names: &[&str]| names.iter().filter_map(|name| rows().find(|(known, _)| known == name)).collect();
     let mut groups: Vec<Group> = GROUPS.iter().map(|(title, names)| (*title, named(names))).collect();
     groups.push((OTHERS, rows().filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name))).collect()));
@@ -125,8 +131,10 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
     let width = widest(groups.iter().flat_map(|(_, rows)| rows).map(|(name, _)| *name), 0);
     for (title, rows) in groups.iter().filter(|(_, rows)| !rows.is_empty()) {
         writeln!(out, "\n{}", paint(&format!("{title}:"), Tone::Strong, color))?;
-        for &(mut name, about) in rows {
-            for line in wrapped(about, COLUMNS.saturating_sub(width + 4)) {
+        for (name, about) in rows {
+            let (mut name, room) = (*name, COLUMNS.saturating_sub(width + 4));
+            // Wrapping would remove the blanks that align Kafka's tools.
+            for line in if about.len() <= room { vec![about.clone()] } else { wrapped(about, room) } {
                 writeln!(out, "  {:<width$}  {line}", std::mem::take(&mut name))?;
             }
         }

@@ -43,6 +43,7 @@ mod secrets;
 mod serve_secure;
 mod server;
 mod share_groups;
+mod short;
 mod storage;
 mod strangers;
 mod streams_application_reset;

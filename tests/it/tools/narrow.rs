@@ -91,9 +91,10 @@ async fn the_everyday_commands_fit_on_one_screen() {
     assert_fits(&overview, 80);
     // The last line of the screen is for the prompt.
     assert!(overview.lines().count() < 24, "{overview}");
-    assert!(overview.contains("\nTo begin:\n  quickstart ") && overview.contains("'ottla help --all'"), "{overview}");
+    assert!(overview.contains("\nEvery day:\n  topics ") && overview.contains("'ottla help --all'"), "{overview}");
     let commands = commands_in(&overview);
-    assert!(["serve", "topics", "console-producer", "console-consumer"].iter().all(|name| commands.contains(name)), "{overview}");
+    assert!(["quickstart", "serve", "produce", "consume", "lag"].iter().all(|name| commands.contains(name)), "{overview}");
+    assert!(overview.contains("  (kafka-console-consumer)\n"), "{overview}");
     for line in ["ottla help", "ottla -h", "ottla"] {
         assert_eq!(String::from_utf8_lossy(&call(line).output().await.stdout), overview, "{line}");
     }
@@ -108,6 +109,7 @@ async fn the_long_overview_has_every_command_once() {
     let mut expected = vec!["certificates", "check", "completion", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
+    expected.extend(["produce", "consume", "lag"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();
@@ -122,8 +124,8 @@ async fn a_word_from_elsewhere_gets_a_hint() {
         ("kafka-console-producer --from-beginning", "unknown option --from-beginning; it is an option of kafka-console-consumer\n"),
         ("kafka-console-producer --from-begining", "; --from-beginning is an option of kafka-console-consumer\n"),
         ("kafka-topics --frobnicate", "unknown option --frobnicate\n"),
-        ("ottla topics list", "unexpected argument 'list' ignored; did you mean --list?\n"),
-        ("ottla consume", "unknown command 'consume'; did you mean 'console-consumer'?\n"),
+        ("kafka-topics list", "unexpected argument 'list' ignored; did you mean --list?\n"),
+        ("ottla tail", "unknown command 'tail'; did you mean 'consume'?\n"),
     ] {
         let transcript = call(line).transcript().await;
         assert!(transcript.contains(hint), "{transcript}");

@@ -131,6 +131,8 @@ pub(super) enum Start {
 
 pub(super) struct Request {
     pub(super) source: Source,
+    /// The topics that must exist. `ottla consume` takes several, which `source` has as an expression.
+    pub(super) named_topics: Vec<String>,
     pub(super) partition: Option<i32>,
     pub(super) by_group: bool,
     pub(super) start: Start,
@@ -244,6 +246,7 @@ impl Request {
         let filter = Filter::read(options, formatter.deserializers())?;
         let request = Request {
             source,
+            named_topics: options.values("topic").into_iter().map(str::to_owned).collect(),
             partition,
             by_group,
             start,
@@ -263,6 +266,11 @@ impl Request {
 
 fn source(options: &Options, compat: bool) -> Result<Source, Usage> {
     let topics = options.values("topic");
+    if topics.len() > 1 && options.is_short() {
+        options.conflict("topic", &["include"])?;
+        // The dot is the only character of a legal name that has a meaning in an expression.
+        return Ok(Source::Include(topics.join("|").replace('.', "\\.")));
+    }
     if topics.len() > 1 && !compat {
         return Err(Usage(format!("--topic takes one topic; for several, use --include '{}'", topics.join("|"))));
     }
@@ -313,6 +321,10 @@ fn config(
         Some(path) => connect::properties_file(session, path)?,
         None => BTreeMap::new(),
     };
+    if options.is_short() {
+        // The file is often an application's, whose offsets a look at a topic must not move.
+        from_file.remove("group.id");
+    }
     let mut properties = pairs(&options.values(property_option));
     let group = named_group(options, &from_file, &properties, "consumer.config")?;
     if group.is_some() && one_partition {

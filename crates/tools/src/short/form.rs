@@ -1,8 +1,10 @@
 //! Decides whether a command line is a short command or one of Kafka's tools, because `topics`,
 //! `groups`, `configs` and `acls` are both.
 //!
-//! Invariant: a line with one of the tool's actions, such as `--list`, is the tool's, whatever other
-//! words it has. The tool does nothing without an action, so no line that worked changes its meaning.
+//! Invariant: a line that the tool can run is the tool's, whatever stray words it has. Such a line
+//! has one of the tool's actions, such as `--list`.
+
+use clap::Arg;
 
 use super::definition::Short;
 use crate::args::{Options, listed};
@@ -19,9 +21,14 @@ pub(super) enum Form {
 /// and `shorts` are its verbs.
 pub(super) fn of(tool: &Tool, shorts: &[&'static Short], words: &[String], compat: bool) -> Result<Form, Usage> {
     let command = (tool.command)();
-    let actions = command.get_arguments().filter(|arg| arg.get_help_heading() == Some("Actions")).map(|arg| arg.get_id().as_str());
-    let as_kafkas = Options::parse(command.clone(), words, compat);
-    if as_kafkas.as_ref().is_ok_and(|options| actions.chain(["version"]).any(|flag| options.has(flag))) {
+    let as_kafkas = Options::parse(command.clone(), words, compat).ok();
+    let has = |flag: &str| as_kafkas.as_ref().is_some_and(|options| !options.occurrences(&[flag]).is_empty());
+    let given = || command.get_arguments().filter(|arg| arg.get_long().is_some_and(has)).map(Arg::get_help_heading);
+    let has_action = given().any(|heading| heading == Some("Actions"));
+    // The other actions fail unless a flag says what they are about.
+    let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
+    let has_subject = given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
+    if has("version") || (has_action && (works_alone || has_subject)) {
         return Ok(Form::Kafkas);
     }
     // Flags may stand before the verb, and only the verb's definition says which take a value.
@@ -36,11 +43,12 @@ pub(super) fn of(tool: &Tool, shorts: &[&'static Short], words: &[String], compa
             Err(_) => {}
         }
     }
-    let has_action = words.iter().any(|word| shorts.iter().any(|short| short.action.is_some() && word.strip_prefix("--") == short.action));
+    let is_action = |flag: &str| shorts.iter().any(|short| short.action == Some(flag));
+    let has_action = has_action || words.iter().filter_map(|word| word.strip_prefix("--")).any(is_action);
     if let Some(short) = mistaken.filter(|_| !has_action || first_operand.is_some()) {
         return Ok(Form::Short(short, true));
     }
-    if compat || has_action || as_kafkas.is_ok_and(|options| options.has("help")) {
+    if compat || has_action || has("help") {
         return Ok(Form::Kafkas);
     }
     let default = shorts[0];

@@ -74,6 +74,13 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
     sentence.operands_to("topic", "TOPIC")?;
     sentence.require(&["topic", "include"], "TOPIC")?;
     sentence.check_topics(Some("ottla consume --include"))?;
+    if sentence.values("topic").len() > 1 {
+        if sentence.has("partition") {
+            return Err(Usage::new("--partition takes partitions of one topic; read the topics one by one"));
+        }
+        // The tool reads several topics by an expression, which would leave out Kafka's own.
+        sentence.add(property_flag(sentence), "exclude.internal.topics=false");
+    }
     let follows = !sentence.take("follow").is_empty();
     if follows && sentence.has("exit-at-end") {
         return Err(Usage::new("--follow and --exit-at-end cannot be used together"));
@@ -91,7 +98,7 @@ fn start(sentence: &mut Sentence) -> Result<(), Usage> {
     if let Some(other) = ["from-beginning", "from", "tail"].into_iter().find(|other| sentence.has(other) && !offsets.is_empty()) {
         return Err(Usage(format!("--offset and --{other} cannot be used together")));
     }
-    let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
+    let properties = property_flag(sentence);
     let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));
     let offset = match &offsets[..] {
         [] if has_reset || sentence.has_any(&["from", "tail"]) => return Ok(()),
@@ -112,4 +119,9 @@ fn start(sentence: &mut Sentence) -> Result<(), Usage> {
         },
     }
     Ok(())
+}
+
+/// Returns the flag for the consumer's properties. The tool refuses a mix of its two names.
+fn property_flag(sentence: &Sentence) -> &'static str {
+    if sentence.has("consumer-property") { "consumer-property" } else { "command-property" }
 }
