@@ -131,7 +131,7 @@ pub(super) enum Start {
 
 pub(super) struct Request {
     pub(super) source: Source,
-    /// The topics that must exist. `ottla consume` takes several, which `source` has as an expression.
+    /// The topics that must exist. If there are several, `source` has them as an expression.
     pub(super) named_topics: Vec<String>,
     pub(super) partition: Option<i32>,
     pub(super) by_group: bool,

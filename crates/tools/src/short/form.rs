@@ -9,17 +9,17 @@ use clap::Arg;
 use super::definition::Short;
 use crate::args::{Options, listed};
 use crate::exit::Usage;
-use crate::{Tool, suggest};
+use crate::{TOOLS, Tool, suggest};
 
 pub(super) enum Form {
     /// The command, and whether the first operand is its verb.
     Short(&'static Short, bool),
-    Kafkas,
+    Kafkas(&'static Tool),
 }
 
-/// Returns the form of the words after a noun. `tool` is the tool with the same name as the noun,
-/// and `shorts` are its verbs.
-pub(super) fn of(tool: &Tool, shorts: &[&'static Short], words: &[String], compat: bool) -> Result<Form, Usage> {
+/// Returns the form of the words after a noun. `shorts` are the commands of that noun.
+pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> Result<Form, Usage> {
+    let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == shorts[0].nouns[0]) else { return Ok(Form::Short(shorts[0], false)) };
     let command = (tool.command)();
     let as_kafkas = Options::parse(command.clone(), words, compat).ok();
     let has = |flag: &str| as_kafkas.as_ref().is_some_and(|options| !options.occurrences(&[flag]).is_empty());
@@ -29,7 +29,7 @@ pub(super) fn of(tool: &Tool, shorts: &[&'static Short], words: &[String], compa
     let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
     let has_subject = given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
     if has("version") || (has_action && (works_alone || has_subject)) {
-        return Ok(Form::Kafkas);
+        return Ok(Form::Kafkas(tool));
     }
     // Flags may stand before the verb, and only the verb's definition says which take a value.
     let mut first_operand = words.first().filter(|word| !word.starts_with('-')).cloned();
@@ -49,7 +49,7 @@ pub(super) fn of(tool: &Tool, shorts: &[&'static Short], words: &[String], compa
         return Ok(Form::Short(short, true));
     }
     if compat || has_action || has("help") {
-        return Ok(Form::Kafkas);
+        return Ok(Form::Kafkas(tool));
     }
     let default = shorts[0];
     if first_operand.is_none() {

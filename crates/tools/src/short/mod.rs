@@ -29,7 +29,7 @@ use sentence::Sentence;
 use crate::args::{self, Options};
 use crate::exit::{Exit, Usage};
 use crate::session::Session;
-use crate::{TOOLS, Tool, examples, help, tool, version};
+use crate::{Tool, examples, help, tool, version};
 
 pub(crate) use definition::Short;
 pub(crate) use table::{SHORT_COMMANDS, of_noun};
@@ -42,12 +42,9 @@ pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
     session.log_to_stderr();
     let result = args::utf8(words.to_vec()).map_err(Into::into).and_then(|text| {
         session.hide_secrets_of(&text);
-        let Some(namesake) = TOOLS.iter().find(|tool| tool.noun() == first.nouns[0]) else {
-            return run_short(&mut session, first, false, &text);
-        };
-        match form::of(namesake, &shorts, &text, session.compat())? {
+        match form::of(&shorts, &text, session.compat())? {
             Form::Short(short, has_verb) => run_short(&mut session, short, has_verb, &text),
-            Form::Kafkas => tool::parse_and_run(namesake, &mut session, words.to_vec(), print_forms),
+            Form::Kafkas(namesake) => tool::parse_and_run(namesake, &mut session, words.to_vec(), print_forms),
         }
     });
     Some(session.conclude(result))

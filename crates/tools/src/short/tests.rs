@@ -1,1 +1,103 @@
 //! Tests of the translation, without a cluster.
+
+use super::*;
+use crate::common::random::Random;
+
+fn words(line: &str) -> Vec<String> {
+    line.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+/// Returns the tool's flags for the words after `ottla`, or `None` if the line is Kafka's.
+fn flags(line: &[String]) -> Result<Option<Vec<String>>, Usage> {
+    let (shorts, words) = (of_noun(&line[0]), &line[1..]);
+    let Form::Short(short, has_verb) = form::of(&shorts, words, false)? else { return Ok(None) };
+    let options = translate(short, &Options::parse(short.command(), words, false)?, has_verb)?;
+    Ok(Some(options.given().to_vec()))
+}
+
+fn translated(line: &str) -> String {
+    flags(&words(line)).map_or_else(|usage| usage.0, |flags| flags.map_or("Kafka's".to_owned(), |flags| flags.join(" ")))
+}
+
+#[test]
+fn the_table_names_only_flags_that_exist() {
+    for short in SHORT_COMMANDS {
+        let command = short.command();
+        let has = |name: &str| command.get_arguments().any(|arg| arg.get_id() == name || arg.get_help_heading() == Some(name));
+        let listed = if let definition::Flags::Only(names) = short.flags { names } else { &[] };
+        let names = listed.iter().copied().chain(short.action).chain(short.letters.iter().map(|(_, name)| *name));
+        assert_eq!(names.filter(|name| !has(name)).collect::<Vec<_>>(), [""; 0], "{}", short.name());
+        command.debug_assert();
+    }
+}
+
+#[test]
+fn sentences_become_flags() {
+    for (line, expected) in [
+        ("topics", "--list"),
+        (
+            "topic -b create:1 create -p3 a -r=2 -- -b",
+            "--bootstrap-server=create:1 --partitions=3 --replication-factor=2 --topic=a --topic=-b --create",
+        ),
+        ("topics --profile delete ls", "--profile=delete --list"),
+        ("topics rm delete -yq", "--yes --quiet --topic=delete --delete"),
+        ("consume t -fn5 -o -3", "--max-messages=5 --topic=t --tail=3"),
+        ("consume t --from -2h --to now", "--from=-2h --to=now --topic=t"),
+        ("produce t -H a=b:c -H d:e=f", "--topic=t --header=a:b:c --header=d:e=f"),
+        ("lag --watch readers", "--watch --group=readers --describe"),
+        ("lag -w 5", "--watch=5 --all-groups --describe"),
+        ("groups describe --state =g", "--state --group==g --describe"),
+        ("configs set users CN=a producer_byte_rate=1", "--user=CN=a --add-config=producer_byte_rate=1 --alter"),
+        ("configs unset --broker 1 a b", "--broker=1 --delete-config=a --delete-config=b --alter"),
+        (
+            "acls deny * cluster-action cluster --host ::1",
+            "--deny-principal=User:* --operation=clusteraction --deny-host=::1 --cluster --add",
+        ),
+    ] {
+        assert_eq!(translated(line), expected, "{line}");
+    }
+}
+
+/// Returns up to five words that users might type anywhere.
+fn some_words(random: &mut Random, from: &[&str]) -> Vec<String> {
+    (0..random.below(6)).map(|_| from[random.below(from.len() as u64) as usize].to_owned()).collect()
+}
+
+#[test]
+fn stray_words_never_take_a_line_from_its_tool() {
+    let strays: Vec<&str> = SHORT_COMMANDS.iter().flat_map(|short| short.verbs).copied().chain(["topic", "orders", "", "-"]).collect();
+    let mut random = Random::new(1);
+    for line in [
+        "topics --list",
+        "topics -l",
+        "topics --describe",
+        "topics --del --topic=t",
+        "groups --list",
+        "configs --describe --broker-defaults",
+        "acls --remove --cluster",
+        "acls --version",
+    ] {
+        for _ in 0..20 {
+            let mut typed = Vec::new();
+            for word in words(line) {
+                typed.push(word);
+                typed.extend(some_words(&mut random, &strays));
+            }
+            assert_eq!(flags(&typed), Ok(None), "{typed:?}");
+        }
+    }
+}
+
+#[test]
+fn any_words_give_the_verbs_own_action_or_an_error() {
+    let odd = ["-", "--", "", "-p", "-é", "-fé", "-=", "--topic", "--watch", "-o", "-1", "topic", "cluster", "a", "a=b,c", "*", "=", "-y"];
+    let mut random = Random::new(2);
+    for short in SHORT_COMMANDS {
+        for _ in 0..30 {
+            let typed = [words(&short.name()), some_words(&mut random, &odd)].concat();
+            if let (Ok(flags), Some(action)) = (flags(&typed), short.action) {
+                assert_eq!(flags.and_then(|flags| flags.last().cloned()), Some(format!("--{action}")), "{typed:?}");
+            }
+        }
+    }
+}
