@@ -133,6 +133,7 @@ async fn mistakes_are_told_in_the_form_that_was_typed() {
         ("configs get topik t", "unknown type 'topik'; did you mean 'topic'?"),
         ("configs set user producer_byte_rate=1 consumer_byte_rate=1", "the name of the user is missing before producer_byte_rate"),
         ("configs set topic t", "CONFIG=VALUE is missing"),
+        ("configs set user u SCRAM-SHA-256=password=two words", "a word is not CONFIG=VALUE"),
         ("acls allow alice topic t", "OPERATIONS is missing"),
         ("acls allow alice read", "RESOURCE, such as 'topic orders', is missing"),
         ("acls allow alice consume topic t", "'consume' needs a topic and a group"),

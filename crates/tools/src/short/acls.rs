@@ -35,7 +35,7 @@ pub(super) const LIST: Short = Short {
     tool: &crate::acls::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["Resources", "principal"]),
-    own_flags: || vec![prefixed()],
+    own_flags: || vec![prefixed(), value("principal", "PRINCIPAL", "Only ACLs of this principal; may be repeated").help_heading(HEADING)],
     letters: &[],
     examples: &[("alice topic orders", "--list --principal User:alice --topic orders")],
     translate: |sentence| {
@@ -102,7 +102,7 @@ fn host() -> Arg {
 /// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.
 fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
     let principals = format!("{side}-principal");
-    if !sentence.has(&principals) || sentence.peek().is_some_and(|word| resource_type(word).is_none()) {
+    if !sentence.has(&principals) {
         principal(sentence, &principals)?;
     }
     if sentence.peek().is_some_and(|word| resource_type(word).is_none()) {

@@ -54,7 +54,12 @@ pub(super) const SET: Short = Short {
     ],
     translate: |sentence| {
         one_entity(sentence)?;
-        for pair in sentence.operands("CONFIG=VALUE")? {
+        let pairs = sentence.operands("CONFIG=VALUE")?;
+        // The tool would print the word, which may be the end of a password.
+        if pairs.iter().any(|pair| !pair.contains('=')) && pairs.iter().any(|pair| secret_text::secrets(pair).next().is_some()) {
+            return Err(Usage::new("a word is not CONFIG=VALUE; put a value with blanks in quotes"));
+        }
+        for pair in pairs {
             sentence.add("add-config", bracketed(pair));
         }
         sentence.require(&["add-config", "add-config-file", "append-config", "subtract-config"], "CONFIG=VALUE")

@@ -110,7 +110,8 @@ impl Short {
             let letter = self.letters.iter().chain(&LETTERS).find(|(_, id)| arg.get_id() == *id).map(|(letter, _)| *letter);
             match arg.get_id().as_str() {
                 "bootstrap-server" => arg.short(letter).help(LOCAL_DEFAULT).long_help(LOCAL_DEFAULT),
-                _ => arg.short(letter),
+                "dry-run" => arg.help("Only show what would be done"),
+                _ => without_action(arg).short(letter),
             }
         });
         crate::args::command("", self.about)
@@ -131,3 +132,12 @@ impl Short {
 
 const LOCAL_DEFAULT: &str =
     "The brokers to connect to first [default: those of --command-config, a profile or KAFKA_BOOTSTRAP_SERVERS, else localhost:9092]";
+
+/// Removes a beginning such as "With --create: " from the help of a flag, because the verb says it.
+fn without_action(arg: Arg) -> Arg {
+    const ACTIONS: [&str; 5] = ["With --alter", "With --create", "With --describe", "With --list", "With --reset-offsets"];
+    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let Some((_, rest)) = help.split_once(": ").filter(|_| ACTIONS.iter().any(|action| help.starts_with(action))) else { return arg };
+    let mut letters = rest.chars();
+    arg.help(letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>())
+}
