@@ -9,7 +9,8 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use super::{Call, call, done};
 use crate::broker::Broker;
 
-const AUTHORIZER: [&str; 4] = [
+const AUTHORIZER: [&str; 5] = [
+    "--ephemeral",
     "--override",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "--override",
@@ -287,5 +288,5 @@ async fn a_guard_holds_for_every_verb_that_changes() {
     ] {
         fails(at_home(line).input(b"a\n"), "profile 'prod' is read-only").await;
     }
-    assert_eq!(done(at_home("topics")).await, "t\n");
+    assert_eq!(done(at_home("topics --exclude-internal")).await, "t\n");
 }
