@@ -179,7 +179,8 @@ async fn records_go_only_to_topics_that_exist() {
     fails(ottla(&broker, "produce --input json").input(br#"{"topic":"oders","value":"a"}"#), "topic 'oders' does not exist").await;
     assert_eq!(says(&broker, "topics").await, "orders\n");
     done(ottla(&broker, "produce new --create -k 17 -H a=b -H c:d").input(b"v\n")).await;
-    assert_eq!(says(&broker, "consume new --format %k,%s,%h").await, "17,v,a=b,c=d");
+    done(ottla(&broker, "produce new -k 18").input(b"w\n")).await;
+    assert_eq!(says(&broker, "consume new -k 17 --format %k,%s,%h").await, "17,v,a=b,c=d");
 }
 
 #[tokio::test]
@@ -188,9 +189,18 @@ async fn consume_reads_as_cat_does() {
     for (topic, lines) in [("a.b", "1\n2\n3\n"), ("a-b", "other\n"), ("c", "4\n")] {
         done(ottla(&broker, &format!("produce {topic} --create")).input(lines.as_bytes())).await;
     }
-    for (flags, expected) in
-        [("-q", "1\n2\n3\n"), ("-n 2", "1\n2\n"), ("-p 0 -o 1", "2\n3\n"), ("-o -1", "3\n"), ("-o end", ""), ("--tail 2", "2\n3\n")]
-    {
+    for (flags, expected) in [
+        ("-q", "1\n2\n3\n"),
+        ("-n 2", "1\n2\n"),
+        ("-p 0 -o 1", "2\n3\n"),
+        ("-o -1", "3\n"),
+        ("-o end", ""),
+        ("-o 2", "3\n"),
+        ("-o ..2", "1\n2\n"),
+        ("-o 1..2", "2\n"),
+        ("--where .>2", "3\n"),
+        ("--tail 2", "2\n3\n"),
+    ] {
         assert_eq!(says(&broker, &format!("consume a.b {flags}")).await, expected, "{flags}");
     }
     assert_eq!(sorted(&says(&broker, "consume a.b c").await), ["1", "2", "3", "4"]);

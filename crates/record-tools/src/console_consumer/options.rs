@@ -131,8 +131,6 @@ pub(super) enum Start {
 
 pub(super) struct Request {
     pub(super) source: Source,
-    /// The topics that must exist. If there are several, `source` has them as an expression.
-    pub(super) named_topics: Vec<String>,
     pub(super) partition: Option<i32>,
     pub(super) by_group: bool,
     pub(super) start: Start,
@@ -246,7 +244,6 @@ impl Request {
         let filter = Filter::read(options, formatter.deserializers())?;
         let request = Request {
             source,
-            named_topics: options.values("topic").into_iter().map(str::to_owned).collect(),
             partition,
             by_group,
             start,
@@ -266,11 +263,6 @@ impl Request {
 
 fn source(options: &Options, compat: bool) -> Result<Source, Usage> {
     let topics = options.values("topic");
-    if topics.len() > 1 && options.is_short() {
-        options.conflict("topic", &["include"])?;
-        // The dot is the only character of a legal name that has a meaning in an expression.
-        return Ok(Source::Include(topics.join("|").replace('.', "\\.")));
-    }
     if topics.len() > 1 && !compat {
         return Err(Usage(format!("--topic takes one topic; for several, use --include '{}'", topics.join("|"))));
     }

@@ -21,7 +21,7 @@ const NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// Waits until the topic exists. Returns whether it was created during the wait, which means that
 /// all its records are new.
 pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer: &Consumer, finder: &Finder) -> Result<bool, End> {
-    let Source::Topic(topic) = &request.source else { return all_exist(&request.named_topics, consumer).await.map(|()| false) };
+    let Source::Topic(topic) = &request.source else { return Ok(false) };
     let (began, mut was_missing, mut is_told) = (Instant::now(), false, false);
     loop {
         match finder.find(consumer).await {
@@ -46,17 +46,6 @@ pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer
         }
         tokio::time::sleep(AGAIN).await;
     }
-}
-
-/// Returns an error for the first of these topics that is missing, which an expression would skip.
-async fn all_exist(topics: &[String], consumer: &Consumer) -> Result<(), End> {
-    for topic in topics {
-        let finder = Finder::new(&Source::Topic(topic.clone()), None, false).map_err(End::Failed)?;
-        if finder.find(consumer).await?.is_none() {
-            return Err(End::Failed(finder.does_not_exist(consumer).await));
-        }
-    }
-    Ok(())
 }
 
 /// Tells the user why no records arrive if this member of the group has no partition.

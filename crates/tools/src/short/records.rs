@@ -50,7 +50,8 @@ pub(super) const CONSUME: Short = Short {
     action: None,
     flags: Flags::All,
     own_flags: || {
-        let offset = "Start at this offset of --partition, at 'start' or at 'end'; -N starts with the last N records [default: start]";
+        let offset =
+            "Start at this offset, at 'start', at 'end' or with the last records (-10); or read a range: 100..200 [default: start]";
         [
             flag("follow", "Go on with the records that come, until Ctrl-C"),
             crate::args::value("offset", "OFFSET", offset),
@@ -74,13 +75,6 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
     sentence.operands_to("topic", "TOPIC")?;
     sentence.require(&["topic", "include"], "TOPIC")?;
     sentence.check_topics(Some("ottla consume --include"))?;
-    if sentence.values("topic").len() > 1 {
-        if sentence.has("partition") {
-            return Err(Usage::new("--partition takes partitions of one topic; read the topics one by one"));
-        }
-        // The tool reads several topics by an expression, which would leave out Kafka's own.
-        sentence.add(property_flag(sentence), "exclude.internal.topics=false");
-    }
     let follows = !sentence.take("follow").is_empty();
     if follows && sentence.has("exit-at-end") {
         return Err(Usage::new("--follow and --exit-at-end cannot be used together"));
@@ -94,17 +88,24 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
 
 /// Translates where to start, which is the first record unless a flag or a property names a place.
 fn start(sentence: &mut Sentence) -> Result<(), Usage> {
-    let offsets = sentence.take("offset");
-    if let Some(other) = ["from-beginning", "from", "tail"].into_iter().find(|other| sentence.has(other) && !offsets.is_empty()) {
-        return Err(Usage(format!("--offset and --{other} cannot be used together")));
-    }
-    let properties = property_flag(sentence);
+    // The tool refuses a mix of the flag's two names.
+    let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
     let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));
-    let offset = match &offsets[..] {
-        [] if has_reset || sentence.has_any(&["from", "tail"]) => return Ok(()),
-        [] => "start",
-        [offset] => offset.as_str(),
-        _ => return Err(Usage::new("--offset takes one value")),
+    let other = ["from-beginning", "from", "tail"].into_iter().find(|other| sentence.has(other));
+    let mut offsets = sentence.take("offset");
+    if offsets.len() > 1 {
+        return Err(Usage::new("--offset takes one value"));
+    }
+    // A range such as `..200` does not say where to start.
+    if let Some(range) = offsets.pop_if(|offset| offset.starts_with("..")) {
+        sentence.add("offset", range);
+    }
+    let offset = match (offsets.pop(), other) {
+        (Some(_), Some(other)) => return Err(Usage(format!("--offset and --{other} cannot be used together"))),
+        (Some(offset), None) => offset,
+        (None, Some("from" | "tail")) => return Ok(()),
+        (None, _) if has_reset => return Ok(()),
+        (None, _) => "start".to_owned(),
     };
     // The property overrides the one in a file, which was written for an application.
     match offset.to_ascii_lowercase().as_str() {
@@ -113,15 +114,14 @@ fn start(sentence: &mut Sentence) -> Result<(), Usage> {
             sentence.add(properties, "auto.offset.reset=earliest");
         }
         "end" | "latest" | "newest" => sentence.add(properties, "auto.offset.reset=latest"),
-        _ => match offset.strip_prefix('-').filter(|count| count.parse::<u32>().is_ok()) {
-            Some(count) => sentence.add("tail", count),
-            None => sentence.add("offset", offset),
+        _ if offset.contains("..") => sentence.add("offset", offset),
+        _ => match offset.parse::<i64>() {
+            Ok(back @ ..0) => sentence.add("tail", back.unsigned_abs().to_string()),
+            // Only a range applies to every partition.
+            Ok(first) if !sentence.has("partition") => sentence.add("offset", format!("{first}..")),
+            Ok(first) => sentence.add("offset", first.to_string()),
+            Err(_) => return Err(Usage(format!("--offset takes start, end, a number, -N or a range such as 100..200, not '{offset}'"))),
         },
     }
     Ok(())
-}
-
-/// Returns the flag for the consumer's properties. The tool refuses a mix of its two names.
-fn property_flag(sentence: &Sentence) -> &'static str {
-    if sentence.has("consumer-property") { "consumer-property" } else { "command-property" }
 }

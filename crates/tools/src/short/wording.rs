@@ -8,7 +8,7 @@ pub(super) const WORDING: &[(&str, &str)] = &[
     ("--alter needs something to change", "name something to change"),
     ("--describe --topic NAME shows", "'ottla topics describe TOPIC' shows"),
     ("--describe shows the ids", "'ottla topics describe' shows the ids"),
-    ("The partition is required when offset is specified.", "an offset belongs to a partition; add -p N"),
+    ("--partition needs --topic:", "--partition needs a topic in place of --include:"),
     ("--topic and --include cannot", "a topic and --include cannot"),
     ("kafka-consumer-groups --reset-offsets", "'ottla groups reset'"),
     ("--reset-offsets needs", "a reset needs"),
