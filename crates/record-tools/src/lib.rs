@@ -18,12 +18,16 @@ pub mod verifiable;
 
 // Code that several tools share.
 mod coordinator_records;
+mod json_tokens;
 mod latencies;
 mod metrics;
 mod payload;
-mod record_json;
+pub mod query;
+pub mod readable;
+pub mod record_json;
 mod schema_options;
 mod template;
+pub mod to_print;
 
 // The tools reach these modules of other crates as `crate::args`, `crate::client` and so on.
 use ottla_cli::tool::{Parser, Tool};

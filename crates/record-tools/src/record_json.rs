@@ -14,7 +14,7 @@
 //! A key or value that was decoded by its schema is any JSON, and `keySchemaId` or `valueSchemaId`
 //! says so. Such a line can only be read with a schema.
 //!
-//! Invariant: if [`read`] gets a line from [`write`], it returns the same record. A line with
+//! Invariant: if `read` gets a line from `write`, it returns the same record. A line with
 //! another structure is an error that names the field, so no data is dropped silently.
 
 use std::borrow::Cow;
@@ -32,6 +32,7 @@ use serde_json::{Map, Value};
 use crate::common::clock::{Clock, SystemClock};
 use crate::exit::excerpt;
 use crate::protocol::batch::{RecordHeader, TimestampType};
+use crate::to_print::{Shown, ToPrint};
 use crate::{suggest, time};
 
 /// A record to write.
@@ -135,6 +136,24 @@ fn instead(field: &str) -> String {
 
 fn named(field: &str) -> String {
     if field.is_empty() { String::new() } else { format!("{field}: ") }
+}
+
+/// Appends the line of a record that a consumer has read, including the line end.
+pub fn write_line(out: &mut Vec<u8>, record: &ToPrint<'_>) {
+    let record = RecordToWrite {
+        topic: record.topic,
+        partition: record.partition,
+        offset: record.offset,
+        timestamp: record.timestamp,
+        timestamp_type: record.timestamp_type,
+        leader_epoch: record.leader_epoch,
+        delivery_count: record.delivery_count,
+        headers: record.headers,
+        key: record.key,
+        value: record.value,
+        decoded: record.shown.map(|shown| if let Shown::Json(id) = shown { Some(id) } else { None }),
+    };
+    write(out, &record);
 }
 
 /// Appends the record's line, including the line end.

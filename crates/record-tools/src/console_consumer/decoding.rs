@@ -7,9 +7,10 @@ use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Decoded, Decoder, SchemaId};
 
 use super::filter::Filter;
-use super::formatter::{FormatError, Shown, ToPrint};
+use super::formatter::FormatError;
 use crate::schema_options::PARTS;
 use crate::session::Session;
+use crate::to_print::{Shown, ToPrint};
 
 /// How many records that cannot be decoded are named. The others are only counted.
 const NAMED: u64 = 20;
@@ -26,7 +27,7 @@ pub(crate) enum Tolerance {
 }
 
 /// The decoders of keys and values, and the texts of the current record.
-pub(crate) struct Decoding {
+pub struct Decoding {
     decoders: [Option<Decoder>; 2],
     tolerance: Tolerance,
     texts: [Vec<u8>; 2],
@@ -49,7 +50,7 @@ impl Decoding {
     }
 
     /// Makes this record the current one. Returns false if [`Decoding::fetch`] has to come first.
-    pub(crate) fn decode(&mut self, record: &ToPrint<'_>) -> bool {
+    pub fn decode(&mut self, record: &ToPrint<'_>) -> bool {
         self.problem = None;
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             self.shown[at] = Shown::Bytes;
@@ -69,7 +70,7 @@ impl Decoding {
 
     /// Asks the registry for the schemas of a record. Returns an error if the registry is down,
     /// refuses the login, or is not a registry. The future may be dropped.
-    pub(crate) async fn fetch(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
+    pub async fn fetch(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
         for (decoder, bytes) in self.decoders.iter_mut().zip([record.key, record.value]) {
             let (Some(decoder), Some(bytes)) = (decoder, bytes) else { continue };
             let Some(id) = decoder.missing(record.topic, record.headers, bytes) else { continue };
@@ -86,7 +87,7 @@ impl Decoding {
     }
 
     /// Makes this record the current one, and waits for its schemas if necessary.
-    pub(crate) async fn decode_waiting(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
+    pub async fn decode_waiting(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
         while !self.decode(record) {
             self.fetch(record).await?;
         }
@@ -118,7 +119,13 @@ impl Decoding {
         Ok(self.view(record))
     }
 
-    fn view<'a>(&'a self, record: &ToPrint<'a>) -> ToPrint<'a> {
+    /// Returns why the current record is shown as bytes, if that is worth telling.
+    pub fn problem(&self) -> Option<&str> {
+        self.problem.as_deref()
+    }
+
+    /// Returns the current record with JSON in the place of what was decoded.
+    pub fn view<'a>(&'a self, record: &ToPrint<'a>) -> ToPrint<'a> {
         let text = |at: usize| (self.shown[at] != Shown::Bytes).then_some(self.texts[at].as_slice());
         ToPrint { key: text(0).or(record.key), value: text(1).or(record.value), shown: &self.shown, ..*record }
     }

@@ -4,10 +4,11 @@
 //! match a key that is a number by its digits.
 
 use super::deserializer::Deserializer;
-use super::formatter::{FormatError, ToPrint};
+use super::formatter::FormatError;
 use crate::args::{Options, value};
 use crate::common::pattern::Pattern;
 use crate::exit::Usage;
+use crate::to_print::ToPrint;
 
 /// Returns the flags that [`Filter::read`] reads.
 pub(crate) fn args() -> [clap::Arg; 3] {
@@ -182,7 +183,7 @@ mod tests {
             key,
             value: Some(b"{\"id\":17,\"state\":\"paid\"}"),
             delivery_count: None,
-            shown: super::super::formatter::AS_BYTES,
+            shown: crate::to_print::AS_BYTES,
             headers: &[header("trace", Some("ab12")), header("trace", Some("cd34")), header("retry", None)],
         };
         Filter::read(&options, deserializers).unwrap().passes(&record).unwrap()

@@ -9,17 +9,16 @@ use std::fmt;
 use std::io::Write;
 
 use bytes::Bytes;
-use ottla_serdes::internal::SchemaId;
 
 use super::coordinator_records::Kind;
 use super::deserializer::{self, Deserializer};
-use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 use crate::exit::{Failure, Usage};
-use crate::record_json::{self, RecordToWrite};
+use crate::record_json;
 use crate::suggest;
 use crate::template::{self, Field, Part};
 use crate::terminal::own_bytes;
 use crate::time::TimeFormat;
+use crate::to_print::{Shown, ToPrint};
 
 /// Why a record cannot be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,69 +28,6 @@ pub(crate) struct FormatError(String);
 impl FormatError {
     pub(crate) fn new(message: String) -> FormatError {
         FormatError(message)
-    }
-}
-
-/// What stands in the place of a key or value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shown {
-    Bytes,
-    /// The decoded text, and the schema that the record has named.
-    Json(Option<SchemaId>),
-}
-
-pub(crate) const AS_BYTES: &[Shown; 2] = &[Shown::Bytes; 2];
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ToPrint<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
-    pub(crate) leader_epoch: Option<i32>,
-    /// Only records that were read through a share group have it.
-    pub(crate) delivery_count: Option<i16>,
-    /// Milliseconds since the epoch, or -1 if the record has no timestamp.
-    pub(crate) timestamp: i64,
-    pub(crate) timestamp_type: TimestampType,
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) value: Option<&'a [u8]>,
-    pub(crate) headers: &'a [RecordHeader],
-    /// What `key` and `value` hold.
-    pub(crate) shown: &'a [Shown; 2],
-}
-
-impl ToPrint<'_> {
-    /// Returns a copy that outlives the fetch.
-    pub(super) fn to_record(self) -> ConsumerRecord {
-        ConsumerRecord {
-            topic: self.topic.into(),
-            partition: self.partition,
-            offset: self.offset,
-            leader_epoch: self.leader_epoch,
-            timestamp: self.timestamp,
-            timestamp_type: self.timestamp_type,
-            key: self.key.map(Bytes::copy_from_slice),
-            value: self.value.map(Bytes::copy_from_slice),
-            headers: self.headers.to_vec(),
-        }
-    }
-}
-
-impl<'a> From<&'a ConsumerRecord> for ToPrint<'a> {
-    fn from(record: &'a ConsumerRecord) -> ToPrint<'a> {
-        ToPrint {
-            topic: &record.topic,
-            partition: record.partition,
-            offset: record.offset,
-            leader_epoch: record.leader_epoch,
-            delivery_count: None,
-            timestamp: record.timestamp,
-            timestamp_type: record.timestamp_type,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &record.headers,
-            shown: AS_BYTES,
-        }
     }
 }
 
@@ -253,20 +189,7 @@ impl Formatter {
                 kind.write(record.offset, key.as_ref(), value.as_ref(), line_end, out)
             }
             Formatter::Json => {
-                let record = RecordToWrite {
-                    topic: record.topic,
-                    partition: record.partition,
-                    offset: record.offset,
-                    timestamp: record.timestamp,
-                    timestamp_type: record.timestamp_type,
-                    leader_epoch: record.leader_epoch,
-                    delivery_count: record.delivery_count,
-                    headers: record.headers,
-                    key: record.key,
-                    value: record.value,
-                    decoded: record.shown.map(|shown| if let Shown::Json(id) = shown { Some(id) } else { None }),
-                };
-                record_json::write(out, &record);
+                record_json::write_line(out, record);
                 Ok(())
             }
         }
@@ -514,6 +437,7 @@ fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 
     fn record() -> ConsumerRecord {
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };

@@ -10,7 +10,7 @@
 //! group reads all other records again. Source: `ConsoleConsumer`.
 
 mod coordinator_records;
-pub(crate) mod decoding;
+pub mod decoding;
 pub mod deserializer;
 pub(crate) mod filter;
 pub mod formatter;
@@ -19,7 +19,7 @@ pub(crate) mod options;
 mod partitions;
 pub(crate) mod progress;
 pub(crate) mod reading;
-pub(crate) mod schemas;
+pub mod schemas;
 pub(crate) mod stop;
 mod tail;
 mod waiting;

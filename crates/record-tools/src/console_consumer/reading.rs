@@ -13,7 +13,7 @@ use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
 use super::decoding::Decoding;
-use super::formatter::{AS_BYTES, FormatError, ToPrint};
+use super::formatter::FormatError;
 use super::in_pipe::InPipe;
 use super::options::{Request, Source, Start};
 use super::partitions::{self, Finder, Found};
@@ -30,6 +30,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::connect;
 use crate::exit::Failure;
 use crate::session::Session;
+use crate::to_print::{AS_BYTES, ToPrint};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
 const BUFFER: usize = 256 << 10;

@@ -13,10 +13,10 @@ use ottla_wire::internal::Collect;
 
 use super::decoding::Decoding;
 use super::filter::Filter;
-use super::formatter::ToPrint;
 use super::reading::End;
 use crate::client::consumer::{Consumer, ConsumerRecord};
 use crate::common::topic_partition::TopicPartition;
+use crate::to_print::ToPrint;
 
 /// The factor by which the next pass reads more offsets.
 const FURTHER: i64 = 8;

@@ -22,7 +22,6 @@ use options::Request;
 use super::args::Options;
 use super::connect;
 use super::console_consumer::decoding::Decoding;
-use super::console_consumer::formatter::ToPrint;
 use super::console_consumer::progress::Progress;
 use super::console_consumer::reading::{End, explained};
 use super::console_consumer::stop::{Ending, Stop};
@@ -38,6 +37,7 @@ use crate::common::inert::shell_word;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::MetadataResponse;
 use crate::suggest;
+use crate::to_print::ToPrint;
 
 pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };
 

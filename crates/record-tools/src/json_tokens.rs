@@ -1,0 +1,52 @@
+//! Cuts JSON into its tokens as they are written, so that digits, escapes, the order of names and
+//! repeated names all stay. serde_json decides what is JSON; nothing here recurses.
+
+use serde::de::IgnoredAny;
+
+/// Returns whether the text is one JSON value, however deep.
+pub(crate) fn is_json(text: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+/// The tokens of a text that is JSON. The first byte of a token tells its kind.
+pub(crate) struct Tokens<'a>(&'a str);
+
+impl<'a> Tokens<'a> {
+    pub(crate) fn new(json: &'a str) -> Tokens<'a> {
+        Tokens(json)
+    }
+
+    /// Returns the first byte of the next token.
+    pub(crate) fn peek(&self) -> Option<u8> {
+        self.0.trim_ascii_start().bytes().next()
+    }
+}
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = &'a str;
+
+    fn next(&mut self) -> Option<&'a str> {
+        let rest = self.0.trim_ascii_start();
+        let bytes = rest.as_bytes();
+        let length = match bytes.first()? {
+            b'{' | b'}' | b'[' | b']' | b',' | b':' => 1,
+            b'"' => string_length(bytes)?,
+            _ => bytes.iter().position(|byte| matches!(byte, b',' | b']' | b'}' | ..=b' ')).unwrap_or(bytes.len()).max(1),
+        };
+        let (token, rest) = rest.split_at_checked(length)?;
+        self.0 = rest;
+        Some(token)
+    }
+}
+
+/// Returns the length of the string at the start, with both quotes.
+fn string_length(bytes: &[u8]) -> Option<usize> {
+    let mut at = 1;
+    loop {
+        at += memchr::memchr2(b'"', b'\\', bytes.get(at..)?)?;
+        if bytes[at] == b'"' {
+            return Some(at + 1);
+        }
+        at += 2;
+    }
+}

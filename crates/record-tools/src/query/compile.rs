@@ -1,0 +1,148 @@
+//! Compiles the text of a filter, or says in one line where it is wrong.
+
+use jaq_core::compile::Undefined;
+use jaq_core::load::parse::{BinaryOp, Def, Expect, Term};
+use jaq_core::load::{self, Arena, File, Loader};
+use jaq_core::{Bind, Compiler, Filter, Native};
+
+use super::library::{self, Metered};
+use super::meter::DEPTH;
+use super::reach::{Reach, all_terms};
+use crate::args::listed;
+use crate::suggest;
+
+pub(super) const VARIABLES: [&str; 6] = ["$key", "$headers", "$topic", "$partition", "$offset", "$timestamp"];
+const TEXT_BYTES: usize = 16 << 10;
+/// jaq parses and compiles by recursion, and each byte can open a level.
+const STACK_PER_BYTE: usize = 32 << 10;
+
+pub(super) struct Compiled {
+    pub(super) filter: Filter<Metered>,
+    /// Those of [`VARIABLES`] that the filter names, in the order in which it expects them.
+    pub(super) variables: Vec<&'static str>,
+    pub(super) reach: Reach,
+}
+
+pub(super) fn compile(text: &str, is_condition: bool) -> Result<Compiled, String> {
+    if text.len() > TEXT_BYTES {
+        return Err(format!("a filter may have {TEXT_BYTES} bytes, and this one has {}", text.len()));
+    }
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size((4 << 20) + STACK_PER_BYTE * text.len());
+        let compiling = thread.spawn_scoped(scope, || compile_here(text, is_condition));
+        let compiling = compiling.map_err(|error| format!("cannot start a thread: {error}"))?;
+        compiling.join().unwrap_or_else(|_| Err("jaq cannot compile this filter; write it another way".to_owned()))
+    })
+}
+
+fn compile_here(text: &str, is_condition: bool) -> Result<Compiled, String> {
+    const NO_MODULES: &str = "a filter cannot import modules or files";
+    let arena = Arena::default();
+    let definitions: Vec<Def<&str>> = library::definitions();
+    let modules = Loader::new(definitions).load(&arena, File { code: text, path: () }).map_err(|errors| {
+        let first = match errors.first() {
+            Some((_, load::Error::Lex(errors))) => errors.first().map(|(expected, rest)| match expected {
+                load::lex::Expect::Token => unexpected(text, rest, "unexpected character"),
+                _ => unexpected(text, rest, &format!("{} expected", expected.as_str())),
+            }),
+            Some((_, load::Error::Parse(errors))) => errors.first().map(|(expected, found)| match expected {
+                Expect::Nothing => unexpected(text, found, "operator expected"),
+                Expect::Term => unexpected(text, found, "value expected"),
+                Expect::Just(word) => unexpected(text, found, &format!("'{word}' expected")),
+                _ => unexpected(text, found, &format!("{} expected", expected.as_str())),
+            }),
+            _ => None,
+        };
+        first.unwrap_or_else(|| NO_MODULES.to_owned())
+    })?;
+    let syntax = load::parse(text, |parser| parser.term()).ok_or(NO_MODULES)?;
+    if is_condition && assigns(&syntax) {
+        return Err("= sets a field, so every record would match; compare with ==".to_owned());
+    }
+    let terms = all_terms(&syntax);
+    terms.iter().try_for_each(|term| check_stack(term))?;
+    let is_named = |variable: &&str| terms.iter().any(|term| matches!(term, Term::Var(name) if name == variable));
+    let variables: Vec<&'static str> = VARIABLES.into_iter().filter(is_named).collect();
+    let names: Vec<&str> = variables.clone();
+    let functions: Vec<(&str, Box<[Bind]>, Native<Metered>)> = library::functions();
+    let filter = Compiler::default().with_funs(functions).with_global_vars(names).compile(modules).map_err(|errors| {
+        errors.iter().flat_map(|(_, errors)| errors).next().map(|(name, kind)| undefined(text, name, kind)).unwrap_or_default()
+    })?;
+    Ok(Compiled { filter, variables, reach: Reach::of(&syntax) })
+}
+
+/// Returns whether an assignment stands where a comparison was meant.
+fn assigns(term: &Term<&str>) -> bool {
+    match term {
+        Term::BinOp(_, BinaryOp::Assign, _) => true,
+        Term::BinOp(left, BinaryOp::And | BinaryOp::Or, right) => assigns(left) || assigns(right),
+        Term::BinOp(_, BinaryOp::Pipe(_), right) => assigns(right),
+        _ => false,
+    }
+}
+
+/// Refuses a term for which jaq recurses without evaluating other terms, because the meter would
+/// not see the stack grow.
+fn check_stack(term: &Term<&str>) -> Result<(), String> {
+    match term {
+        Term::Path(_, path) if path.0.len() > DEPTH => Err(format!("a path may have {DEPTH} parts")),
+        Term::Call(_, arguments) if arguments.len() > DEPTH => Err(format!("a call may have {DEPTH} arguments")),
+        // Each call would keep the filter of the call before, and jaq drops that chain by recursion.
+        Term::Def(definitions, _) => {
+            for Def { name, args, body } in definitions {
+                let is_own_call =
+                    |term: &&Term<&str>| matches!(term, Term::Call(called, given) if called == name && given.len() == args.len());
+                if args.iter().any(|argument| !argument.starts_with('$')) && all_terms(body).iter().any(is_own_call) {
+                    return Err(format!("{name} takes a filter, so it cannot call itself; recurse in an inner def, or take $variables"));
+                }
+            }
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the text from a part of it on. The result is empty if the part is from elsewhere.
+fn from_part<'a>(text: &'a str, part: &str) -> &'a str {
+    part.as_ptr().addr().checked_sub(text.as_ptr().addr()).and_then(|at| text.get(at..)).unwrap_or_default()
+}
+
+fn place(text: &str, rest: &str) -> String {
+    if rest.is_empty() {
+        return "at the end".to_owned();
+    }
+    let shown: String = rest.chars().take(20).collect();
+    let more = if shown.len() < rest.len() { "…" } else { "" };
+    format!("at character {} ({shown}{more})", text[..text.len() - rest.len()].chars().count() + 1)
+}
+
+fn unexpected(text: &str, part: &str, problem: &str) -> String {
+    let rest = from_part(text, part);
+    let advice = match rest.chars().next() {
+        Some('&') => "; write and",
+        Some('|') => "; write or",
+        Some('!') => "; write != or | not",
+        Some('\'' | '“' | '‘' | '„') => "; a string stands between \" and \"",
+        _ => "",
+    };
+    format!("{problem} {}{advice}", place(text, rest))
+}
+
+fn undefined(text: &str, name: &str, kind: &Undefined) -> String {
+    let advice = match kind {
+        Undefined::Var => format!("; the value is . and there are {}", listed(VARIABLES, "and")),
+        Undefined::Filter(count) => {
+            let (definitions, functions) = (library::definitions(), library::functions());
+            let known = definitions.iter().map(|definition| definition.name).chain(functions.iter().map(|function| function.0));
+            match suggest::closest(name, known) {
+                Some(near) if near == name => format!("; it does not take {count} arguments, which are separated by ;"),
+                Some(near) if *count > 0 => format!("; did you mean {near}?"),
+                Some(near) => format!("; did you mean {near}, the field .{name} or the string \"{name}\"?"),
+                None if *count == 0 && !name.starts_with('@') => format!("; did you mean the field .{name} or the string \"{name}\"?"),
+                None => String::new(),
+            }
+        }
+        _ => String::new(),
+    };
+    format!("unknown {} {}{advice}", kind.as_str(), place(text, from_part(text, name)))
+}

@@ -1,0 +1,153 @@
+//! Converts between JSON text and jaq's values. Integers stay exact, and other numbers keep their
+//! digits until a filter calculates with them.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::io::Write;
+
+use jaq_json::{Map, Num, Rc, Val};
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::meter::DEPTH;
+use crate::json_tokens::{Tokens, is_json};
+
+/// Longer integers are treated like fractions, because converting them takes quadratic time.
+const DIGITS: usize = 1000;
+
+/// Why a text gives no value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unreadable {
+    NotJson,
+    TooDeep,
+}
+
+/// Returns the value of a text. If it is an object and `fields` are given, the other members are
+/// checked but left out.
+pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, Unreadable> {
+    let text = str::from_utf8(bytes).map_err(|_| Unreadable::NotJson)?;
+    match fields {
+        Some(fields) if text.trim_ascii_start().starts_with('{') => {
+            let mut reader = serde_json::Deserializer::from_str(text);
+            let object = reader.deserialize_map(Only(fields)).and_then(|object| reader.end().map(|()| object));
+            object.map_err(|_| Unreadable::NotJson)?.ok_or(Unreadable::TooDeep)
+        }
+        _ if is_json(text) => value(&mut Tokens::new(text), DEPTH).ok_or(Unreadable::TooDeep),
+        _ => Err(Unreadable::NotJson),
+    }
+}
+
+/// Reads the members of an object that have these names.
+struct Only<'a>(&'a [String]);
+
+impl<'de> Visitor<'de> for Only<'_> {
+    type Value = Option<Val>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Option<Val>, A::Error> {
+        let (mut object, mut is_too_deep) = (Map::default(), false);
+        while let Some(name) = members.next_key::<&RawValue>()? {
+            let name = unquoted(name.get());
+            if !self.0.iter().any(|field| *field == name) {
+                members.next_value::<IgnoredAny>()?;
+                continue;
+            }
+            match value(&mut Tokens::new(members.next_value::<&RawValue>()?.get()), DEPTH - 1) {
+                Some(value) => drop(object.insert(string(&name), value)),
+                None => is_too_deep = true,
+            }
+        }
+        Ok((!is_too_deep).then(|| Val::obj(object)))
+    }
+}
+
+/// Builds the next value of valid JSON. Returns `None` if it has more than `levels`.
+fn value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
+    let token = tokens.next()?;
+    Some(match token.as_bytes()[0] {
+        b'[' => {
+            let (mut items, levels) = (Vec::new(), levels.checked_sub(1)?);
+            while has_more(tokens)? {
+                items.push(value(tokens, levels)?);
+            }
+            Val::Arr(Rc::new(items))
+        }
+        b'{' => {
+            let (mut members, levels) = (Map::default(), levels.checked_sub(1)?);
+            while has_more(tokens)? {
+                let (name, _colon) = (tokens.next()?, tokens.next()?);
+                members.insert(string(&unquoted(name)), value(tokens, levels)?);
+            }
+            Val::obj(members)
+        }
+        b'"' => string(&unquoted(token)),
+        b't' => Val::Bool(true),
+        b'f' => Val::Bool(false),
+        b'n' => Val::Null,
+        _ => {
+            let is_integer = token.len() <= DIGITS && token != "-0" && token.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
+            let integer = if is_integer { Num::from_str_radix(token, 10) } else { None };
+            Val::Num(integer.unwrap_or_else(|| Num::Dec(Rc::new(token.to_owned()))))
+        }
+    })
+}
+
+/// Skips a comma or a closing bracket, and returns whether another member follows.
+fn has_more(tokens: &mut Tokens<'_>) -> Option<bool> {
+    match tokens.peek()? {
+        b',' | b']' | b'}' => Some(tokens.next()? == ","),
+        _ => Some(true),
+    }
+}
+
+/// Returns the text of a string. One with half of a surrogate pair keeps its escapes.
+fn unquoted(token: &str) -> Cow<'_, str> {
+    let inside = &token[1..token.len() - 1];
+    if inside.bytes().any(|byte| byte == b'\\') {
+        serde_json::from_str::<String>(token).map_or(inside.into(), Cow::Owned)
+    } else {
+        inside.into()
+    }
+}
+
+pub(super) fn string(text: &str) -> Val {
+    Val::utf8_str(text.as_bytes().to_vec())
+}
+
+/// Appends a value as JSON on one line. Unlike jaq's own printer, it turns what JSON does not have
+/// into what jq prints for it.
+pub(super) fn write(value: &Val, out: &mut Vec<u8>) {
+    // A vector takes everything.
+    match value {
+        Val::TStr(bytes) | Val::BStr(bytes) => _ = serde_json::to_writer(out, &String::from_utf8_lossy(bytes)),
+        Val::Num(Num::Float(number)) if number.is_nan() => out.extend_from_slice(b"null"),
+        Val::Num(Num::Float(number)) if number.is_infinite() => _ = write!(out, "{:e}", f64::MAX.copysign(*number)),
+        Val::Num(Num::Float(number)) if number.fract() == 0.0 && number.abs() < 1e16 => _ = write!(out, "{number}"),
+        Val::Null | Val::Bool(_) | Val::Num(_) => _ = write!(out, "{value}"),
+        Val::Arr(items) => {
+            out.push(b'[');
+            for (at, item) in items.iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                write(item, out);
+            }
+            out.push(b']');
+        }
+        Val::Obj(members) => {
+            out.push(b'{');
+            for (at, (name, member)) in members.iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                if matches!(name, Val::TStr(_)) {
+                    write(name, out)
+                } else {
+                    write(&string(&name.to_string()), out)
+                }
+                out.push(b':');
+                write(member, out);
+            }
+            out.push(b'}');
+        }
+    }
+}

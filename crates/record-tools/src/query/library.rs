@@ -1,0 +1,138 @@
+//! The functions that a filter can call: jaq's, without those that reach beyond the record, and a
+//! few of jq's that jaq lacks.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use jaq_core::data::HasLut;
+use jaq_core::load::parse::Def;
+use jaq_core::native::{self, Filter, Fun, bome, unary, v};
+use jaq_core::{DataT, Error, Lut, RunPtr, ValR, ValT};
+use jaq_json::Val;
+
+use super::json;
+use super::meter::{self, Excess};
+use super::value::{Value, size};
+
+/// These would read the environment, write to the log, or end the process.
+const LEFT_OUT: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty", "stderr", "stderr_empty"];
+
+const DEFINITIONS: &str = r#"
+def IN(values): . as $wanted | any(values; . == $wanted);
+def IN(source; values): any(source | IN(values); .);
+def @csv: map(if isstring then "\"" + (. / "\"" | join("\"\"")) + "\"" elif . == null then "" else . end) | join(",");
+def @tsv:
+  def escape($raw; $escaped): . / $raw | join($escaped);
+  map(if . == null then "" else tostring end | escape("\\"; "\\\\") | escape("\t"; "\\t") | escape("\n"; "\\n") | escape("\r"; "\\r"))
+  | join("\t");
+"#;
+
+/// Tells jaq the types of values and of the context.
+pub(super) struct Metered;
+
+impl DataT for Metered {
+    type V<'a> = Value;
+    type Data<'a> = Context<'a>;
+}
+
+#[derive(Clone)]
+pub(super) struct Context<'a> {
+    pub(super) terms: &'a Lut<Metered>,
+    pub(super) is_interrupted: &'a AtomicBool,
+}
+
+impl<'a> HasLut<'a, Metered> for Context<'a> {
+    /// jaq calls this for each term that it evaluates, so no loop or recursion gets past it.
+    fn lut(&self) -> &'a Lut<Metered> {
+        if self.is_interrupted.load(Ordering::Relaxed) {
+            meter::stop(Excess::Interrupted);
+        }
+        meter::term();
+        self.terms
+    }
+}
+
+pub(super) fn definitions() -> Vec<Def> {
+    let own = jaq_core::load::parse(DEFINITIONS, |parser| parser.defs()).expect("the definitions above are valid");
+    let all = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
+    all.filter(|definition| !LEFT_OUT.contains(&definition.name)).collect()
+}
+
+pub(super) fn functions() -> Vec<Fun<Metered>> {
+    // jaq-json has these only for its own type of value.
+    let own: [Filter<RunPtr<Metered>>; 6] = [
+        ("tojson", v(0), |call| bome(Ok(call.1.to_json()))),
+        ("fromjson", v(0), |call| bome(from_json(call.1))),
+        ("length", v(0), |call| bome(length(call.1))),
+        ("has", v(1), |call| unary(call, has)),
+        ("contains", v(1), |call| unary(call, |whole, part| Ok(contains(&whole.0, &part.0).into()))),
+        ("indices", v(1), |call| unary(call, indices)),
+    ];
+    let all = jaq_core::funs::<Metered>().chain(jaq_std::funs::<Metered>()).chain(own.map(native::run::<Metered>));
+    all.filter(|(name, ..)| !LEFT_OUT.contains(name)).collect()
+}
+
+fn from_json(text: Value) -> ValR<Value> {
+    let Val::TStr(bytes) = &text.0 else { return Err(Error::typ(text, "string")) };
+    meter::build(bytes.len());
+    let value = json::read(bytes, None).map_err(|_| Error::<Value>::str(format_args!("cannot parse {text} as JSON")))?;
+    meter::build(size(&value));
+    Ok(Value(value))
+}
+
+fn length(value: Value) -> ValR<Value> {
+    match &value.0 {
+        Val::Null => Ok(0usize.into()),
+        Val::Bool(_) => Err(Error::str(format_args!("{value} has no length"))),
+        Val::Num(_) if value.0 < Val::from(0usize) => -value,
+        Val::Num(_) => Ok(value),
+        Val::TStr(bytes) | Val::BStr(bytes) => {
+            meter::read(bytes.len());
+            Ok(characters(bytes).into())
+        }
+        Val::Arr(items) => Ok(items.len().into()),
+        Val::Obj(members) => Ok(members.len().into()),
+    }
+}
+
+fn characters(text: &[u8]) -> usize {
+    text.iter().filter(|byte| !matches!(byte, 0x80..0xc0)).count()
+}
+
+fn has(value: Value, key: Value) -> ValR<Value> {
+    meter::read(size(&key.0));
+    match (&value.0, &key.0) {
+        (Val::Null, _) => Ok(false.into()),
+        (Val::Obj(members), name) => Ok(members.contains_key(name).into()),
+        (Val::Arr(items), at @ Val::Num(_)) => Ok((Val::from(0usize)..Val::from(items.len())).contains(at).into()),
+        _ => Err(Error::index(value, key)),
+    }
+}
+
+fn contains(whole: &Val, part: &Val) -> bool {
+    meter::read(0);
+    match (whole, part) {
+        (Val::TStr(whole), Val::TStr(part)) => {
+            meter::read(whole.len());
+            memchr::memmem::find(whole, part).is_some()
+        }
+        (Val::Arr(whole), Val::Arr(parts)) => parts.iter().all(|part| whole.iter().any(|item| contains(item, part))),
+        (Val::Obj(whole), Val::Obj(parts)) => parts.iter().all(|(name, part)| whole.get(name).is_some_and(|member| contains(member, part))),
+        _ => whole == part,
+    }
+}
+
+fn indices(whole: Value, part: Value) -> ValR<Value> {
+    match (&whole.0, &part.0) {
+        (Val::Null, _) | (Val::Arr(_), Val::Arr(_)) => whole.index(&part),
+        (Val::Arr(_), _) => whole.index(&Value::from_iter([part])),
+        (Val::TStr(text), Val::TStr(wanted)) => {
+            meter::read(text.len().saturating_mul(wanted.len().div_ceil(16)));
+            let starts = (0..text.len()).filter(|at| characters(&text[*at..=*at]) == 1).enumerate();
+            Ok(starts
+                .filter(|(_, at)| !wanted.is_empty() && text[*at..].starts_with(wanted))
+                .map(|(index, _)| Value::from(index))
+                .collect())
+        }
+        _ => Err(Error::index(whole, part)),
+    }
+}

@@ -1,0 +1,96 @@
+//! Limits the time, the memory and the stack that a filter may use for one record.
+//!
+//! jaq cannot be told to stop, and a filter can catch every error. So a filter that exceeds a limit
+//! is left by unwinding, which runs no panic hook. The counters belong to the thread, because
+//! jaq gives the operations of a value no context.
+
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+/// The levels of arrays and objects in a value. jaq compares, prints and drops values by recursion.
+pub(super) const DEPTH: usize = 128;
+const STACK_BYTES: usize = 1 << 20;
+
+/// Why a filter was stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Excess {
+    #[error("it takes too many steps for one record; it may be endless")]
+    Steps,
+    #[error("it builds too much data for one record")]
+    Memory,
+    #[error("it builds a value of more than {DEPTH} levels")]
+    Depth,
+    #[error("its calls are nested too deeply; it may be endless")]
+    Stack,
+    #[error("it was interrupted")]
+    Interrupted,
+    #[error("it has met a fault in jaq; write it another way")]
+    Fault,
+}
+
+/// What is left for the current record.
+struct Meter {
+    steps: Cell<usize>,
+    bytes: Cell<usize>,
+    longest_string: Cell<usize>,
+    /// An address on the stack from before the filter began.
+    stack: Cell<usize>,
+}
+
+thread_local! {
+    static METER: Meter = const { Meter { steps: Cell::new(0), bytes: Cell::new(0), longest_string: Cell::new(0), stack: Cell::new(0) } };
+}
+
+/// Runs `work` within the limits for a record of this size.
+pub(super) fn within_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) -> Result<T, Excess> {
+    let allowed = |base: usize, per_byte: usize| base.saturating_add(record_bytes.saturating_mul(per_byte));
+    METER.with(|meter| {
+        meter.steps.set(allowed(1_000_000, 20).min(20_000_000));
+        meter.bytes.set(allowed(64 << 20, 64));
+        meter.longest_string.set(allowed(1 << 20, 8));
+        meter.stack.set(stack_address());
+    });
+    catch_unwind(AssertUnwindSafe(work)).map_err(|cause| cause.downcast_ref().copied().unwrap_or(Excess::Fault))
+}
+
+#[cold]
+pub(super) fn stop(excess: Excess) -> ! {
+    resume_unwind(Box::new(excess))
+}
+
+fn stack_address() -> usize {
+    let local = 0u8;
+    (&raw const local).addr()
+}
+
+fn spend(left: &Cell<usize>, amount: usize, excess: Excess) {
+    left.set(left.get().checked_sub(amount).unwrap_or_else(|| stop(excess)));
+}
+
+/// Counts a term that jaq begins to evaluate.
+pub(super) fn term() {
+    METER.with(|meter| {
+        spend(&meter.steps, 1, Excess::Steps);
+        if meter.stack.get().abs_diff(stack_address()) > STACK_BYTES {
+            stop(Excess::Stack);
+        }
+    });
+}
+
+/// Counts the time for reading so many bytes.
+pub(super) fn read(bytes: usize) {
+    METER.with(|meter| spend(&meter.steps, 1 + bytes / 128, Excess::Steps));
+}
+
+/// Counts bytes that a filter builds. They are never given back.
+pub(super) fn build(bytes: usize) {
+    METER.with(|meter| spend(&meter.bytes, bytes, Excess::Memory));
+}
+
+/// Checks the length of a string that a filter builds. jaq needs many times that length to match a
+/// regular expression, and counts nothing meanwhile.
+pub(super) fn string(length: usize) {
+    if length > METER.with(|meter| meter.longest_string.get()) {
+        stop(Excess::Memory);
+    }
+}

@@ -1,0 +1,183 @@
+//! Conditions on records and choices of their fields, in jq's language, which jaq evaluates.
+//!
+//! A filter's input is the record's value, or `null` for a deletion. The rest of the record is in
+//! `$key`, `$headers`, `$topic`, `$partition`, `$offset` and `$timestamp`.
+//!
+//! Invariant: a filter reads nothing but its record and the clock, and ends within the limits of
+//! `meter`.
+
+mod compile;
+mod json;
+mod library;
+mod meter;
+mod reach;
+mod tally;
+mod value;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use jaq_core::{Ctx, ValT, Vars};
+use jaq_json::{Num, Val};
+
+use compile::Compiled;
+use json::Unreadable;
+use library::{Context, Metered};
+pub use meter::Excess;
+use tally::Tally;
+use value::Value;
+
+use crate::exit::excerpt;
+use crate::to_print::{Shown, ToPrint};
+
+/// A compiled filter, and what it has met in the records so far.
+pub struct Query {
+    compiled: Compiled,
+    /// The only members of a value that the filter can read, if its syntax shows that.
+    fields: Option<Vec<String>>,
+    is_interrupted: Arc<AtomicBool>,
+    tally: Tally,
+}
+
+impl Query {
+    /// Compiles a filter for [`Query::test`]. The error is one line that names the place.
+    pub fn condition(text: &str) -> Result<Query, String> {
+        compile::compile(text, true).map(Query::new)
+    }
+
+    /// Compiles a filter for [`Query::select`].
+    pub fn selection(text: &str) -> Result<Query, String> {
+        compile::compile(text, false).map(Query::new)
+    }
+
+    fn new(compiled: Compiled) -> Query {
+        let reach = &compiled.reach;
+        let fields = (!reach.is_whole).then(|| reach.paths.iter().map(|path| path[0].clone()).collect());
+        Query { fields, is_interrupted: Arc::default(), tally: Tally::new(&reach.paths), compiled }
+    }
+
+    /// Lets the filter end with [`Excess::Interrupted`] as soon as another thread sets this flag.
+    pub fn interrupt_by(&mut self, flag: Arc<AtomicBool>) {
+        self.is_interrupted = flag;
+    }
+
+    /// Returns whether the filter reads the key, and whether it reads the value.
+    pub fn reads(&self) -> [bool; 2] {
+        [self.compiled.variables.contains(&"$key"), self.fields.as_ref().is_none_or(|fields| !fields.is_empty())]
+    }
+
+    /// Returns whether the filter gives anything but `false` and `null` for a record. A record that
+    /// is not JSON, or on which the filter fails, does not match and is counted. After an error the
+    /// caller should stop, because the next record would take as long.
+    pub fn test(&mut self, record: &ToPrint<'_>) -> Result<bool, Excess> {
+        let mut is_match = false;
+        self.run(record, &mut |output| {
+            is_match = output.as_bool();
+            !is_match
+        })?;
+        Ok(is_match)
+    }
+
+    /// Returns each output of the filter as JSON on one line, or with `raw` a string as its text. A
+    /// record that is not JSON, or on which the filter fails, gives nothing and is counted.
+    pub fn select(&mut self, record: &ToPrint<'_>, raw: bool) -> Result<Vec<Vec<u8>>, Excess> {
+        let mut outputs = Vec::new();
+        let has_succeeded = self.run(record, &mut |Value(output)| {
+            meter::build(value::size(&output));
+            let mut text = Vec::new();
+            match &output {
+                Val::TStr(bytes) if raw => text.extend_from_slice(bytes),
+                other => json::write(other, &mut text),
+            }
+            outputs.push(text);
+            true
+        })?;
+        Ok(if has_succeeded { outputs } else { Vec::new() })
+    }
+
+    /// Returns the lines that tell the user of records that were left out, of comparisons that are
+    /// probably wrong, and of fields that no record had. Each begins with `name`.
+    pub fn notices(&self, name: &str) -> Vec<String> {
+        self.tally.notices(name)
+    }
+
+    /// Forgets the records so far, because they will be read again.
+    pub fn restart(&mut self) {
+        self.tally = Tally::new(&self.compiled.reach.paths);
+    }
+
+    /// Passes outputs to `wants_more` until it returns false. Returns whether there was no error.
+    fn run(&mut self, record: &ToPrint<'_>, wants_more: &mut dyn FnMut(Value) -> bool) -> Result<bool, Excess> {
+        let Some(input) = self.input(record) else { return Ok(false) };
+        let Compiled { filter, variables, .. } = &self.compiled;
+        let context = Context { terms: &filter.lut, is_interrupted: &self.is_interrupted };
+        let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+        let failure = meter::within_limits(size, || {
+            let variables = Vars::new(variables.iter().map(|name| Value(variable(name, record))));
+            for output in filter.id.run((Ctx::<Metered>::new(context, variables), Value(input))) {
+                match output.map(&mut *wants_more) {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(exception) => return Some(exception.get_err().map(|error| message(&error)).unwrap_or_default()),
+                }
+            }
+            None
+        });
+        if value::take_mixed_types() {
+            self.tally.mixed_types.add(record, "");
+        }
+        let Some(reason) = failure? else { return Ok(true) };
+        self.tally.failed.add(record, &format!(": {reason}"));
+        Ok(false)
+    }
+
+    fn input(&mut self, record: &ToPrint<'_>) -> Option<Val> {
+        let Some(text) = record.value.filter(|_| self.reads()[1]) else { return Some(Val::Null) };
+        match json::read(text, self.fields.as_deref()) {
+            Ok(value) => {
+                self.tally.see(&value, text);
+                return Some(value);
+            }
+            Err(Unreadable::TooDeep) => self.tally.failed.add(record, &format!(": the value has more than {} levels", meter::DEPTH)),
+            Err(Unreadable::NotJson) if text.len() >= 5 && text[0] == 0 => {
+                self.tally.not_json.add(record, "; it may have a schema, which needs --schema-registry or --value-schema");
+            }
+            Err(Unreadable::NotJson) => self.tally.not_json.add(record, ""),
+        }
+        None
+    }
+}
+
+fn message(error: &jaq_core::Error<Value>) -> String {
+    let text = error.to_string();
+    excerpt(serde_json::from_str::<String>(&text).unwrap_or(text))
+}
+
+fn variable(name: &str, record: &ToPrint<'_>) -> Val {
+    let integer = |number: i64| Val::Num(Num::from_integral(number));
+    match name {
+        "$key" => {
+            let decoded = record.key.filter(|_| record.shown[0] != Shown::Bytes).and_then(|text| json::read(text, None).ok());
+            decoded.unwrap_or_else(|| text_or_bytes(record.key))
+        }
+        "$headers" => {
+            let headers = record.headers.iter();
+            Val::obj(headers.map(|it| (json::string(&String::from_utf8_lossy(&it.key)), text_or_bytes(it.value.as_deref()))).collect())
+        }
+        "$topic" => json::string(record.topic),
+        "$partition" => integer(record.partition.into()),
+        "$offset" => integer(record.offset),
+        _ => integer(record.timestamp),
+    }
+}
+
+/// Returns bytes as `--output json` has them.
+fn text_or_bytes(bytes: Option<&[u8]>) -> Val {
+    let Some(bytes) = bytes else { return Val::Null };
+    match str::from_utf8(bytes) {
+        Ok(text) => json::string(text),
+        Err(_) => Val::obj([(json::string("base64"), json::string(&STANDARD.encode(bytes)))].into_iter().collect()),
+    }
+}

@@ -1,0 +1,104 @@
+//! Counts what has gone wrong with a filter, and finds fields that no record has, so that the user
+//! can be told at the end.
+
+use indicatif::HumanCount;
+use jaq_json::Val;
+
+use super::json;
+use crate::suggest;
+use crate::to_print::ToPrint;
+
+/// How many records had a problem, and what is told about the first.
+#[derive(Default)]
+pub(super) struct Problem {
+    count: u64,
+    first: String,
+}
+
+impl Problem {
+    pub(super) fn add(&mut self, record: &ToPrint<'_>, more: &str) {
+        if self.count == 0 {
+            self.first = format!("offset {} of {}-{}{more}", record.offset, record.topic, record.partition);
+        }
+        self.count += 1;
+    }
+
+    /// Returns the number and the place of the records, for a sentence.
+    fn records(&self) -> Option<String> {
+        match self.count {
+            0 => None,
+            1 => Some(format!("1 record, at {}", self.first)),
+            count => Some(format!("{} records, first at {}", HumanCount(count), self.first)),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) not_json: Problem,
+    pub(super) failed: Problem,
+    pub(super) mixed_types: Problem,
+    /// The paths of the filter that no record has had so far.
+    unseen: Vec<Vec<String>>,
+    /// The first value that was an object. A field that was meant is looked for in it.
+    sample: Option<Vec<u8>>,
+}
+
+impl Tally {
+    pub(super) fn new(paths: &[Vec<String>]) -> Tally {
+        Tally { unseen: paths.to_vec(), ..Tally::default() }
+    }
+
+    /// Notes which fields a value has.
+    pub(super) fn see(&mut self, value: &Val, text: &[u8]) {
+        if !self.unseen.is_empty() && matches!(value, Val::Obj(_)) {
+            self.unseen.retain(|path| follow(value, path).0 < path.len());
+            self.sample.get_or_insert_with(|| text.to_vec());
+        }
+    }
+
+    pub(super) fn notices(&self, name: &str) -> Vec<String> {
+        let mut notices = Vec::new();
+        notices.extend(self.not_json.records().map(|records| format!("{name} left out values that are not JSON: {records}")));
+        notices.extend(self.failed.records().map(|records| format!("{name} failed on and left out {records}")));
+        notices.extend(self.mixed_types.records().map(|records| {
+            format!("{name} compared a string with a number in {records}; in jq every string is greater, so convert it, as with tonumber")
+        }));
+        let Some(sample) = self.sample.as_ref().and_then(|text| json::read(text, None).ok()) else { return notices };
+        for path in &self.unseen {
+            let (found, parent) = follow(&sample, path);
+            let names = members(parent).filter_map(|(name, _)| str::from_utf8(name).ok());
+            let near = path.get(found).and_then(|missing| suggest::closest(missing, names)).map(|near| {
+                let mut meant = path.clone();
+                near.clone_into(&mut meant[found]);
+                format!("; did you mean {}?", written(&meant))
+            });
+            notices.push(format!("{name}: no record had the field {}{}", written(path), near.unwrap_or_default()));
+        }
+        notices
+    }
+}
+
+fn members(value: &Val) -> impl Iterator<Item = (&[u8], &Val)> {
+    let members = if let Val::Obj(members) = value { Some(members.iter()) } else { None };
+    members.into_iter().flatten().filter_map(|(name, member)| Some((jaq_std::ValT::as_bytes(name)?, member)))
+}
+
+/// Returns how many names of a path a value has, and the value to which they lead.
+fn follow<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
+    for (found, wanted) in path.iter().enumerate() {
+        match members(value).find(|(name, _)| *name == wanted.as_bytes()) {
+            Some((_, member)) => value = member,
+            None => return (found, value),
+        }
+    }
+    (path.len(), value)
+}
+
+/// Returns a path as a filter has it.
+fn written(path: &[String]) -> String {
+    let is_word = |name: &str| {
+        name.starts_with(|first: char| !first.is_ascii_digit()) && name.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())
+    };
+    path.iter().map(|name| if is_word(name) { format!(".{name}") } else { format!(".{}", json::string(name)) }).collect()
+}

@@ -1,0 +1,388 @@
+//! jaq's value, wrapped so that each operation is counted before it costs much.
+//!
+//! Invariant: no value is larger than the record plus the bytes counted so far, even if its shared
+//! parts are counted each time, and none is deeper than the limit. An operation keeps this by
+//! counting all that it puts into an array or an object.
+
+use std::cell::Cell;
+use std::cmp::Ordering;
+use std::fmt;
+use std::ops::{Add, Div, Mul, Neg, Rem, Sub};
+
+use jaq_core::path::Opt;
+use jaq_core::val::Range;
+use jaq_core::{Error, Exn, ValR, ValT, ValX};
+use jaq_json::{Num, Rc, Val};
+
+use super::json;
+use super::meter::{self, DEPTH, Excess};
+
+/// What a value counts for, without its text and its members.
+const NODE: usize = 32;
+/// The size of the largest product of integers.
+const PRODUCT_BYTES: usize = 4096;
+
+thread_local! {
+    static HAS_MIXED_TYPES: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether a string was compared with a number since the last call.
+pub(super) fn take_mixed_types() -> bool {
+    HAS_MIXED_TYPES.replace(false)
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Value(pub(super) Val);
+
+/// Returns the size of a value with all its members, which may have so many levels.
+fn size_within(value: &Val, levels: usize) -> usize {
+    let below = || levels.checked_sub(1).unwrap_or_else(|| meter::stop(Excess::Depth));
+    NODE + match value {
+        Val::Arr(items) => {
+            let levels = below();
+            items.iter().map(|item| size_within(item, levels)).sum()
+        }
+        Val::Obj(members) => {
+            let levels = below();
+            members.iter().map(|(name, member)| size_within(name, levels) + size_within(member, levels)).sum()
+        }
+        scalar => own_size(scalar),
+    }
+}
+
+pub(super) fn size(value: &Val) -> usize {
+    size_within(value, DEPTH)
+}
+
+/// Returns the size of a copy that shares the members.
+fn own_size(value: &Val) -> usize {
+    match value {
+        Val::TStr(bytes) | Val::BStr(bytes) => bytes.len(),
+        Val::Num(Num::BigInt(number)) => (number.bits() / 8) as usize,
+        Val::Num(Num::Dec(digits)) => digits.len(),
+        Val::Arr(items) => items.len() * NODE,
+        Val::Obj(members) => members.len() * 2 * NODE,
+        Val::Null | Val::Bool(_) | Val::Num(_) => 0,
+    }
+}
+
+fn lifted(error: Error<Val>) -> Error<Value> {
+    let message = error.into_val();
+    meter::build(own_size(&message));
+    Error::new(Value(message))
+}
+
+fn lift(result: ValR<Val>) -> ValR<Value> {
+    result.map(Value).map_err(lifted)
+}
+
+impl Value {
+    /// Returns the value for a place in an array or an object.
+    fn into_member(self) -> Val {
+        meter::build(size_within(&self.0, DEPTH - 1));
+        self.0
+    }
+
+    /// Returns the value for a change, which copies it if it is shared.
+    fn into_changed(self) -> Val {
+        let is_shared = match &self.0 {
+            Val::Arr(items) => Rc::strong_count(items) > 1,
+            Val::Obj(members) => Rc::strong_count(members) > 1,
+            Val::TStr(bytes) | Val::BStr(bytes) => !bytes.is_unique(),
+            Val::Null | Val::Bool(_) | Val::Num(_) => true,
+        };
+        meter::read(0);
+        if is_shared {
+            meter::build(own_size(&self.0));
+        }
+        self.0
+    }
+
+    fn new_string(string: Val) -> Value {
+        meter::string(own_size(&string));
+        meter::build(own_size(&string));
+        Value(string)
+    }
+
+    /// Counts a comparison, and notes whether it is between a number and a string that the user may
+    /// take for one. jaq's own functions tell types apart by comparing with the empty string.
+    fn count_comparison(&self, other: &Value, is_order: bool) {
+        match (&self.0, &other.0) {
+            (Val::TStr(text), Val::Num(_)) | (Val::Num(_), Val::TStr(text)) => {
+                if text.first().is_some_and(|first| is_order || first.is_ascii_digit() || *first == b'-') {
+                    HAS_MIXED_TYPES.set(true);
+                }
+            }
+            (left, right) => meter::read(size(if own_size(left) < own_size(right) { left } else { right })),
+        }
+    }
+}
+
+/// Carries an exception through an update of jaq's own value, whose exceptions have another type.
+#[derive(Default)]
+struct Carried<'a>(Cell<Option<Exn<'a, Value>>>);
+
+impl<'a> Carried<'a> {
+    fn inward(&self, output: ValX<'a, Value>) -> ValX<'a, Val> {
+        output.map(Value::into_member).map_err(|exception| {
+            self.0.set(Some(exception));
+            Exn::from(Error::new(Val::Null))
+        })
+    }
+
+    fn outward(&self, result: ValX<'a, Val>) -> ValX<'a, Value> {
+        let own = |exception: Exn<'a, Val>| Exn::from(lifted(exception.get_err().unwrap_or_else(|_| meter::stop(Excess::Fault))));
+        result.map(Value).map_err(|exception| self.0.take().unwrap_or_else(|| own(exception)))
+    }
+}
+
+fn inner<'a>(range: &Range<&'a Value>) -> Range<&'a Val> {
+    range.start.map(|start| &start.0)..range.end.map(|end| &end.0)
+}
+
+impl ValT for Value {
+    fn from_num(digits: &str) -> ValR<Value> {
+        meter::read(digits.len() * NODE);
+        lift(Val::from_num(digits))
+    }
+
+    fn from_map<I: IntoIterator<Item = (Value, Value)>>(members: I) -> ValR<Value> {
+        lift(Val::from_map(members.into_iter().map(|(name, member)| (name.into_member(), member.into_member()))))
+    }
+
+    fn key_values(self) -> Box<dyn Iterator<Item = ValR<(Value, Value), Value>>> {
+        meter::read(own_size(&self.0));
+        Box::new(self.0.key_values().map(|member| member.map(|(name, member)| (Value(name), Value(member))).map_err(lifted)))
+    }
+
+    fn values(self) -> Box<dyn Iterator<Item = ValR<Value>>> {
+        meter::read(own_size(&self.0));
+        Box::new(self.0.values().map(lift))
+    }
+
+    fn index(self, index: &Value) -> ValR<Value> {
+        match (&self.0, &index.0) {
+            // The first searches an array in an array, and the second takes a slice.
+            (Val::Arr(items), Val::Arr(_)) => meter::read(items.len().saturating_mul(size(&index.0))),
+            (Val::Arr(_) | Val::TStr(_), Val::Obj(_)) => meter::build(own_size(&self.0)),
+            _ => meter::read(size(&index.0)),
+        }
+        lift(self.0.index(&index.0))
+    }
+
+    fn range(self, range: Range<&Value>) -> ValR<Value> {
+        if matches!(self.0, Val::TStr(_)) {
+            meter::read(own_size(&self.0));
+        }
+        lift(self.0.range(inner(&range))).inspect(|slice| meter::build(own_size(&slice.0)))
+    }
+
+    fn map_values<'a, I: Iterator<Item = ValX<'a, Value>>>(self, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
+        let carried = &Carried::default();
+        carried.outward(self.0.map_values(opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
+    }
+
+    fn map_index<'a, I: Iterator<Item = ValX<'a, Value>>>(self, index: &Value, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
+        let (mut changed, index) = (self.into_changed(), index.clone().into_member());
+        // jaq would move the last member into the place of one that is deleted.
+        if let Val::Obj(members) = &mut changed
+            && let Some(at) = members.get_index_of(&index)
+        {
+            let members = Rc::make_mut(members);
+            match f(Value(std::mem::take(&mut members[at]))).next().transpose()? {
+                Some(new) => members[at] = new.into_member(),
+                None => {
+                    meter::read(members.len() * NODE);
+                    members.shift_remove_index(at);
+                }
+            }
+            return Ok(Value(changed));
+        }
+        let carried = &Carried::default();
+        carried.outward(changed.map_index(&index, opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
+    }
+
+    fn map_range<'a, I: Iterator<Item = ValX<'a, Value>>>(self, range: Range<&Value>, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
+        meter::build(own_size(&self.0));
+        let carried = &Carried::default();
+        carried.outward(self.0.map_range(inner(&range), opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
+    }
+
+    fn as_bool(&self) -> bool {
+        self.0.as_bool()
+    }
+
+    fn into_string(self) -> Value {
+        if matches!(self.0, Val::TStr(_)) { self } else { self.to_json() }
+    }
+}
+
+impl Value {
+    pub(super) fn to_json(&self) -> Value {
+        let mut text = Vec::new();
+        json::write(&self.0, &mut text);
+        Value::new_string(Val::utf8_str(text))
+    }
+}
+
+impl jaq_std::ValT for Value {
+    fn into_seq<S: FromIterator<Value>>(self) -> Result<S, Value> {
+        let Val::Arr(items) = &self.0 else { return Err(self) };
+        meter::read(own_size(&self.0));
+        Ok(items.iter().cloned().map(Value).collect())
+    }
+
+    fn is_int(&self) -> bool {
+        self.0.is_int()
+    }
+
+    fn as_isize(&self) -> Option<isize> {
+        self.0.as_isize()
+    }
+
+    fn as_f64(&self) -> Option<f64> {
+        self.0.as_f64()
+    }
+
+    fn is_utf8_str(&self) -> bool {
+        self.0.is_utf8_str()
+    }
+
+    fn as_bytes(&self) -> Option<&[u8]> {
+        self.0.as_bytes().inspect(|bytes| meter::read(bytes.len()))
+    }
+
+    fn as_sub_str(&self, part: &[u8]) -> Value {
+        Value(self.0.as_sub_str(part))
+    }
+
+    fn from_utf8_bytes(bytes: impl AsRef<[u8]> + Send + 'static) -> Value {
+        Value::new_string(Val::from_utf8_bytes(bytes))
+    }
+}
+
+impl Add for Value {
+    type Output = ValR<Value>;
+
+    fn add(self, other: Value) -> ValR<Value> {
+        if !matches!((&self.0, &other.0), (Val::Num(_), Val::Num(Num::Int(_) | Num::Float(_)))) {
+            meter::build(size(&other.0));
+        }
+        if let (Val::TStr(left), Val::TStr(right)) = (&self.0, &other.0) {
+            meter::string(left.len() + right.len());
+        }
+        lift(self.into_changed() + other.0)
+    }
+}
+
+impl Sub for Value {
+    type Output = ValR<Value>;
+
+    fn sub(self, other: Value) -> ValR<Value> {
+        meter::read(size(&self.0) + size(&other.0));
+        lift(self.into_changed() - other.0)
+    }
+}
+
+impl Mul for Value {
+    type Output = ValR<Value>;
+
+    fn mul(self, other: Value) -> ValR<Value> {
+        match (&self.0, &other.0) {
+            (Val::TStr(text), times @ Val::Num(_)) | (times @ Val::Num(_), Val::TStr(text)) => {
+                let times = jaq_std::ValT::as_f64(times).unwrap_or_default() as usize;
+                meter::string(text.len().max(1).saturating_mul(times));
+                meter::build(text.len().saturating_mul(times));
+            }
+            (Val::Num(_), Val::Num(_)) if own_size(&self.0) + own_size(&other.0) > PRODUCT_BYTES => meter::stop(Excess::Memory),
+            (Val::Num(_), Val::Num(_)) => meter::build(own_size(&self.0) + own_size(&other.0)),
+            _ => meter::build(size(&self.0) + size(&other.0)),
+        }
+        lift(self.0 * other.0)
+    }
+}
+
+impl Div for Value {
+    type Output = ValR<Value>;
+
+    fn div(self, other: Value) -> ValR<Value> {
+        if let (Val::TStr(text), Val::TStr(separator)) = (&self.0, &other.0) {
+            meter::build(text.len() + NODE * memchr::memmem::find_iter(text, &separator[..]).count());
+        }
+        lift(self.0 / other.0)
+    }
+}
+
+impl Rem for Value {
+    type Output = ValR<Value>;
+
+    fn rem(self, other: Value) -> ValR<Value> {
+        lift(self.into_changed() % other.0)
+    }
+}
+
+impl Neg for Value {
+    type Output = ValR<Value>;
+
+    fn neg(self) -> ValR<Value> {
+        lift(-self.into_changed())
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Value) -> bool {
+        self.count_comparison(other, false);
+        self.0 == other.0
+    }
+}
+
+impl Eq for Value {}
+
+impl PartialOrd for Value {
+    fn partial_cmp(&self, other: &Value) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Value {
+    fn cmp(&self, other: &Value) -> Ordering {
+        self.count_comparison(other, true);
+        self.0.cmp(&other.0)
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl FromIterator<Value> for Value {
+    fn from_iter<I: IntoIterator<Item = Value>>(items: I) -> Value {
+        Value(items.into_iter().map(Value::into_member).collect())
+    }
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Value {
+        Value::new_string(Val::utf8_str(text))
+    }
+}
+
+impl From<Range<Value>> for Value {
+    fn from(range: Range<Value>) -> Value {
+        Value(Val::from(range.start.map(Value::into_member)..range.end.map(Value::into_member)))
+    }
+}
+
+macro_rules! from_scalars {
+    ($($scalar:ty),*) => {$(
+        impl From<$scalar> for Value {
+            fn from(scalar: $scalar) -> Value {
+                Value(Val::from(scalar))
+            }
+        }
+    )*};
+}
+
+from_scalars!(bool, isize, usize, f64);

@@ -1,0 +1,138 @@
+//! Shows a key, a value or a header as people read it: JSON in its parts, text as text, and all
+//! other bytes as hex. The result is pieces of text with a kind, which the caller colours.
+//!
+//! Invariant: a piece contains no character that a terminal obeys, except for the pieces of the
+//! kinds [`Kind::Break`] and [`Kind::Tab`]. Of JSON only the blanks between tokens change.
+
+use crate::common::inert;
+use crate::json_tokens::{Tokens, is_json};
+
+/// The indentation of the deepest level that gets lines of its own. Without a limit, the output
+/// would grow with the square of the depth.
+const INDENTATION: &str = "                                                                ";
+const INDENT: usize = 2;
+
+/// What a piece of text is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Text that is not JSON, and the brackets, commas and blanks of JSON.
+    Plain,
+    /// The name of a member of an object, with its quotes.
+    Name,
+    String,
+    Number,
+    /// `true`, `false` or `null`.
+    Literal,
+    /// Bytes that are not text, as in `0x00ff`.
+    Hex,
+    /// What stands for a control character in text, as in `\u001b`.
+    Escape,
+    /// A line feed. Only [`Layout::Indented`] has it.
+    Break,
+    /// A tab in text. Only [`Layout::Indented`] has it.
+    Tab,
+}
+
+impl Kind {
+    /// Returns the number of the kind's colour among a terminal's first eight. Yellow, blue, black
+    /// and white are left out, because each is hard to read on a light or on a dark background.
+    /// Names have no colour, and are bold.
+    pub fn color(self) -> Option<u8> {
+        match self {
+            Kind::Escape => Some(1),
+            Kind::String => Some(2),
+            Kind::Number | Kind::Literal => Some(5),
+            Kind::Hex => Some(6),
+            Kind::Plain | Kind::Name | Kind::Break | Kind::Tab => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layout {
+    /// JSON has no blanks, and line feeds and tabs in text are escapes.
+    OneLine,
+    /// Each member of JSON has a line, and text keeps its lines.
+    Indented,
+}
+
+/// Calls `each` with the pieces of `bytes` in their order.
+pub fn pieces(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
+    match as_text(bytes) {
+        Some(text) if text.trim_ascii_start().starts_with(['{', '[']) && is_json(text) => json(text, layout, each),
+        Some(text) => plain(text, Kind::Plain, layout, each),
+        None => {
+            let mut digits = b"0x".to_vec();
+            append_hex(bytes, &mut digits);
+            each(Kind::Hex, &String::from_utf8_lossy(&digits));
+        }
+    }
+}
+
+/// Returns the bytes as text if they are UTF-8 and have only such control characters as logs have.
+/// The others are a sign of binary data: a small number, for example, is valid UTF-8.
+pub fn as_text(bytes: &[u8]) -> Option<&str> {
+    let is_binary = |byte: &u8| matches!(byte, 0..=6 | 0x0e..=0x1a | 0x1c..=0x1f);
+    str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_binary))
+}
+
+/// Appends two lower-case digits for each byte.
+pub(crate) fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend(bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+}
+
+fn plain(text: &str, kind: Kind, layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
+    let mut done = 0;
+    for (at, control) in text.match_indices(inert::is_obeyed) {
+        if at > done {
+            each(kind, &text[done..at]);
+        }
+        done = at + control.len();
+        match (control, layout) {
+            ("\n", Layout::Indented) => each(Kind::Break, control),
+            ("\t", Layout::Indented) => each(Kind::Tab, control),
+            _ => each(Kind::Escape, &inert::escaped(control, &[])),
+        }
+    }
+    if done < text.len() {
+        each(kind, &text[done..]);
+    }
+}
+
+fn json(text: &str, layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
+    let has_lines = |depth: usize| layout == Layout::Indented && depth * INDENT <= INDENTATION.len();
+    let (mut tokens, mut depth) = (Tokens::new(text), 0);
+    while let Some(token) = tokens.next() {
+        match token.as_bytes()[0] {
+            b'{' | b'[' if matches!(tokens.peek(), Some(b'}' | b']')) => {
+                each(Kind::Plain, token);
+                each(Kind::Plain, tokens.next().unwrap_or_default());
+            }
+            first @ (b'{' | b'[' | b',') => {
+                each(Kind::Plain, token);
+                depth += usize::from(first != b',');
+                if has_lines(depth) {
+                    new_line(depth, each);
+                }
+            }
+            b'}' | b']' => {
+                if has_lines(depth) {
+                    new_line(depth - 1, each);
+                }
+                depth -= 1;
+                each(Kind::Plain, token);
+            }
+            b':' => each(Kind::Plain, if has_lines(depth) { ": " } else { ":" }),
+            b'"' => plain(token, if tokens.peek() == Some(b':') { Kind::Name } else { Kind::String }, layout, each),
+            b't' | b'f' | b'n' => each(Kind::Literal, token),
+            _ => each(Kind::Number, token),
+        }
+    }
+}
+
+fn new_line(depth: usize, each: &mut dyn FnMut(Kind, &str)) {
+    each(Kind::Break, "\n");
+    if depth > 0 {
+        each(Kind::Plain, &INDENTATION[..depth * INDENT]);
+    }
+}

@@ -1,0 +1,70 @@
+//! A record as formatters and queries see it: borrowed, and with JSON in the place of a key or value
+//! that was decoded.
+
+use bytes::Bytes;
+use ottla_serdes::internal::SchemaId;
+
+use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
+
+/// What stands in the place of a key or value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shown {
+    Bytes,
+    /// The decoded text, and the schema that the record has named.
+    Json(Option<SchemaId>),
+}
+
+pub const AS_BYTES: &[Shown; 2] = &[Shown::Bytes; 2];
+
+#[derive(Clone, Copy, Debug)]
+pub struct ToPrint<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub offset: i64,
+    pub leader_epoch: Option<i32>,
+    /// Only records that were read through a share group have it.
+    pub delivery_count: Option<i16>,
+    /// Milliseconds since the epoch, or -1 if the record has no timestamp.
+    pub timestamp: i64,
+    pub timestamp_type: TimestampType,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [RecordHeader],
+    /// What `key` and `value` hold.
+    pub shown: &'a [Shown; 2],
+}
+
+impl ToPrint<'_> {
+    /// Returns a copy that outlives the fetch.
+    pub fn to_record(self) -> ConsumerRecord {
+        ConsumerRecord {
+            topic: self.topic.into(),
+            partition: self.partition,
+            offset: self.offset,
+            leader_epoch: self.leader_epoch,
+            timestamp: self.timestamp,
+            timestamp_type: self.timestamp_type,
+            key: self.key.map(Bytes::copy_from_slice),
+            value: self.value.map(Bytes::copy_from_slice),
+            headers: self.headers.to_vec(),
+        }
+    }
+}
+
+impl<'a> From<&'a ConsumerRecord> for ToPrint<'a> {
+    fn from(record: &'a ConsumerRecord) -> ToPrint<'a> {
+        ToPrint {
+            topic: &record.topic,
+            partition: record.partition,
+            offset: record.offset,
+            leader_epoch: record.leader_epoch,
+            delivery_count: None,
+            timestamp: record.timestamp,
+            timestamp_type: record.timestamp_type,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+            shown: AS_BYTES,
+        }
+    }
+}
