@@ -30,6 +30,11 @@ pub fn own_bytes(codes: &[u8]) -> Vec<u8> {
     [mark, codes, mark].concat()
 }
 
+/// Returns whether these bytes for standard output end with a line feed, of a tool's own or not.
+pub fn ends_line(bytes: &[u8]) -> bool {
+    MARK.get().and_then(|mark| bytes.strip_suffix(mark.as_bytes())).unwrap_or(bytes).ends_with(b"\n")
+}
+
 /// Escapes the control characters in `text`, line breaks and tabs too. A group's id, for example,
 /// may contain any.
 pub fn printable(text: &str) -> String {

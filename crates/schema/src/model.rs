@@ -120,6 +120,9 @@ pub struct CodecOptions {
     /// Avro: unions are written without the name of their branch, and logical types as people read
     /// them. Without it the text is that of Apache Avro's JSON encoding. `encode` then takes both.
     pub plain_json: bool,
+    /// Decoding gives values that a condition can compare, although they may not read back: an Avro
+    /// union never names its branch, and Protobuf's integers of 64 bits are numbers, not strings.
+    pub bare_values: bool,
     /// Protobuf: the full name of the message to encode, and to decode without a path. The default
     /// is the first one.
     pub message: Option<String>,

@@ -85,7 +85,9 @@ mod tests {
                     Options::parse(command.clone(), &[word], false).map(|options| options.occurrences(&[long.as_str()]).len())
                 };
                 let expected = meaning(&long);
-                for typed in (shortest..long.len()).map(|length| &long[..length]) {
+                // The consumer tells by the value whether `--key` is this abbreviation.
+                let is_own_flag = |typed: &&str| (name, *typed) == ("kafka-console-consumer", "key");
+                for typed in (shortest..long.len()).map(|length| &long[..length]).filter(|typed| !is_own_flag(typed)) {
                     assert_eq!(meaning(typed), expected, "{name} --{typed}: list the new flag in crates/cli/src/args/later.rs");
                 }
             }

@@ -209,7 +209,7 @@ async fn what_cannot_be_read_is_said_and_nothing_is_created() {
                 "kafka-console-consumer --topic orders --group g --command-property group.id=h",
                 "kafka-console-consumer --topic orders --from yesterday",
                 "kafka-console-consumer --topic orders --include o.*",
-                "kafka-console-consumer --topic orders,payments",
+                "kafka-console-consumer --topic orders|payments",
                 "kafka-console-consumer --include *",
                 "kafka-console-consumer --include [a",
                 "kafka-topics --list",
@@ -250,8 +250,8 @@ async fn what_cannot_be_read_is_said_and_nothing_is_created() {
          ! kafka-console-consumer: --topic and --include cannot be used together\n\
          ! Try 'kafka-console-consumer --help' for the options.\n\
          exit code 1\n\
-         $ kafka-console-consumer --topic orders,payments\n\
-         ! kafka-console-consumer: --topic takes one topic, not 'orders,payments'; for several use --include 'orders|payments'\n\
+         $ kafka-console-consumer --topic orders|payments\n\
+         ! kafka-console-consumer: 'orders|payments' is not the name of a topic; for several write orders,payments\n\
          exit code 1\n\
          $ kafka-console-consumer --include *\n\
          ! kafka-console-consumer: '*' is not a valid regular expression; for all topics write '.*'\n\

@@ -9,11 +9,13 @@ use super::WAIT_LIMIT;
 
 /// Each addition, the oldest first: a part of the tools' names, and the ids of the flags. An id
 /// that ends with `*` stands for all that begin so.
-const ADDITIONS: [(&str, &[&str]); 4] = [
+const ADDITIONS: [(&str, &[&str]); 6] = [
     ("", &[WAIT_LIMIT]),
     ("check", &["config", "override"]),
     ("profile", &["schema-*"]),
     ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
+    ("console-consumer", &["key", "all-partitions", "where", "select", "raw-output", "headers-deserializer"]),
+    ("share-consumer", &["where", "select", "raw-output", "headers-deserializer"]),
 ];
 
 /// Keeps the oldest of these flags.

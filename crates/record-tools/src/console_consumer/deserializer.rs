@@ -1,12 +1,15 @@
 //! Kafka's deserializers, as far as printing needs them: each turns bytes into the text that Java's
-//! `toString` returns for the deserialized object.
+//! `toString` returns for the deserialized object. `hex` and `base64` are ours.
 //!
 //! Source: `org.apache.kafka.common.serialization`.
 
 use std::io::Write;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
 use super::formatter::FormatError;
-use crate::java_number;
+use crate::{java_number, readable};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deserializer {
@@ -24,9 +27,11 @@ pub(crate) enum Deserializer {
     String,
     Uuid,
     Void,
+    Hex,
+    Base64,
 }
 
-const ALL: [(&str, Deserializer); 12] = [
+const ALL: [(&str, Deserializer); 14] = [
     ("BooleanDeserializer", Deserializer::Boolean),
     ("ByteArrayDeserializer", Deserializer::ByteArray),
     ("ByteBufferDeserializer", Deserializer::ByteBuffer),
@@ -39,6 +44,8 @@ const ALL: [(&str, Deserializer); 12] = [
     ("StringDeserializer", Deserializer::String),
     ("UUIDDeserializer", Deserializer::Uuid),
     ("VoidDeserializer", Deserializer::Void),
+    ("hex", Deserializer::Hex),
+    ("base64", Deserializer::Base64),
 ];
 
 const PACKAGE: &str = "org.apache.kafka.common.serialization.";
@@ -55,7 +62,7 @@ impl Deserializer {
         let class = class.trim();
         let find = |name: &str| ALL.iter().find(|(known, _)| *known == name).map(|(_, found)| *found);
         match class.strip_prefix(PACKAGE) {
-            Some(name) => find(name),
+            Some(name) => find(name).filter(|found| !found.is_encoding()),
             None if strict => None,
             None => find(class).or_else(|| {
                 let wanted = format!("{class}Deserializer");
@@ -64,7 +71,48 @@ impl Deserializer {
         }
     }
 
-    fn name(self) -> &'static str {
+    /// Returns whether it only shows the bytes in another way, whatever they mean.
+    pub(crate) fn is_encoding(self) -> bool {
+        matches!(self, Deserializer::Hex | Deserializer::Base64)
+    }
+
+    /// Returns whether its text is a number or a boolean.
+    pub(crate) fn prints_json(self) -> bool {
+        self.size() > 1 || self == Deserializer::Boolean
+    }
+
+    /// Returns the bytes for which it prints this text.
+    pub(crate) fn bytes_of(self, text: &str) -> Option<Vec<u8>> {
+        let byte = |digits: &[u8]| match digits {
+            [high, low] => u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?).ok(),
+            _ => None,
+        };
+        Some(match self {
+            Deserializer::String | Deserializer::ByteArray => text.into(),
+            Deserializer::Short => text.parse::<i16>().ok()?.to_be_bytes().into(),
+            Deserializer::Integer => text.parse::<i32>().ok()?.to_be_bytes().into(),
+            Deserializer::Long => text.parse::<i64>().ok()?.to_be_bytes().into(),
+            Deserializer::Float => text.parse::<f32>().ok()?.to_be_bytes().into(),
+            Deserializer::Double => text.parse::<f64>().ok()?.to_be_bytes().into(),
+            Deserializer::Boolean => vec![text.parse::<bool>().ok()?.into()],
+            Deserializer::Uuid => uuid(text.as_bytes())?.into(),
+            Deserializer::Hex => text.strip_prefix("0x").unwrap_or(text).as_bytes().chunks(2).map(byte).collect::<Option<_>>()?,
+            Deserializer::Base64 => STANDARD.decode(text).ok()?,
+            Deserializer::Bytes => {
+                let mut parts = text.split("\\x").map(str::as_bytes);
+                let mut bytes = parts.next()?.to_vec();
+                for part in parts {
+                    let (digits, rest) = part.split_at_checked(2)?;
+                    bytes.push(byte(digits)?);
+                    bytes.extend_from_slice(rest);
+                }
+                bytes
+            }
+            Deserializer::ByteBuffer | Deserializer::Void => return None,
+        })
+    }
+
+    pub(crate) fn name(self) -> &'static str {
         ALL.iter().find(|(_, deserializer)| *deserializer == self).map_or("", |(name, _)| name)
     }
 
@@ -109,6 +157,8 @@ impl Deserializer {
                 Some(text) => out.extend_from_slice(text.as_bytes()),
                 None => return invalid(format!("Error parsing data into UUID: {}", String::from_utf8_lossy(bytes))),
             },
+            Deserializer::Hex => readable::append_hex(bytes, out),
+            Deserializer::Base64 => out.extend_from_slice(STANDARD.encode(bytes).as_bytes()),
             Deserializer::Void => return invalid("Data should be null for a VoidDeserializer.".to_owned()),
         }
         Ok(())

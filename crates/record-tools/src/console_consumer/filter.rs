@@ -23,9 +23,9 @@ pub(crate) fn args() -> [clap::Arg; 3] {
     ]
 }
 
-/// Returns the first of these flags that was given.
+/// Returns the first flag that was given of those that can leave out records.
 pub(crate) fn given(options: &Options) -> Option<&'static str> {
-    ["filter-key", "filter-value", "filter-header"].into_iter().find(|flag| options.has(flag))
+    ["filter-key", "filter-value", "filter-header", "where", "select", "raw-output"].into_iter().find(|flag| options.has(flag))
 }
 
 /// An expression that must match somewhere in a text, or must not match it.

@@ -12,7 +12,9 @@ use bytes::Bytes;
 
 use super::coordinator_records::Kind;
 use super::deserializer::{self, Deserializer};
+use super::look::Look;
 use crate::exit::{Failure, Usage};
+use crate::readable::Layout;
 use crate::record_json;
 use crate::suggest;
 use crate::template::{self, Field, Part};
@@ -149,6 +151,21 @@ impl Formatter {
         }
     }
 
+    /// Lets the columns show keys, values and headers as people read them. A template says itself
+    /// how they look.
+    pub(super) fn show_to_people(&mut self, has_color: bool) {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) = self {
+            columns.look = Some(Look::new(has_color));
+        }
+    }
+
+    /// Prepares for texts that stand in the place of values, which are deserialized already.
+    pub(super) fn show_selections(&mut self) {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Template(_, columns) = self {
+            columns.value_deserializer.take_if(|deserializer| !deserializer.is_encoding());
+        }
+    }
+
     /// Returns the deserializers of keys, values and headers.
     pub(crate) fn deserializers(&self) -> [Option<Deserializer>; 3] {
         match self {
@@ -220,6 +237,7 @@ pub(crate) struct Columns {
     /// What stands before the id of a schema, if ids are printed.
     id_separator: Option<Vec<u8>>,
     hides_header_values: bool,
+    look: Option<Look>,
     /// With this, as in Kafka, there are never epochs, and a null is printed by deserializing the
     /// bytes of its literal.
     compat: bool,
@@ -229,27 +247,7 @@ impl Columns {
     pub(crate) fn new(properties: &BTreeMap<String, String>, compat: bool, warn: &mut dyn FnMut(String)) -> anyhow::Result<Columns> {
         let shown = |key: &str, default| properties.get(key).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"));
         let bytes = |key: &str, default: &str| properties.get(key).map_or(default, String::as_str).as_bytes().to_vec();
-        let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
-            let Some(class) = properties.get(key) else { return Ok(None) };
-            match Deserializer::parse(class, compat) {
-                Some(found) => Ok(Some(found)),
-                // Kafka's tool continues and prints the bytes unchanged.
-                None if compat => {
-                    warn(format!("Unable to instantiate a deserializer from {class}"));
-                    Ok(None)
-                }
-                None => {
-                    let known = format!("use one of {}", deserializer::names());
-                    Err(Failure::new(format!("unknown deserializer '{class}'")).advise(known).into())
-                }
-            }
-        };
-        let headers_deserializer = match deserializer("headers.deserializer")? {
-            // Kafka's own help uses this name.
-            None if !compat => deserializer("header.deserializer")?,
-            found => found,
-        };
-        let (key_deserializer, value_deserializer) = (deserializer("key.deserializer")?, deserializer("value.deserializer")?);
+        let [key_deserializer, value_deserializer, headers_deserializer] = named_deserializers(properties, compat, warn)?;
         if !compat {
             let known = |key: &str| {
                 KEYS.contains(&key)
@@ -286,6 +284,7 @@ impl Columns {
             time_format,
             id_separator: None,
             hides_header_values: false,
+            look: None,
             compat,
         })
     }
@@ -337,19 +336,24 @@ impl Columns {
                 }
                 Deserializer::String.write(&header.key, out)?;
                 out.push(b':');
-                self.bytes(self.headers_deserializer, header.value.as_deref().filter(|_| !self.hides_header_values), out)?;
+                self.column(
+                    self.headers_deserializer,
+                    header.value.as_deref().filter(|_| !self.hides_header_values),
+                    Layout::OneLine,
+                    out,
+                )?;
             }
             end_column(out);
         }
         if self.key {
-            self.bytes(self.key_deserializer, record.key, out)?;
+            self.column(self.key_deserializer, record.key, Layout::OneLine, out)?;
             if self.key_deserializer.is_none() {
                 self.schema_id(record.shown[0], &self.null_literal, out);
             }
             end_column(out);
         }
         if self.value {
-            self.bytes(self.value_deserializer, record.value, out)?;
+            self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
             self.schema_id(record.shown[1], b"null", out);
             end_column(out);
         }
@@ -402,6 +406,22 @@ impl Columns {
         Ok(())
     }
 
+    fn column(
+        &self,
+        deserializer: Option<Deserializer>,
+        bytes: Option<&[u8]>,
+        layout: Layout,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        match (&self.look, deserializer, bytes) {
+            (Some(look), None, Some(bytes)) => {
+                look.write(bytes, layout, out);
+                Ok(())
+            }
+            _ => self.bytes(deserializer, bytes, out),
+        }
+    }
+
     fn bytes(&self, deserializer: Option<Deserializer>, bytes: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         match (deserializer, bytes) {
             (Some(deserializer), None) if self.compat => deserializer.write(&self.null_literal, out),
@@ -412,6 +432,35 @@ impl Columns {
             }
         }
     }
+}
+
+/// Returns the deserializers that the properties name for keys, values and headers.
+pub(super) fn named_deserializers(
+    properties: &BTreeMap<String, String>,
+    compat: bool,
+    warn: &mut dyn FnMut(String),
+) -> anyhow::Result<[Option<Deserializer>; 3]> {
+    let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
+        let Some(class) = properties.get(key) else { return Ok(None) };
+        match Deserializer::parse(class, compat) {
+            Some(found) => Ok(Some(found)),
+            // Kafka's tool continues and prints the bytes unchanged.
+            None if compat => {
+                warn(format!("Unable to instantiate a deserializer from {class}"));
+                Ok(None)
+            }
+            None => {
+                let known = format!("use one of {}", deserializer::names());
+                Err(Failure::new(format!("unknown deserializer '{class}'")).advise(known).into())
+            }
+        }
+    };
+    let headers_deserializer = match deserializer("headers.deserializer")? {
+        // Kafka's own help uses this name.
+        None if !compat => deserializer("header.deserializer")?,
+        found => found,
+    };
+    Ok([deserializer("key.deserializer")?, deserializer("value.deserializer")?, headers_deserializer])
 }
 
 pub const KEYS: [&str; 13] = [

@@ -15,11 +15,16 @@ pub mod deserializer;
 pub(crate) mod filter;
 pub mod formatter;
 mod in_pipe;
+mod key;
+mod look;
 pub(crate) mod options;
 mod partitions;
+pub(crate) mod printing;
 pub(crate) mod progress;
+mod ranges;
 pub(crate) mod reading;
 pub mod schemas;
+pub(crate) mod search;
 pub(crate) mod stop;
 mod tail;
 mod waiting;
@@ -32,9 +37,10 @@ use anyhow::Context;
 use ottla_schema::SchemaType;
 
 use decoding::Decoding;
-use options::{Request, Source, Start};
-use partitions::Finder;
+use options::{Request, Start};
+use partitions::{Finder, Source};
 use reading::{End, Reading};
+use search::Search;
 use stop::{Ending, Stop};
 use writer::Writer;
 
@@ -60,21 +66,22 @@ pub(crate) const CLOSING_SOON: Duration = Duration::from_millis(1500);
 
 /// Runs the tool. With `confluents`, the default formatter is Confluent's for that format.
 pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
-    let (request, decoding) = match Request::read(session, options, confluents) {
+    let (request, decoding, search) = match Request::read(session, options, confluents) {
         Ok(request) => request,
         Err(error) if session.compat() => return Err(connect::in_kafkas_words(error)),
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(consume(session, &request, decoding));
+    let result = runtime.block_on(consume(session, &request, decoding, search));
     // This does not wait for names that are still being resolved.
     runtime.shutdown_background();
     result
 }
 
-async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>) -> anyhow::Result<Exit> {
+async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>, mut search: Search) -> anyhow::Result<Exit> {
     let stop = Stop::listen()?;
+    search.interrupt_by(&stop);
     // A call that is meant to end by itself must not wait for a broker without end.
     let patience = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
     let connected = tokio::select! {
@@ -85,10 +92,10 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         Ok(consumer) => consumer,
         Err(error) => return unreached(session, request.systest_events, error),
     };
-    let finder = match Finder::new(&request.source, request.partition, request.config.boolean("exclude.internal.topics")) {
+    let finder = match Finder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics")) {
         Ok(finder) => finder.creating(creates_topic(session, &request.config)),
         // Kafka's tool learns of an illegal name only when it reads.
-        Err(error) if session.compat() && matches!(&request.source, Source::Topic(topic) if !topic.trim().is_empty()) => {
+        Err(error) if session.compat() && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) => {
             return conclude(session, request.systest_events, 0, End::Failed(error));
         }
         Err(error) => return Err(error),
@@ -111,7 +118,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
     }
     let _printing = session.tell_of_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading = Reading::new(session, request, start, (&consumer, &finder), &stop, decoding);
+    let mut reading = Reading::new(session, request, start, (&consumer, &finder), &stop, decoding, search);
     let mut end = reading.run(session, &mut writer).await;
     if matches!(end, End::Stopped(Ending::Signal(130))) && session.terminals.stderr {
         // The terminal has printed ^C at the cursor. The next message should start on a new line.

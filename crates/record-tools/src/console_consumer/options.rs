@@ -3,7 +3,6 @@
 //! Source: `ConsoleConsumerOptions`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::time::Duration;
 
 use clap::Command;
@@ -13,14 +12,16 @@ use ottla_wire::internal::Collect;
 use super::decoding::Decoding;
 use super::filter::{self, Filter};
 use super::formatter::{self, Formatter};
-use super::schemas::{self, Settings};
+use super::partitions::{Choice, Source};
+use super::printing::{either, pairs, read_printing};
+use super::ranges::{self, OffsetRange};
+use super::schemas;
+use super::search::{self, Search};
 use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::clock::{Clock, SystemClock};
 use crate::connect::{self, ConnectError};
 use crate::exit::{Failure, Usage};
-use crate::output::Format;
-use crate::schema_options;
 use crate::session::Session;
 use crate::time;
 
@@ -35,9 +36,14 @@ pub(super) fn command() -> Command {
         .mut_args(|arg| arg.help_heading("Connection"))
         .next_help_heading("What to read")
         .args([
-            value("topic", "TOPIC", "The topic"),
+            value("topic", "TOPIC", "The topic, or several with commas between them"),
             value("include", "REGEX", "All topics whose whole name matches, including those created later"),
-            value("partition", "N", "Only this partition of the topic"),
+            value("partition", "N", "Only this partition of the topic, or these, as in 0,2,5-7"),
+            value("key", "KEY", "Only records with this key; only its partition is read").long_help(
+                "Only records with this key. Only the partition is read in which Java's producer puts it, unless --partition or \
+                 --all-partitions says otherwise. For a key that is not text, add --key-deserializer, such as long or hex",
+            ),
+            flag("all-partitions", "Look for --key in all partitions, as is needed if another partitioner has placed it"),
             value("group", "GROUP", "Read as a member of this consumer group, and commit what was printed").long_help(
                 "Read as a member of this consumer group: go on where the group stopped, share the partitions with its other members, and \
                  commit what was printed. Without it (or group.id) all partitions are read, and no group is created",
@@ -51,7 +57,11 @@ pub(super) fn command() -> Command {
         .next_help_heading("Where to start and to end")
         .args([
             flag("from-beginning", "Start at the first record instead of after the last; a group that has committed goes on from there"),
-            value("offset", "OFFSET", "Start --partition at this offset, or at 'earliest' or 'latest'"),
+            value("offset", "OFFSET", "Start --partition at this offset, or at 'earliest' or 'latest'; or read a range: 100..200").long_help(
+                "Start --partition at this offset, or at 'earliest' or 'latest'. A range is read from each partition: 100..200 ends \
+                 before 200, 100..=200 with it, ..200 leaves the start to other options, and 100.. has no end. Reading does not wait \
+                 for the end of a range to be written",
+            ),
             value("from", "TIME", "Start at the first record of this time or later").long_help(
                 "Start at the first record of this time or later, and leave out earlier ones. A time is RFC 3339 \
                  (2026-01-31T08:30:00Z), a date (UTC), milliseconds since 1970, some time ago (-2h, -7d) or now",
@@ -69,6 +79,7 @@ pub(super) fn command() -> Command {
             value("timeout-ms", "MS", "End when no record has come for this long"),
         ])
         .next_help_heading("Which records to print")
+        .args(search::args())
         .args(filter::args())
         .next_help_heading("How to print")
         .args([
@@ -88,9 +99,10 @@ pub(super) fn command() -> Command {
             file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
             value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
                 .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long or string"),
-            value("value-deserializer", "CLASS", "How to read values, such as long or string")
+            value("key-deserializer", "CLASS", "How to read keys, such as long, string, hex or base64"),
+            value("value-deserializer", "CLASS", "How to read values, such as long, string, hex or base64")
                 .long_help(format!("How to read values: {}", super::deserializer::names())),
+            value("headers-deserializer", "CLASS", "How to read the values of headers, such as hex or base64"),
             flag("skip-message-on-error", "Go on after a record that cannot be printed"),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
         ])
@@ -101,18 +113,11 @@ pub(super) fn command() -> Command {
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --schema-registry http://localhost:8081\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --tail 10 --exit-at-end --output json\n  \
+             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning --where '.amount > 100' --select '{id, amount}'\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from -2h --formatter-property print.key=true\n  \
              kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning --filter-key '^eu-' --format '%k %s\\n'",
         );
     args::with_general_args(command)
-}
-
-/// What to read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Source {
-    Topic(String),
-    /// A regular expression for the names of topics.
-    Include(String),
 }
 
 /// Where to start in each partition.
@@ -123,6 +128,8 @@ pub(super) enum Start {
     Earliest,
     Latest,
     Offset(i64),
+    /// At this offset, or at the first one that is left after it.
+    AtLeast(i64),
     /// This number of records before the end.
     Tail(i64),
     /// Milliseconds since 1970.
@@ -131,12 +138,16 @@ pub(super) enum Start {
 
 pub(super) struct Request {
     pub(super) source: Source,
-    pub(super) partition: Option<i32>,
+    pub(super) partitions: Choice,
     pub(super) by_group: bool,
     pub(super) start: Start,
     /// Milliseconds since 1970. Only records before this time are printed.
     pub(super) to: Option<i64>,
+    /// Only records before this offset are printed.
+    pub(super) end_offset: Option<i64>,
     pub(super) exit_at_end: bool,
+    /// Whether records may be left out for their content.
+    pub(super) is_search: bool,
     pub(super) max_messages: Option<u64>,
     /// The longest time to wait for a record.
     pub(super) timeout: Option<Duration>,
@@ -147,34 +158,10 @@ pub(super) struct Request {
     pub(super) config: ClientConfig,
 }
 
-/// Returns which of an option's two names to read, and prints a notice if the old one was used.
-/// Returns an error if both were given.
-pub(crate) fn either<'a>(session: &mut Session, options: &Options, old: &'a str, new: &'a str) -> anyhow::Result<&'a str> {
-    if options.has(old) && options.has(new) {
-        return Err(Usage::new(format!("Options --{old} and --{new} cannot be specified together.")).into());
-    }
-    if !options.has(old) {
-        return Ok(new);
-    }
-    let notice = format!("Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.");
-    if session.compat() {
-        writeln!(session.out, "{notice}")?;
-    } else if !session.quiet() {
-        session.warn(notice);
-    }
-    Ok(old)
-}
-
-/// Parses `name=value` pairs. The last pair wins if a name is repeated, and a missing value is
-/// empty.
-pub(crate) fn pairs(texts: &[&str]) -> BTreeMap<String, String> {
-    texts.iter().map(|text| text.split_once('=').unwrap_or((text, ""))).map(|(key, value)| (key.to_owned(), value.to_owned())).collect_map()
-}
-
 impl Request {
     /// Returns whether the end of what to read is already fixed when reading begins.
     pub(super) fn ends_now(&self) -> bool {
-        self.exit_at_end || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
+        self.exit_at_end || self.end_offset.is_some() || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
     }
 
     /// Reads and checks all arguments in the same order as Kafka's tool.
@@ -182,15 +169,17 @@ impl Request {
         session: &mut Session,
         options: &Options,
         confluents: Option<SchemaType>,
-    ) -> anyhow::Result<(Request, Option<Box<Decoding>>)> {
+    ) -> anyhow::Result<(Request, Option<Box<Decoding>>, Search)> {
         let source = source(options, session.compat())?;
-        let partition: Option<i32> = options.parsed("partition")?;
-        if partition.is_some() {
-            if matches!(source, Source::Include(_)) {
+        let listed = ranges::partitions(options, session.compat())?;
+        let range = ranges::offsets(options, session.compat())?;
+        let offset_is_start = options.has("offset") && range.is_none_or(|range| range.start.is_some());
+        if listed.is_some() || range.is_some() {
+            if listed.is_some() && matches!(source, Source::Include(_)) {
                 let kafkas = "The topic is required when partition is specified.";
                 return Err(options.mistake(kafkas, "--partition needs --topic: it is a partition of one topic").into());
             }
-            if options.has("from-beginning") && options.has("offset") {
+            if options.has("from-beginning") && offset_is_start {
                 let kafkas = "Options from-beginning and offset cannot be specified together.";
                 return Err(options.mistake(kafkas, "--from-beginning and --offset cannot be used together").into());
             }
@@ -203,19 +192,30 @@ impl Request {
         for (name, others) in
             [("from", &["from-beginning", "offset", "tail", "group"][..]), ("tail", &["from-beginning", "offset", "group"])]
         {
-            options.conflict(name, others)?;
+            others.iter().filter(|other| offset_is_start || **other != "offset").try_for_each(|other| options.conflict(name, &[other]))?;
         }
+        let mut search = Search::read(options, session.compat())?;
         let property_option = either(session, options, "consumer-property", "command-property")?;
         let config_option = either(session, options, "consumer.config", "command-config")?;
-        let (config, by_group) = config(session, options, property_option, config_option, partition.is_some())?;
-        if let Some(flag) = filter::given(options).filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes")) {
+        let (config, by_group) = config(session, options, property_option, config_option, listed.is_some())?;
+        let leaves_out = search.flag().or_else(|| filter::given(options));
+        if let Some(flag) = leaves_out.filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes")) {
             return Err(Usage(format!(
                 "with --{flag} the group would never get the records that are left out; read without a group, or add \
                  --command-property enable.auto.commit=false to look from its position, or --yes to skip them"
             ))
             .into());
         }
-        let start = start(session, options)?;
+        if by_group && range.is_some() {
+            return Err(
+                Usage::new("a range of offsets does not work in a group, which goes on where it stopped; read without a group").into()
+            );
+        }
+        let is_one = listed.as_deref().is_some_and(|listed| matches!(listed, [only] if only.start() == only.end()));
+        let start = match start(session, options, range)? {
+            Start::Offset(offset) if !is_one => Start::AtLeast(offset),
+            start => start,
+        };
         if by_group && matches!(start, Start::Tail(_) | Start::Time(_)) {
             let text = "--from and --tail do not work in a group, which goes on where it stopped; \
                         move it with kafka-consumer-groups --reset-offsets";
@@ -223,7 +223,7 @@ impl Request {
         }
         // A group continues where it stopped. For a whole topic, reading from the end is the
         // client's default, which the user may change in the configuration.
-        let start = if by_group || (partition.is_none() && start == Start::Latest) { Start::Configured } else { start };
+        let start = if by_group || (listed.is_none() && start == Start::Latest) { Start::Configured } else { start };
         let to = match options.value("to")? {
             Some(text) => Some(moment(text)?),
             None => None,
@@ -240,14 +240,23 @@ impl Request {
         let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         let skip_errors = options.has("skip-message-on-error");
-        let (formatter, decoding) = read_printing(session, options, confluents, skip_errors)?;
+        let (formatter, decoding) = read_printing(session, options, confluents, skip_errors, &mut search)?;
         let filter = Filter::read(options, formatter.deserializers())?;
+        // The bytes of a key with a schema begin with an id, which differs from version to version.
+        let has_schema = options.has("key-schema") || (confluents.is_some() && formatter.deserializers()[0].is_none());
+        let partitions = match (listed, &search.key) {
+            (Some(listed), _) => Choice::Listed(listed),
+            (None, Some(key)) if !(by_group || has_schema || options.has("all-partitions")) => Choice::OfKey(key.bytes.clone()),
+            (None, _) => Choice::All,
+        };
         let request = Request {
             source,
-            partition,
+            partitions,
             by_group,
             start,
             to,
+            end_offset: range.and_then(|range| range.end),
+            is_search: leaves_out.is_some(),
             exit_at_end: options.has("exit-at-end"),
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
             timeout: timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
@@ -257,17 +266,17 @@ impl Request {
             formatter,
             config,
         };
-        Ok((request, decoding))
+        Ok((request, decoding, search))
     }
 }
 
 fn source(options: &Options, compat: bool) -> Result<Source, Usage> {
-    let topics = options.values("topic");
-    if topics.len() > 1 && !compat {
-        return Err(Usage(format!("--topic takes one topic; for several, use --include '{}'", topics.join("|"))));
-    }
-    match (options.value("topic")?, options.value("include")?) {
-        (Some(topic), None) => Ok(Source::Topic(topic.to_owned())),
+    let topics: BTreeSet<&str> = match compat {
+        true => options.value("topic")?.into_iter().collect_set(),
+        false => options.values("topic").into_iter().flat_map(|topics| topics.split(',')).collect_set(),
+    };
+    match (topics.first(), options.value("include")?) {
+        (Some(_), None) => Ok(Source::Topics(topics.iter().map(|topic| (*topic).to_owned()).collect())),
         (None, Some(pattern)) => Ok(Source::Include(pattern.to_owned())),
         _ if compat => Err(Usage::new("Exactly one of the following arguments is required: [include], [topic]")),
         (None, None) => options.require("topic").and_then(|()| Err(Usage::new("--topic is missing"))),
@@ -368,8 +377,11 @@ fn moment(text: &str) -> Result<i64, Usage> {
     time::moment(text, SystemClock::new().now_ms()).map(|ms| ms.max(0)).map_err(Usage)
 }
 
-fn start(session: &Session, options: &Options) -> Result<Start, Usage> {
-    if let Some(text) = options.value("offset")? {
+fn start(session: &Session, options: &Options, range: Option<OffsetRange>) -> Result<Start, Usage> {
+    if let Some(offset) = range.and_then(|range| range.start) {
+        return Ok(Start::AtLeast(offset));
+    }
+    if let Some(text) = options.value("offset")?.filter(|_| range.is_none()) {
         return match text.to_lowercase().as_str() {
             "earliest" => Ok(Start::Earliest),
             "latest" => Ok(Start::Latest),
@@ -391,70 +403,9 @@ fn start(session: &Session, options: &Options) -> Result<Start, Usage> {
         return Ok(Start::Tail(i64::from(count)));
     }
     // Kafka's tool reads a single partition from its end, whatever `auto.offset.reset` says.
-    Ok(match (options.has("from-beginning"), session.compat() || options.has("partition")) {
+    Ok(match (options.has("from-beginning") || range.is_some(), session.compat() || options.has("partition")) {
         (true, _) => Start::Earliest,
         (false, true) => Start::Latest,
         (false, false) => Start::Configured,
     })
-}
-
-/// Returns the formatter that the options select, and what decodes the records for it.
-/// `confluents` is the format of the default formatter, if that is one of Confluent's.
-pub(crate) fn read_printing(
-    session: &mut Session,
-    options: &Options,
-    confluents: Option<SchemaType>,
-    skips_errors: bool,
-) -> anyhow::Result<(Formatter, Option<Box<Decoding>>)> {
-    let property_option = either(session, options, "property", "formatter-property")?;
-    let mut properties: BTreeMap<String, String> = match options.value("formatter-config")? {
-        Some(path) => connect::properties_file(session, path)?,
-        None => BTreeMap::new(),
-    };
-    for (option, key) in [("key-deserializer", "key.deserializer"), ("value-deserializer", "value.deserializer")] {
-        if let Some(class) = options.value(option)?.filter(|class| !class.is_empty()) {
-            properties.insert(key.to_owned(), class.to_owned());
-        }
-    }
-    properties.extend(pairs(&options.values(property_option)));
-    let class = options.value("formatter")?;
-    let confluents = class.map_or(confluents, |class| schema_options::format_of_class(class, "Formatter"));
-    let settings = Settings::take(&mut properties, confluents, session.compat())?;
-    // Confluent's formatters have the columns of Kafka's default one, without its oddities.
-    let class = class.map(|class| if confluents.is_some() { "DefaultMessageFormatter" } else { class });
-    let compat = session.compat() && confluents.is_none();
-    let mut formatter = read_formatter(session, options, class, properties, compat)?;
-    let mut decoding = settings.decoding(session, options, &mut formatter)?;
-    if let Some(decoding) = decoding.as_mut().filter(|_| skips_errors) {
-        decoding.skip_errors();
-    }
-    Ok((formatter, decoding))
-}
-
-fn read_formatter(
-    session: &mut Session,
-    options: &Options,
-    class: Option<&str>,
-    properties: BTreeMap<String, String>,
-    compat: bool,
-) -> anyhow::Result<Formatter> {
-    if let Some(template) = options.value("format")? {
-        options.conflict("format", &["formatter", "output"])?;
-        return Formatter::of_template(template, properties, compat, &mut |warning| session.warn(warning));
-    }
-    if session.format() == Format::Json && class.is_none() {
-        for key in ["key.deserializer", "value.deserializer", "headers.deserializer", "timestamp.format"] {
-            if properties.contains_key(key) {
-                session.warn(format_args!("{key} has no effect on --output json, which holds a record as it is"));
-            }
-        }
-        return Ok(Formatter::Json);
-    }
-    if options.last("output") == Some("table") && options.has("output") {
-        let text = "--output table is not for records, which come one by one; use --output json, or columns as with \
-                    --formatter-property print.key=true";
-        return Err(Usage::new(text).into());
-    }
-    let formatter = Formatter::new(class.unwrap_or("DefaultMessageFormatter"), &properties, compat, &mut |warning| session.warn(warning))?;
-    Ok(formatter)
 }

@@ -1,14 +1,15 @@
 //! Finds the partitions to read, and their end offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 
-use super::options::Source;
 use crate::client::admin::OffsetSpec;
 use crate::client::cluster::{AutoCreate, Topics};
 use crate::client::consumer::Consumer;
+use crate::client::producer::partition_for_key;
 use crate::client::{ApiError, ClientError};
 use crate::common::pattern::{Pattern, PatternError};
 use crate::common::topic_name;
@@ -26,39 +27,77 @@ pub(super) struct Found {
     pub(super) all: BTreeSet<TopicPartition>,
     /// The partitions that have no leader at the moment.
     pub(super) leaderless: BTreeSet<TopicPartition>,
+    /// A partition that the user has named and its topic does not have.
+    pub(super) absent: Option<TopicPartition>,
+}
+
+/// What to read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// At least one name.
+    Topics(Vec<String>),
+    /// A regular expression for the names of topics.
+    Include(String),
+}
+
+/// Which partitions of each topic to read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Choice {
+    All,
+    Listed(Vec<RangeInclusive<i32>>),
+    /// The one in which Java's producer puts this key.
+    OfKey(Vec<u8>),
+}
+
+impl Choice {
+    fn takes(&self, partition: i32, count: usize) -> bool {
+        match self {
+            Choice::All => true,
+            Choice::Listed(listed) => listed.iter().any(|range| range.contains(&partition)),
+            Choice::OfKey(key) => partition_for_key(key, count) == partition,
+        }
+    }
+
+    /// Returns a listed partition that a topic with so many does not have.
+    fn beyond(&self, count: usize) -> Option<i32> {
+        let Choice::Listed(listed) = self else { return None };
+        listed.iter().map(|range| *range.end()).find(|last| usize::try_from(*last).ok().is_none_or(|last| last >= count))
+    }
 }
 
 /// Finds the partitions of a source. It can be asked repeatedly.
 pub(super) struct Finder {
-    topic: Option<String>,
+    topics: Vec<String>,
     pattern: Option<Pattern>,
-    partition: Option<i32>,
+    choice: Choice,
     exclude_internal: bool,
     auto_create: AutoCreate,
 }
 
 impl Finder {
-    pub(super) fn new(source: &Source, partition: Option<i32>, exclude_internal: bool) -> anyhow::Result<Finder> {
-        let (topic, pattern) = match source {
-            Source::Topic(topic) => {
-                topic_name::validate(topic).map_err(|reason| match topic.split([',', ' ', '|']).collect::<Vec<_>>() {
-                    topics if topics.len() > 1 && topics.iter().all(|topic| topic_name::validate(topic).is_ok()) => {
-                        Failure::new(format!("--topic takes one topic, not '{topic}'"))
-                            .advise(format!("for several use --include '{}'", topics.join("|")))
-                    }
-                    _ => Failure::new(reason),
-                })?;
-                (Some(topic.clone()), None)
+    pub(super) fn new(source: &Source, choice: Choice, exclude_internal: bool) -> anyhow::Result<Finder> {
+        let (topics, pattern) = match source {
+            Source::Topics(topics) => {
+                for topic in topics {
+                    topic_name::validate(topic).map_err(|reason| match topic.split([',', ' ', '|']).collect::<Vec<_>>() {
+                        topics if topics.len() > 1 && topics.iter().all(|topic| topic_name::validate(topic).is_ok()) => {
+                            Failure::new(format!("'{topic}' is not the name of a topic"))
+                                .advise(format!("for several write {}", topics.join(",")))
+                        }
+                        _ => Failure::new(reason),
+                    })?;
+                }
+                (topics.clone(), None)
             }
             Source::Include(pattern) => {
                 let invalid = |error: PatternError| {
                     let advice = if pattern == "*" { "for all topics write '.*'".to_owned() } else { error.to_string() };
                     Failure::new(format!("'{pattern}' is not a valid regular expression")).advise(advice)
                 };
-                (None, Some(Pattern::whole(pattern).map_err(invalid)?))
+                (Vec::new(), Some(Pattern::whole(pattern).map_err(invalid)?))
             }
         };
-        Ok(Finder { topic, pattern, partition, exclude_internal, auto_create: AutoCreate::Never })
+        Ok(Finder { topics, pattern, choice, exclude_internal, auto_create: AutoCreate::Never })
     }
 
     /// Says whether the search may create a missing topic, if the broker allows that.
@@ -66,10 +105,9 @@ impl Finder {
         Finder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
     }
 
-    /// Returns the current partitions, or `None` if the topic does not exist.
+    /// Returns the current partitions, or `None` if a topic does not exist.
     pub(super) async fn find(&self, consumer: &Consumer) -> Result<Option<Found>, ClientError> {
-        let names: Vec<String> = self.topic.iter().cloned().collect();
-        let asked = if names.is_empty() { Topics::All } else { Topics::Named(&names) };
+        let asked = if self.topics.is_empty() { Topics::All } else { Topics::Named(&self.topics) };
         let response = consumer.cluster().refresh(asked, self.auto_create).await?;
         let mut found = Found::default();
         for topic in response.topics {
@@ -90,9 +128,11 @@ impl Finder {
                     _ => ApiError::check(topic.error_code, None)?,
                 },
             }
+            let count = topic.partitions.len();
+            found.absent = found.absent.or(self.choice.beyond(count).map(|number| TopicPartition::new(name.clone(), number)));
             for partition in topic.partitions {
                 let number = partition.partition_index;
-                if self.partition.is_some_and(|wanted| wanted != number) {
+                if !self.choice.takes(number, count) {
                     continue;
                 }
                 let topic_partition = TopicPartition::new(name.clone(), number);
@@ -105,17 +145,18 @@ impl Finder {
         Ok(Some(found))
     }
 
-    /// Returns the existing topic whose name is most similar to that of the missing one.
-    pub(super) async fn near(&self, consumer: &Consumer) -> Option<String> {
+    /// Returns the first topic that is missing, and the existing one whose name is most similar.
+    pub(super) async fn missing(&self, consumer: &Consumer) -> (&str, Option<String>) {
         let known = consumer.list_topics().await.unwrap_or_default();
-        suggest::closest(self.topic.as_deref()?, known.iter().map(String::as_str)).map(str::to_owned)
+        let topic = self.topics.iter().find(|topic| !known.contains(*topic)).or(self.topics.first()).map_or("", String::as_str);
+        (topic, suggest::closest(topic, known.iter().map(String::as_str)).map(str::to_owned))
     }
 
     /// Returns the error for a topic that does not exist.
     pub(super) async fn does_not_exist(&self, consumer: &Consumer) -> anyhow::Error {
-        let topic = self.topic.as_deref().unwrap_or_default();
+        let (topic, near) = self.missing(consumer).await;
         let failure = Failure::new(format!("topic '{topic}' does not exist"));
-        match self.near(consumer).await {
+        match near {
             Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
             None => failure.into(),
         }
@@ -151,14 +192,20 @@ pub(super) async fn offsets<'a>(
 }
 
 /// Returns the end offsets, or with `to` (milliseconds since 1970) the offsets of the first records
-/// at or after that time.
-pub(super) async fn ends(consumer: &Consumer, partitions: &BTreeSet<TopicPartition>, to: Option<i64>) -> Result<Offsets, ClientError> {
+/// at or after that time. None is greater than `limit`.
+pub(super) async fn ends(
+    consumer: &Consumer,
+    partitions: &BTreeSet<TopicPartition>,
+    to: Option<i64>,
+    limit: Option<i64>,
+) -> Result<Offsets, ClientError> {
     let mut ends = offsets(consumer, partitions, OffsetSpec::Latest).await?;
     if let Some(to) = to {
         let found = offsets(consumer, ends.known.keys(), OffsetSpec::Timestamp(to)).await?;
         // If there is no such record, the offset is -1 and the partition is read to its end.
         ends.known.extend(found.known.into_iter().filter(|(_, offset)| *offset >= 0));
     }
+    ends.known.values_mut().for_each(|end| *end = limit.unwrap_or(i64::MAX).min(*end));
     Ok(ends)
 }
 

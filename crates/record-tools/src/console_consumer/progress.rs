@@ -1,4 +1,7 @@
-//! Shows on standard error how much was read, for users who redirect the records and wait.
+//! Shows on standard error how much was read, for users who redirect the records or search them.
+//!
+//! Invariant: if the records go to the terminal too, the line is removed before they are written,
+//! and is drawn only while the cursor is at the start of a line.
 
 use std::time::Duration;
 
@@ -6,6 +9,7 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, Progres
 use tokio::time::Instant;
 
 use crate::session::Session;
+use crate::terminal;
 
 /// The shortest time between two updates, because more frequent ones only cost time.
 const EVERY: Duration = Duration::from_millis(100);
@@ -14,68 +18,97 @@ const EVERY: Duration = Duration::from_millis(100);
 const SHOWN_AFTER: Duration = Duration::from_millis(1500);
 
 pub(crate) struct Progress {
+    is_wanted: bool,
+    is_search: bool,
+    shares_terminal: bool,
+    /// Whether the last record on the terminal has left the cursor within its line.
+    is_within_line: bool,
+    /// The line, while it is visible.
     bar: Option<ProgressBar>,
-    is_visible: bool,
     started: Instant,
     shown: Instant,
+    /// The number of offsets to read, or 0 if it is not known.
+    expected: u64,
+    scanned: u64,
     records: u64,
     bytes: u64,
 }
 
 impl Progress {
-    /// Creates a progress line, which is shown only if standard error is a terminal and standard
-    /// output is not.
-    pub(crate) fn new(session: &Session) -> Progress {
-        let wanted = session.terminals.stderr && !session.terminals.stdout && !session.quiet() && !session.compat();
+    /// Creates a progress line, which is shown if standard error is a terminal, and either standard
+    /// output is not or the tool searches.
+    pub(crate) fn new(session: &Session, is_search: bool) -> Progress {
+        let is_wanted = session.terminals.stderr && (is_search || !session.terminals.stdout) && !session.quiet() && !session.compat();
         let now = Instant::now();
-        let hidden = || ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden());
-        Progress { bar: wanted.then(hidden), is_visible: false, started: now, shown: now, records: 0, bytes: 0 }
+        Progress {
+            is_wanted,
+            is_search,
+            shares_terminal: is_wanted && session.terminals.stdout,
+            is_within_line: false,
+            bar: None,
+            started: now,
+            shown: now,
+            expected: 0,
+            scanned: 0,
+            records: 0,
+            bytes: 0,
+        }
     }
 
     /// Returns whether a user can see the progress.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.bar.is_some()
+        self.is_wanted
     }
 
     /// Increases the number of offsets to read.
-    pub(crate) fn expect_more(&self, offsets: u64) {
-        if let Some(bar) = self.bar.as_ref().filter(|_| offsets > 0)
-            && let Ok(style) = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}")
-        {
-            bar.set_length(bar.length().unwrap_or_default() + offsets);
-            bar.set_style(style);
-        }
+    pub(crate) fn expect_more(&mut self, offsets: u64) {
+        self.expected += offsets;
     }
 
-    /// Adds the number of records and bytes that were read.
+    /// Counts a record that was read, whether it is printed or not.
+    pub(crate) fn scan(&mut self) {
+        self.scanned += 1;
+    }
+
+    /// Adds the number of records and bytes that were printed, and updates the line.
     pub(crate) fn add(&mut self, records: u64, bytes: u64) {
-        let Some(bar) = &self.bar else { return };
+        if !self.is_wanted {
+            return;
+        }
         self.records += records;
         self.bytes += bytes;
-        if self.shown.elapsed() >= EVERY {
-            self.shown = Instant::now();
-            if !self.is_visible {
-                if self.started.elapsed() < SHOWN_AFTER {
-                    return;
-                }
-                self.is_visible = true;
-                bar.set_draw_target(ProgressDrawTarget::stderr());
-            }
-            let per_second = self.bytes as f64 / self.started.elapsed().as_secs_f64().max(0.001);
-            bar.set_position(self.records);
-            bar.set_message(format!(
-                "{} records, {}, {}/s",
-                HumanCount(self.records),
-                HumanBytes(self.bytes),
-                HumanBytes(per_second as u64)
-            ));
-            bar.tick();
+        if self.shown.elapsed() < EVERY || self.started.elapsed() < SHOWN_AFTER || self.is_within_line {
+            return;
         }
+        self.shown = Instant::now();
+        let per_second = |count: u64| (count as f64 / self.started.elapsed().as_secs_f64()) as u64;
+        let message = if self.is_search {
+            format!("{} searched, {} found, {}/s", HumanCount(self.scanned), HumanCount(self.records), HumanCount(per_second(self.scanned)))
+        } else {
+            format!("{} records, {}, {}/s", HumanCount(self.records), HumanBytes(self.bytes), HumanBytes(per_second(self.bytes)))
+        };
+        let template = if self.scanned < self.expected { "{spinner} {wide_bar} {percent}% {msg}" } else { "{spinner} {wide_msg}" };
+        let Ok(style) = ProgressStyle::with_template(template) else { return };
+        let bar = self.bar.get_or_insert_with(|| ProgressBar::with_draw_target(Some(self.expected), ProgressDrawTarget::stderr()));
+        // This handle is the same line. Unlike the setters, its methods do not draw half of an update.
+        bar.clone().with_style(style).with_position(self.scanned).with_message(message).set_length(self.expected);
+        bar.tick();
     }
 
-    /// Removes the line.
-    pub(crate) fn finish(&self) {
-        if let Some(bar) = &self.bar {
+    /// Removes the line if these records will be written where it is. Returns whether they will; the
+    /// caller must then wait until they are written.
+    pub(crate) fn make_room(&mut self, records: &[u8]) -> bool {
+        let is_needed = self.shares_terminal && !records.is_empty();
+        if is_needed {
+            self.hide();
+            self.is_within_line = !terminal::ends_line(records);
+        }
+        is_needed
+    }
+
+    /// Removes the line until the next update.
+    pub(crate) fn hide(&mut self) {
+        if let Some(bar) = self.bar.take() {
             bar.finish_and_clear();
         }
     }

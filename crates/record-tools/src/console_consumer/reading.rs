@@ -15,11 +15,12 @@ use tokio::time::{Instant, timeout};
 use super::decoding::Decoding;
 use super::formatter::FormatError;
 use super::in_pipe::InPipe;
-use super::options::{Request, Source, Start};
-use super::partitions::{self, Finder, Found};
+use super::options::{Request, Start};
+use super::partitions::{self, Choice, Finder, Found, Source};
 use super::progress::Progress;
+use super::search::Search;
 use super::stop::{Ending, Stop};
-use super::tail::{self, Extent};
+use super::tail::{self, Extent, Sieve};
 use super::waiting::IdleMember;
 use super::writer::Writer;
 use crate::client::ClientError;
@@ -30,10 +31,12 @@ use crate::common::topic_partition::TopicPartition;
 use crate::connect;
 use crate::exit::Failure;
 use crate::session::Session;
-use crate::to_print::{AS_BYTES, ToPrint};
+use crate::to_print::{AS_BYTES, Shown, ToPrint};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
 const BUFFER: usize = 256 << 10;
+/// How long a search keeps the records that it has found, so that it need not write each alone.
+const HELD: Duration = Duration::from_millis(100);
 /// How often the positions are checked while an end is near. The last offset may be a transaction's
 /// marker, so there may be no record that shows that the end is reached.
 const LOOK: Duration = Duration::from_millis(50);
@@ -96,6 +99,7 @@ pub(super) struct Reading<'a> {
     finder: &'a Finder,
     stop: &'a Stop,
     decoding: Option<Box<Decoding>>,
+    search: Search,
     progress: Progress,
     count: u64,
     /// Formatted records that the writer does not have yet.
@@ -117,6 +121,7 @@ pub(super) struct Reading<'a> {
     began: Instant,
     /// When the leaders were last asked for the ends of partitions.
     asked: Instant,
+    handed_over: Instant,
     idle_since: Instant,
     discovered: Instant,
 }
@@ -129,6 +134,7 @@ impl<'a> Reading<'a> {
         (consumer, finder): (&'a Consumer, &'a Finder),
         stop: &'a Stop,
         decoding: Option<Box<Decoding>>,
+        search: Search,
     ) -> Reading<'a> {
         let now = Instant::now();
         let watches = request.by_group && session.terminals.stderr && !session.compat() && !session.quiet();
@@ -140,7 +146,8 @@ impl<'a> Reading<'a> {
             finder,
             stop,
             decoding,
-            progress: Progress::new(session),
+            search,
+            progress: Progress::new(session, request.is_search),
             count: 0,
             buffer: Vec::with_capacity(2 * BUFFER),
             unwritten: BTreeMap::new(),
@@ -153,6 +160,7 @@ impl<'a> Reading<'a> {
             idle_member: watches.then(IdleMember::default),
             began: now,
             asked: now,
+            handed_over: now,
             idle_since: now,
             discovered: now,
         }
@@ -162,11 +170,26 @@ impl<'a> Reading<'a> {
     /// still contain formatted records.
     pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
         let Err(end) = self.try_run(session, writer).await;
-        self.progress.finish();
+        self.progress.hide();
+        match (end, self.stop.now()) {
+            // A signal has interrupted a filter.
+            (End::Failed(error), signal @ Ending::Signal(_)) if self.request.is_search && error.is::<FormatError>() => End::Stopped(signal),
+            (end, _) => end,
+        }
+    }
+
+    /// Tells the user what was counted while reading.
+    fn conclude(&self, session: &mut Session, end: &End) {
         if let Some(decoding) = &self.decoding {
             decoding.conclude(session);
         }
-        end
+        self.search.conclude(session);
+        if let Some(key) = self.search.key.as_ref().filter(|key| !key.is_found && !matches!(end, End::Failed(_))) {
+            let is_hashed = matches!(self.request.partitions, Choice::OfKey(_));
+            let hashed = is_hashed.then(|| partitions::named(&self.consumer.assignment().into_iter().collect_set()));
+            let began_at_end = !self.request.by_group && matches!(self.start, Start::Configured | Start::Latest);
+            session.warn(key.not_found(hashed.as_deref(), began_at_end));
+        }
     }
 
     async fn try_run(&mut self, session: &mut Session, writer: &mut Writer) -> Result<Infallible, End> {
@@ -200,7 +223,7 @@ impl<'a> Reading<'a> {
                 let bytes = self.buffer.len();
                 self.hand_over(writer).await?;
                 self.written(writer, bytes).await?;
-            } else if self.buffer.len() >= BUFFER {
+            } else if self.buffer.len() >= BUFFER || (self.request.is_search && self.handed_over.elapsed() >= HELD) {
                 self.hand_over(writer).await?;
             }
         }
@@ -216,10 +239,13 @@ impl<'a> Reading<'a> {
         }
         if ends_now {
             self.find_ends(&found.all).await?;
+        } else if self.request.is_search && self.progress.is_wanted() && !self.request.by_group {
+            let ends = partitions::offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
+            self.expect(&ends.known).await?;
         }
         if self.request.by_group {
             match &self.request.source {
-                Source::Topic(topic) => self.consumer.subscribe([topic.as_str()])?,
+                Source::Topics(topics) => self.consumer.subscribe(topics.iter().map(String::as_str))?,
                 Source::Include(pattern) => self.consumer.subscribe_pattern(pattern)?,
             }
             return Ok(());
@@ -233,6 +259,23 @@ impl<'a> Reading<'a> {
             Start::Latest => self.consumer.seek_to_end(&all)?,
             Start::Time(time) => self.consumer.seek_to_time(&all, time)?,
             Start::Offset(offset) => all.iter().try_for_each(|partition| self.consumer.seek(partition, offset))?,
+            Start::AtLeast(offset) => {
+                // The consumer would answer an offset that was deleted by going to the end.
+                let firsts = partitions::offsets(self.consumer, &all, OffsetSpec::Earliest).await?.known;
+                let shortened = firsts.iter().filter(|(_, first)| **first > offset).map(|(partition, _)| partition.clone()).collect_set();
+                if !shortened.is_empty() {
+                    session.warn(format_args!(
+                        "offset {offset} is deleted in {}; reading from the first that is left",
+                        partitions::named(&shortened)
+                    ));
+                }
+                for partition in &all {
+                    match firsts.get(partition) {
+                        Some(first) => self.consumer.seek(partition, offset.max(*first))?,
+                        None => self.consumer.seek_to_beginning(std::slice::from_ref(partition))?,
+                    }
+                }
+            }
             Start::Configured | Start::Tail(_) => {}
         }
         Ok(())
@@ -244,6 +287,10 @@ impl<'a> Reading<'a> {
         loop {
             let found = self.finder.find(self.consumer).await?;
             match (&self.request.source, found) {
+                (_, Some(Found { absent: Some(TopicPartition { topic, partition }), .. })) if !self.compat => {
+                    let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
+                    return Err(End::Failed(failure.advise("they are counted from 0").into()));
+                }
                 (_, Some(found)) if !found.all.is_empty() => {
                     if !found.leaderless.is_empty() {
                         let names = partitions::named(&found.leaderless);
@@ -263,13 +310,8 @@ impl<'a> Reading<'a> {
                     session.warn(format_args!("no topic matches '{pattern}' yet, waiting for one"));
                     return Ok(Found::default());
                 }
-                (Source::Topic(topic), Some(_)) if !self.compat => {
-                    let partition = self.request.partition.unwrap_or_default();
-                    let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
-                    return Err(End::Failed(failure.advise("they are counted from 0").into()));
-                }
-                (Source::Topic(_), None) if !self.compat => return Err(End::Failed(self.finder.does_not_exist(self.consumer).await)),
-                (Source::Topic(_), _) => {}
+                (Source::Topics(_), None) if !self.compat => return Err(End::Failed(self.finder.does_not_exist(self.consumer).await)),
+                (Source::Topics(_), _) => {}
             }
             if self.request.timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {
                 return Err(End::Idle);
@@ -282,21 +324,35 @@ impl<'a> Reading<'a> {
     async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), End> {
         self.asked = Instant::now();
         let to = self.request.to.filter(|to| *to <= now_ms());
-        let found = partitions::ends(self.consumer, partitions, to).await?;
-        if self.progress.is_wanted() && self.start == Start::Earliest {
-            let starts = partitions::offsets(self.consumer, found.known.keys(), OffsetSpec::Earliest).await?.known;
-            let length = |(partition, end): (&TopicPartition, &i64)| (end - starts.get(partition).unwrap_or(end)).max(0).unsigned_abs();
-            self.progress.expect_more(found.known.iter().map(length).sum());
+        let found = partitions::ends(self.consumer, partitions, to, self.request.end_offset).await?;
+        if self.progress.is_wanted() {
+            self.expect(&found.known).await?;
         }
         self.endless = found.unknown;
         self.ends.get_or_insert_default().extend(found.known);
         Ok(())
     }
 
+    /// Tells the progress line how many offsets lie between the start and these ends.
+    async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), End> {
+        let (place, least) = match self.start {
+            Start::Earliest => (OffsetSpec::Earliest, 0),
+            Start::Offset(offset) | Start::AtLeast(offset) => (OffsetSpec::Earliest, offset),
+            Start::Time(time) => (OffsetSpec::Timestamp(time), 0),
+            Start::Configured | Start::Latest | Start::Tail(_) => return Ok(()),
+        };
+        let starts = partitions::offsets(self.consumer, ends.keys(), place).await?.known;
+        let length = |(partition, end): (&TopicPartition, &i64)| {
+            starts.get(partition).filter(|start| **start >= 0).map_or(0, |start| (end - least.max(*start)).max(0).unsigned_abs())
+        };
+        self.progress.expect_more(ends.iter().map(length).sum());
+        Ok(())
+    }
+
     /// Prints the last records of all partitions together, then sets the positions after them.
     async fn print_last(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), End> {
         let to = self.request.to.filter(|to| *to <= now_ms());
-        let ends = partitions::ends(self.consumer, all, to).await?;
+        let ends = partitions::ends(self.consumer, all, to, self.request.end_offset).await?;
         let beginnings = partitions::offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest).await?;
         let extent = |(partition, beginning): (TopicPartition, i64)| {
             let end = ends.known.get(&partition).copied().unwrap_or(beginning);
@@ -304,7 +360,9 @@ impl<'a> Reading<'a> {
         };
         let extents = beginnings.known.into_iter().map(extent).collect_map();
         let count = usize::try_from(count).unwrap_or_default();
-        let last = tail::last_records(self.consumer, &extents, count, &self.request.filter, self.decoding.as_deref_mut()).await?;
+        let (decoding, search, progress) = (self.decoding.as_deref_mut(), &mut self.search, &mut self.progress);
+        let last =
+            tail::last_records(self.consumer, &extents, count, Sieve { filter: &self.request.filter, decoding, search, progress }).await?;
         self.print_all(session, &last).await?;
         let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
         if self.request.ends_now() {
@@ -504,11 +562,13 @@ impl<'a> Reading<'a> {
 
     async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), End> {
         let stop = self.stop;
-        let Some(decoding) = &mut self.decoding else { return Ok(()) };
-        tokio::select! {
-            fetched = decoding.fetch(record) => fetched.map_err(End::Failed),
-            ending = stop.wait() => Err(End::Stopped(ending)),
+        for decoding in [&mut self.search.decoding, &mut self.decoding].into_iter().flatten() {
+            tokio::select! {
+                fetched = decoding.fetch(record) => fetched?,
+                ending = stop.wait() => return Err(End::Stopped(ending)),
+            }
         }
+        Ok(())
     }
 
     fn is_enough(&self) -> bool {
@@ -520,24 +580,35 @@ impl<'a> Reading<'a> {
     fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, End> {
         let from = if let Start::Time(from) = self.request.start { from } else { i64::MIN };
         let to = self.request.to.unwrap_or(i64::MAX);
+        let is_early = matches!(self.start, Start::AtLeast(first) if record.offset < first);
         // A record without a timestamp is in every time range.
-        if record.timestamp >= 0 && !(from..to).contains(&record.timestamp) {
+        if is_early || (record.timestamp >= 0 && !(from..to).contains(&record.timestamp)) {
             return Ok(true);
         }
         let start = self.buffer.len();
-        let written = match &mut self.decoding {
-            None => write_if_wanted(self.request, record, &mut self.buffer),
-            Some(decoding) => {
+        let Some(is_found) = self.search.passes(record) else { return Ok(false) };
+        let selected = self.search.selected();
+        let written = match (is_found, &mut self.decoding) {
+            (Ok(false), _) => Ok(false),
+            (Err(_), _) if self.stop.now() != Ending::No => return Err(End::Stopped(self.stop.now())),
+            (Err(error), _) => Err(error),
+            (Ok(true), None) => write_if_wanted(self.request, record, selected, &mut self.buffer),
+            (Ok(true), Some(decoding)) => {
                 if !decoding.decode(record) {
                     return Ok(false);
                 }
-                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, &mut self.buffer))
+                if decoding.problem().is_some() {
+                    self.progress.hide();
+                }
+                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, selected, &mut self.buffer))
             }
         };
+        self.progress.scan();
         if matches!(written, Ok(false)) {
             return Ok(true);
         }
         if record.value.is_none() && !std::mem::replace(&mut self.knows_of_deletions, true) {
+            self.progress.hide();
             session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
         }
         let Err(error) = written else {
@@ -553,6 +624,7 @@ impl<'a> Reading<'a> {
         if !self.request.skip_errors {
             return Err(End::Failed(explained(record, error)));
         }
+        self.progress.hide();
         session.warn(format_args!("skipped: {}", crate::exit::one_line(&explained(record, error))));
         Ok(true)
     }
@@ -598,7 +670,8 @@ impl<'a> Reading<'a> {
             let record = ToPrint::from(record);
             loop {
                 let printed = self.print_one(session, &record);
-                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(self.compat)..]))? {
+                let is_skipped = self.compat && matches!(printed, Err(End::Failed(_)));
+                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(is_skipped)..]))? {
                     break;
                 }
                 let fetched = self.fetch_schemas(&record).await;
@@ -635,8 +708,14 @@ impl<'a> Reading<'a> {
     /// Passes the formatted records to the writer.
     async fn hand_over(&mut self, writer: &mut Writer) -> Result<(), End> {
         let stop = self.stop;
+        self.handed_over = Instant::now();
+        let must_wait = self.progress.make_room(&self.buffer);
+        let sending = async {
+            writer.send(&mut self.buffer).await?;
+            if must_wait { writer.drain().await } else { Ok(()) }
+        };
         tokio::select! {
-            sent = writer.send(&mut self.buffer) => sent.map_err(|_| End::Stopped(Ending::HangUp)),
+            sent = sending => sent.map_err(|_| End::Stopped(Ending::HangUp)),
             ending = stop.wait() => Err(End::Stopped(ending)),
         }
     }
@@ -660,6 +739,7 @@ impl<'a> Reading<'a> {
     /// Sets the positions from which the group will continue. Returns how many records were
     /// printed.
     pub(super) fn finish(self, session: &mut Session, printed: bool, end: &End) -> u64 {
+        self.conclude(session, end);
         // Ctrl-C also ends the reader of a pipe, but then the user has seen the records.
         let is_signalled = matches!(self.stop.now(), Ending::Signal(_) | Ending::Again);
         let is_closed = (!printed || matches!(end, End::Stopped(Ending::HangUp))) && !is_signalled;
@@ -678,13 +758,20 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// Formats a record if it passes the filter, and returns whether it does.
+/// Formats a record if it passes the filter, and returns whether it does. If texts were selected, it
+/// is formatted once with each as its value.
 #[inline]
-fn write_if_wanted(request: &Request, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<bool, FormatError> {
+fn write_if_wanted(request: &Request, record: &ToPrint<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
     if !request.filter.passes(record)? {
         return Ok(false);
     }
-    request.formatter.write(record, out).map(|()| true)
+    if selected.is_empty() {
+        request.formatter.write(record, out)?;
+    }
+    for text in selected {
+        request.formatter.write(&ToPrint { value: Some(text), shown: &[record.shown[0], Shown::Bytes], ..*record }, out)?;
+    }
+    Ok(true)
 }
 
 fn now_ms() -> i64 {

@@ -22,7 +22,7 @@ const DESERIALIZERS: [&str; 3] = [
 ];
 
 /// Returns the flags that this file reads.
-pub(crate) fn args() -> Vec<clap::Arg> {
+pub fn args() -> Vec<clap::Arg> {
     let decode = value("decode", "WHEN", "Whether to print records with a schema id as JSON [default: auto]")
         .value_parser(["auto", "always", "never"])
         .long_help(
@@ -30,6 +30,20 @@ pub(crate) fn args() -> Vec<clap::Arg> {
              the environment names it, --output json and a --format with lengths keep the bytes in a pipe [default: auto]",
         );
     schema_registry::args().into_iter().chain([decode]).chain(schema_options::file_args()).collect()
+}
+
+/// What decodes records for each purpose. `None` means that records stay as they are.
+#[derive(Default)]
+pub struct Decodings {
+    pub printed: Option<Box<Decoding>>,
+    /// Gives the JSON that a query should see, in which every number is a number.
+    pub searched: Option<Box<Decoding>>,
+}
+
+/// Returns the decodings for a tool that has the flags of [`args`], and shows and searches both keys
+/// and values.
+pub fn decodings(session: &mut Session, options: &Options) -> anyhow::Result<Decodings> {
+    Settings::take(&mut Properties::new(), None, false)?.decodings(session, options, &mut Formatter::Json, [true; 2], [true; 2])
 }
 
 /// The formatter's properties that are about schemas.
@@ -76,25 +90,29 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Returns the decoding, or `None` if all records are printed as they are.
-    pub(super) fn decoding(
+    /// Returns the decodings for the parts that are printed and searched, keys first.
+    pub(super) fn decodings(
         self,
         session: &mut Session,
         options: &Options,
         formatter: &mut Formatter,
-    ) -> anyhow::Result<Option<Box<Decoding>>> {
+        printed: [bool; 2],
+        searched: [bool; 2],
+    ) -> anyhow::Result<Decodings> {
         let folders = schema_options::folders(options)?;
         let is_off = options.last("decode") == Some("never") || matches!(formatter, Formatter::Coordinator(..));
-        let (printed, deserializers) = (formatter.printed(), formatter.deserializers());
-        let mut decoders = [None, None];
-        let mut wants_registry = [false; 2];
+        let deserializers = formatter.deserializers();
+        let codecs = [self.codec.clone(), CodecOptions { bare_values: true, ..self.codec.clone() }];
+        // For printing and for searching, those of the key and of the value.
+        let mut decoders = [[None, None], [None, None]];
+        let mut wants_registry = [[false; 2]; 2];
         for (at, part) in PARTS.into_iter().enumerate() {
             let (file_flag, message_flag) = (flag_of(part, "schema"), flag_of(part, "message"));
             let message = options.value(&message_flag)?.map(str::to_owned);
             let is_decoded = !is_off && deserializers[at].is_none();
-            let is_used = printed[at] || options.has(&format!("filter-{}", part.name()));
+            let is_used = [is_decoded && (printed[at] || options.has(&format!("filter-{}", part.name()))), !is_off && searched[at]];
             match options.value(&file_flag)? {
-                Some(_) if !is_decoded => {
+                Some(_) if !is_decoded && !is_used[1] => {
                     return Err(Usage(format!("--{file_flag} cannot be used with a deserializer, this formatter or --decode never")).into());
                 }
                 Some(path) => {
@@ -102,53 +120,59 @@ impl Settings {
                     if message.is_some() && schema.parsed.schema_type() != SchemaType::Protobuf {
                         return Err(Usage(format!("--{message_flag} is for Protobuf schemas")).into());
                     }
-                    let decoder = Decoder::local(&*schema.parsed, part, CodecOptions { message, ..self.codec.clone() })?;
-                    decoders[at] = is_used.then_some(decoder);
-                    if !is_used && !session.quiet() {
+                    for (purpose, codec) in codecs.iter().enumerate().filter(|(purpose, _)| *purpose == 0 || is_used[1]) {
+                        let decoder = Decoder::local(&*schema.parsed, part, CodecOptions { message: message.clone(), ..codec.clone() })?;
+                        decoders[purpose][at] = is_used[purpose].then_some(decoder);
+                    }
+                    if !is_used.contains(&true) && !session.quiet() {
                         session.warn(format_args!("the {0}s are not printed; add --formatter-property print.{0}=true", part.name()));
                     }
                 }
                 None if message.is_some() => return Err(Usage(format!("--{message_flag} needs --{file_flag} FILE")).into()),
-                None => wants_registry[at] = is_decoded && is_used,
+                None => [wants_registry[0][at], wants_registry[1][at]] = is_used,
             }
         }
-        if wants_registry.contains(&true)
-            && let Some(registry) = self.find_registry(session, options, formatter)?
+        if wants_registry.as_flattened().contains(&true)
+            && let Some((registry, is_asked_for)) = self.find_registry(session, options)?
         {
-            for at in (0..2).filter(|at| wants_registry[*at]) {
-                decoders[at] = Some(Decoder::new(registry.clone(), PARTS[at], self.codec.clone()));
+            if !is_asked_for && formatter.keeps_bytes() && !session.terminals.stdout {
+                if wants_registry[0].contains(&true) && !session.quiet() {
+                    session.warn("this output keeps the bytes of records with a schema; --decode always prints them as JSON");
+                }
+                wants_registry[0] = [false; 2];
+            }
+            for (purpose, at) in [(0, 0), (0, 1), (1, 0), (1, 1)].into_iter().filter(|(purpose, at)| wants_registry[*purpose][*at]) {
+                decoders[purpose][at] = Some(Decoder::new(registry.clone(), PARTS[at], codecs[purpose].clone()));
             }
         }
-        if decoders.iter().all(Option::is_none) {
-            return Ok(None);
+        let decoding = |decoders: [Option<Decoder>; 2], tolerance| {
+            decoders.iter().any(Option::is_some).then(|| Box::new(Decoding::new(decoders, tolerance)))
+        };
+        let [printed, searched] = decoders;
+        let printed = decoding(printed, if self.is_confluents { Tolerance::Named } else { Tolerance::Mixed });
+        if printed.is_some() {
+            let hides_header_values = self.is_confluents && (session.compat() || !session.terminals.stdout);
+            formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
-        let hides_header_values = self.is_confluents && (session.compat() || !session.terminals.stdout);
-        formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
-        let tolerance = if self.is_confluents { Tolerance::Named } else { Tolerance::Mixed };
-        Ok(Some(Box::new(Decoding::new(decoders, tolerance))))
+        Ok(Decodings { printed, searched: decoding(searched, Tolerance::Mixed) })
     }
 
-    fn find_registry(&self, session: &mut Session, options: &Options, formatter: &Formatter) -> anyhow::Result<Option<Registry>> {
+    /// Returns the registry, and whether the command line asks for decoding by it.
+    fn find_registry(&self, session: &mut Session, options: &Options) -> anyhow::Result<Option<(Registry, bool)>> {
         let has_file = options.has("key-schema") || options.has("value-schema");
         if self.has_deserializer || (options.last("decode") == Some("always") && !has_file && !self.is_confluents) {
-            return schema_registry::require(session, options, &self.registry).map(Some);
+            return schema_registry::require(session, options, &self.registry).map(|registry| Some((registry, true)));
         }
-        let typed = [options.values("command-property"), options.values("consumer-property")].concat();
-        let is_typed = !session.compat() && (self.registry.contains_key(URL) || typed.iter().any(|pair| pair.starts_with(URL)));
+        let typed = options.occurrences(&["command-property", "consumer-property"]);
+        let is_typed = !session.compat() && (self.registry.contains_key(URL) || typed.iter().any(|(_, pair)| pair.starts_with(URL)));
         if is_typed || self.is_confluents || schema_options::has_registry_flag(options) || options.last("decode") == Some("always") {
-            return schema_options::registry(session, options, &self.registry, self.is_confluents);
+            return Ok(schema_options::registry(session, options, &self.registry, self.is_confluents)?.map(|registry| (registry, true)));
         }
         if session.compat() {
             return Ok(None);
         }
         match schema_registry::find(session, options, &self.registry) {
-            Ok(Some(_)) if formatter.keeps_bytes() && !session.terminals.stdout => {
-                if !session.quiet() {
-                    session.warn("this output keeps the bytes of records with a schema; --decode always prints them as JSON");
-                }
-                Ok(None)
-            }
-            Ok(found) => Ok(found),
+            Ok(found) => Ok(found.map(|registry| (registry, false))),
             // Topics without schemas must stay readable with these properties.
             Err(error) => {
                 session.warn(format_args!("records are not decoded, because the schema registry cannot be used: {}", one_line(&error)));

@@ -13,7 +13,9 @@ use ottla_wire::internal::Collect;
 
 use super::decoding::Decoding;
 use super::filter::Filter;
-use super::reading::End;
+use super::progress::Progress;
+use super::reading::{End, explained};
+use super::search::Search;
 use crate::client::consumer::{Consumer, ConsumerRecord};
 use crate::common::topic_partition::TopicPartition;
 use crate::to_print::ToPrint;
@@ -30,14 +32,32 @@ pub(super) struct Extent {
     pub(super) end: i64,
 }
 
-/// Returns the last `count` records of these partitions that pass the filter.
+/// Decides which records count.
+pub(super) struct Sieve<'a> {
+    pub(super) filter: &'a Filter,
+    pub(super) decoding: Option<&'a mut Decoding>,
+    pub(super) search: &'a mut Search,
+    pub(super) progress: &'a mut Progress,
+}
+
+impl Sieve<'_> {
+    async fn passes(&mut self, record: &ToPrint<'_>) -> anyhow::Result<bool> {
+        self.progress.scan();
+        if let Some(decoding) = &mut self.search.decoding {
+            decoding.decode_waiting(record).await?;
+        }
+        let is_found = self.search.passes(record).transpose().map_err(|error| explained(record, error))? == Some(true);
+        Ok(is_found && Decoding::passes(self.decoding.as_deref_mut(), self.filter, record).await?)
+    }
+}
+
+/// Returns the last `count` records of these partitions that pass the sieve.
 /// Afterwards the consumer is still assigned to the partitions, at unspecified positions.
 pub(super) async fn last_records(
     consumer: &Consumer,
     partitions: &BTreeMap<TopicPartition, Extent>,
     count: usize,
-    filter: &Filter,
-    mut decoding: Option<&mut Decoding>,
+    mut sieve: Sieve<'_>,
 ) -> Result<Vec<ConsumerRecord>, End> {
     let mut window = i64::try_from(count).unwrap_or(i64::MAX);
     loop {
@@ -45,7 +65,8 @@ pub(super) async fn last_records(
             (partition.clone(), Stretch::new(end.saturating_sub(window).max(*beginning), *end))
         });
         let mut pass = Pass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count };
-        pass.read(consumer, filter, decoding.as_deref_mut()).await?;
+        sieve.search.restart();
+        pass.read(consumer, &mut sieve).await?;
         let may_have_more = |(partition, stretch): (&TopicPartition, &Stretch)| {
             stretch.records < count && stretch.start > partitions.get(partition).map_or(0, |extent| extent.beginning)
         };
@@ -110,16 +131,17 @@ struct Pass {
 }
 
 impl Pass {
-    async fn read(&mut self, consumer: &Consumer, filter: &Filter, mut decoding: Option<&mut Decoding>) -> Result<(), End> {
+    async fn read(&mut self, consumer: &Consumer, sieve: &mut Sieve<'_>) -> Result<(), End> {
         consumer.assign(self.stretches.keys().cloned());
         for (partition, stretch) in &self.stretches {
             consumer.seek(partition, stretch.start)?;
         }
         while self.stretches.values().any(|stretch| !stretch.is_read) {
             for record in consumer.poll(LOOK).await? {
-                let is_wanted = Decoding::passes(decoding.as_deref_mut(), filter, &ToPrint::from(&record)).await?;
+                let is_wanted = sieve.passes(&ToPrint::from(&record)).await?;
                 self.take(record, is_wanted);
             }
+            sieve.progress.add(0, 0);
             for (partition, stretch) in self.stretches.iter_mut().filter(|(_, stretch)| !stretch.is_read) {
                 // A position that is not known yet is checked again next time.
                 if let Ok(position) = tokio::time::timeout(Duration::ZERO, consumer.position(partition)).await {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::options::{Request, Source};
-use super::partitions::Finder;
+use super::options::Request;
+use super::partitions::{Finder, Source};
 use super::reading::End;
 use crate::client::admin::Admin;
 use crate::client::consumer::Consumer;
@@ -19,9 +19,9 @@ const AGAIN: Duration = Duration::from_millis(200);
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 /// Waits until the topic exists. Returns whether it was created during the wait, which means that
-/// all its records are new.
+/// all its records are new. Several topics must all exist.
 pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer: &Consumer, finder: &Finder) -> Result<bool, End> {
-    let Source::Topic(topic) = &request.source else { return Ok(false) };
+    let Source::Topics(topics) = &request.source else { return Ok(false) };
     let (began, mut was_missing, mut is_told) = (Instant::now(), false, false);
     loop {
         match finder.find(consumer).await {
@@ -37,11 +37,12 @@ pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer
             if is_over {
                 return Err(End::Idle);
             }
-        } else if is_over || request.ends_now() {
+        } else if is_over || request.ends_now() || topics.len() > 1 {
             return Err(End::Failed(finder.does_not_exist(consumer).await));
         } else if !is_told && (request.timeout.is_none() || began.elapsed() >= NOTICE_AFTER) {
             is_told = true;
-            let near = finder.near(consumer).await.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
+            let (topic, near) = finder.missing(consumer).await;
+            let near = near.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
             session.warn(format_args!("topic '{topic}' does not exist yet, waiting for it{near}"));
         }
         tokio::time::sleep(AGAIN).await;

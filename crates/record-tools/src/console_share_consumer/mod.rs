@@ -124,9 +124,9 @@ struct Reading<'a> {
 impl Reading<'_> {
     /// Reads until there is a reason to end, and returns that reason.
     async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
-        let mut progress = Progress::new(session);
+        let mut progress = Progress::new(session, false);
         let Err(end) = self.try_run(session, writer, &mut progress).await;
-        progress.finish();
+        progress.hide();
         if let Some(decoding) = &self.decoding {
             decoding.conclude(session);
         }

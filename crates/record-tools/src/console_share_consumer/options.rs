@@ -14,7 +14,9 @@ use crate::client::{ClientConfig, ClientKind};
 use crate::connect::{self, ConnectError};
 use crate::console_consumer::decoding::Decoding;
 use crate::console_consumer::formatter::{self, Formatter};
-use crate::console_consumer::options::{either, named_group, pairs, read_printing};
+use crate::console_consumer::options::named_group;
+use crate::console_consumer::printing::{either, pairs, read_printing};
+use crate::console_consumer::search::{self, Search};
 use crate::console_consumer::{deserializer, filter, schemas};
 use crate::exit::Usage;
 use crate::session::Session;
@@ -47,7 +49,7 @@ pub(super) fn command() -> Command {
         ])
         .next_help_heading("Where to end")
         .args([value("max-messages", "N", "End after this many records"), value("timeout-ms", "MS", "End when no record has come for this long")])
-        .args(filter::args().map(|arg| arg.hide(true)))
+        .args(filter::args().into_iter().chain(search::args()).map(|arg| arg.hide(true)))
         .next_help_heading("How to print")
         .args([
             value("format", "TEMPLATE", "What to print of a record, as with kafka-console-consumer: '%t [%p] %o: %k = %s\\n'"),
@@ -59,9 +61,10 @@ pub(super) fn command() -> Command {
             file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
             value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
                 .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long or string"),
-            value("value-deserializer", "CLASS", "How to read values, such as long or string")
+            value("key-deserializer", "CLASS", "How to read keys, such as long, string, hex or base64"),
+            value("value-deserializer", "CLASS", "How to read values, such as long, string, hex or base64")
                 .long_help(format!("How to read values: {}", deserializer::names())),
+            value("headers-deserializer", "CLASS", "How to read the values of headers, such as hex or base64"),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
         ])
         .next_help_heading("Schemas")
@@ -122,7 +125,7 @@ impl Request {
         let property_option = either(session, options, "consumer-property", "command-property")?;
         let config_option = either(session, options, "consumer-config", "command-config")?;
         let (config, group) = config(session, options, property_option, config_option)?;
-        let (formatter, decoding) = read_printing(session, options, None, options.has("reject-message-on-error"))?;
+        let (formatter, decoding) = read_printing(session, options, None, options.has("reject-message-on-error"), &mut Search::default())?;
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         Ok(Request {

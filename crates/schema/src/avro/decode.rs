@@ -133,7 +133,7 @@ impl<'a> Decoder<'a> {
         }
         self.value(branch)?;
         if self.plan.is_plain {
-            if !self.needs_name(id, branches, position, start) {
+            if self.plan.is_bare || !self.needs_name(id, branches, position, start) {
                 return Ok(());
             }
             self.out.extend_from_slice(name);

@@ -101,7 +101,7 @@ impl Schema for AvroSchema {
     }
 
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {
-        Ok(Box::new(Plan::new(Arc::clone(&self.types), options.plain_json)))
+        Ok(Box::new(Plan::new(Arc::clone(&self.types), options)))
     }
 }
 

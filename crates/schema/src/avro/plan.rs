@@ -7,11 +7,13 @@ use super::syntax::Json;
 use super::text;
 use super::types::{Id, Kind, Node, Types};
 use crate::limits::AVRO_DEPTH;
-use crate::model::CodecError;
+use crate::model::{CodecError, CodecOptions};
 
 pub(super) struct Plan {
     pub(super) types: Arc<Types>,
     pub(super) is_plain: bool,
+    /// Whether a union is decoded without the name of its branch even if that loses the branch.
+    pub(super) is_bare: bool,
     /// One entry for each of the types.
     pub(super) prepared: Vec<Prepared>,
 }
@@ -35,9 +37,9 @@ pub(super) struct PreparedUnion {
 }
 
 impl Plan {
-    pub(super) fn new(types: Arc<Types>, is_plain: bool) -> Plan {
+    pub(super) fn new(types: Arc<Types>, options: &CodecOptions) -> Plan {
         let prepared = types.nodes.iter().map(|node| prepare(&types, node)).collect();
-        Plan { types, is_plain, prepared }
+        Plan { types, is_plain: options.plain_json || options.bare_values, is_bare: options.bare_values, prepared }
     }
 
     pub(super) fn union(&self, id: Id) -> &PreparedUnion {

@@ -22,7 +22,7 @@ pub(super) struct ProtobufCodec {
     /// The message to encode, and to decode without a path.
     chosen: MessageDescriptor,
     chosen_path: Vec<i32>,
-    preserve_field_names: bool,
+    style: to_json::Style,
 }
 
 /// A message with those that it declares, in the order in which a record's path counts them.
@@ -42,7 +42,8 @@ impl ProtobufCodec {
             let more = if messages.len() > known.len() { " and more" } else { "" };
             SchemaError::Invalid(format!("the schema has no message {wanted:?}; it has {}{more}", known.join(", ")))
         })?;
-        Ok(ProtobufCodec { types, messages, chosen, chosen_path, preserve_field_names: options.preserve_field_names })
+        let style = to_json::Style { preserve_field_names: options.preserve_field_names, bare_longs: options.bare_values };
+        Ok(ProtobufCodec { types, messages, chosen, chosen_path, style })
     }
 
     fn message_at(&self, path: &[i32]) -> Option<&MessageDescriptor> {
@@ -59,7 +60,7 @@ impl Codec for ProtobufCodec {
     fn decode(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
         let missing = || CodecError(format!("the schema has no message at the indexes {:?}", &message_path[..message_path.len().min(20)]));
         let message = self.message_at(message_path).ok_or_else(missing)?;
-        to_json::write(&self.types, message, bytes, self.preserve_field_names, out).map_err(|misfit| misfit.into_error(message))
+        to_json::write(&self.types, message, bytes, self.style, out).map_err(|misfit| misfit.into_error(message))
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {

@@ -17,9 +17,16 @@ use crate::protobuf::tree::camel_case;
 /// The bytes of one record's JSON. Two bytes of a record can stand for thousands of defaults.
 const JSON_BYTES: usize = 256 << 20;
 
-pub(super) fn write(types: &Types, message: &MessageDescriptor, bytes: &[u8], preserve_field_names: bool, out: &mut Vec<u8>) -> Fit {
+#[derive(Clone, Copy)]
+pub(super) struct Style {
+    pub(super) preserve_field_names: bool,
+    /// Whether integers of 64 bits are numbers instead of strings.
+    pub(super) bare_longs: bool,
+}
+
+pub(super) fn write(types: &Types, message: &MessageDescriptor, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> Fit {
     let message = decode(message.clone(), bytes)?;
-    Printer { types, preserve_field_names, end: out.len() + JSON_BYTES, out }.message(message, 1)
+    Printer { types, style, end: out.len() + JSON_BYTES, out }.message(message, 1)
 }
 
 fn decode(message: MessageDescriptor, bytes: &[u8]) -> Fit<DynamicMessage> {
@@ -32,7 +39,7 @@ fn take(message: &mut DynamicMessage, field: &FieldDescriptor) -> Value {
 
 struct Printer<'a> {
     types: &'a Types,
-    preserve_field_names: bool,
+    style: Style,
     end: usize,
     out: &'a mut Vec<u8>,
 }
@@ -105,7 +112,7 @@ impl Printer<'_> {
 
     fn member(&mut self, field: &FieldDescriptor, value: Value, depth: usize) -> Fit {
         self.separate()?;
-        self.string(if self.preserve_field_names { field.name() } else { field.json_name() });
+        self.string(if self.style.preserve_field_names { field.name() } else { field.json_name() });
         self.put(":");
         self.field(field, value, depth).map_err(|misfit| misfit.in_field(field.name()))
     }
@@ -134,7 +141,8 @@ impl Printer<'_> {
             Value::Bool(key) => self.format(format_args!("\"{key}\"")),
             Value::I32(key) => self.format(format_args!("\"{key}\"")),
             Value::U32(key) => self.format(format_args!("\"{key}\"")),
-            Value::I64(_) | Value::U64(_) => self.scalar(&Kind::Int64, key),
+            Value::I64(key) => self.format(format_args!("\"{key}\"")),
+            Value::U64(key) => self.format(format_args!("\"{key}\"")),
             _ => return Err(Misfit::new("the key of a map is an integer, a bool or a string")),
         }
         self.text_as_is(":")
@@ -153,6 +161,8 @@ impl Printer<'_> {
             Value::Bool(value) => self.put(if *value { "true" } else { "false" }),
             Value::I32(value) => self.format(format_args!("{value}")),
             Value::U32(value) => self.format(format_args!("{value}")),
+            Value::I64(value) if self.style.bare_longs => self.format(format_args!("{value}")),
+            Value::U64(value) if self.style.bare_longs => self.format(format_args!("{value}")),
             Value::I64(value) => self.format(format_args!("\"{value}\"")),
             Value::U64(value) => self.format(format_args!("\"{value}\"")),
             Value::F32(value) => self.float(&number::float(*value), value.is_finite()),

@@ -1,0 +1,35 @@
+//! A filter on the first line and a value after it. The filter gives the same whether the whole
+//! value is built or only the fields that it reads, and the value can be shown on a terminal.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla::common::inert;
+use ottla::protocol::batch::TimestampType;
+use ottla_record_tools::query::Query;
+use ottla_record_tools::readable::{self, Layout};
+use ottla_record_tools::to_print::{AS_BYTES, ToPrint};
+
+fuzz_target!(|bytes: &[u8]| {
+    let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
+    let (filter, value) = (String::from_utf8_lossy(lines.next().unwrap_or_default()), lines.next());
+    readable::pieces(value.unwrap_or_default(), Layout::Indented, &mut |_, _| {});
+    readable::pieces(value.unwrap_or_default(), Layout::OneLine, &mut |_, text| assert!(!text.contains(inert::is_obeyed)));
+    let (Ok(mut some), Ok(mut all)) = (Query::selection(&filter), Query::selection(&format!(". | {filter}"))) else { return };
+    let record = ToPrint {
+        topic: "t",
+        partition: 0,
+        offset: 0,
+        leader_epoch: None,
+        delivery_count: None,
+        timestamp: 0,
+        timestamp_type: TimestampType::CreateTime,
+        key: value,
+        value,
+        headers: &[],
+        shown: AS_BYTES,
+    };
+    let (Ok(of_some), Ok(of_all)) = (some.select(&record, false), all.select(&record, false)) else { return };
+    // A part of the value that is not read may be too deep, and a value that is not read may be anything.
+    let is_too_deep = all.notices("").iter().any(|notice| notice.ends_with("levels"));
+    assert!(of_some == of_all || is_too_deep || !some.reads()[1] || filter.contains("now"));
+});

@@ -1,0 +1,75 @@
+//! `--key` finds the records of one key.
+
+use serde_json::Value;
+
+use super::deserializer::Deserializer;
+use crate::args::Options;
+use crate::common::inert::shell_word;
+use crate::exit::Usage;
+use crate::readable;
+use crate::to_print::{Shown, ToPrint};
+
+/// Returns the value of `--key` if the flag stands for `--key-deserializer`, of which it was an
+/// abbreviation first. So it does in Kafka's tool, and here if it names one of Kafka's deserializers.
+pub(super) fn as_abbreviation(options: &Options, compat: bool) -> Option<&str> {
+    let (_, value) = *options.occurrences(&["key"]).last()?;
+    let is_kafkas = Deserializer::parse(value, false).is_some_and(|deserializer| !deserializer.is_encoding());
+    let is_class = is_kafkas || (value.starts_with("io.confluent.") && value.ends_with("Deserializer"));
+    (!options.has("key-deserializer") && (compat || is_class)).then_some(value)
+}
+
+/// The key to look for, and what was seen of it.
+pub(super) struct Key {
+    text: String,
+    /// The key as a producer without a schema has sent it.
+    pub(super) bytes: Vec<u8>,
+    /// What a key with a schema must be: the text as a string, or as the JSON that it is.
+    decoded: Vec<Value>,
+    is_text: bool,
+    pub(super) is_found: bool,
+    has_met_binary_keys: bool,
+}
+
+impl Key {
+    pub(super) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<Key, Usage> {
+        let deserializer = deserializer.unwrap_or(Deserializer::String);
+        let wrong = || Usage(format!("--key '{text}' is not something that {} prints", deserializer.name()));
+        Ok(Key {
+            text: text.to_owned(),
+            bytes: deserializer.bytes_of(text).ok_or_else(wrong)?,
+            decoded: [Value::from(text)].into_iter().chain(serde_json::from_str::<Value>(text).ok()).collect(),
+            is_text: deserializer == Deserializer::String,
+            is_found: false,
+            has_met_binary_keys: false,
+        })
+    }
+
+    /// Returns whether a record has this key. `decoded` is the same record after decoding.
+    pub(super) fn matches(&mut self, record: &ToPrint<'_>, decoded: &ToPrint<'_>) -> bool {
+        let Some((key, json)) = record.key.zip(decoded.key) else { return false };
+        let has_schema = decoded.shown[0] != Shown::Bytes;
+        let is_match =
+            key == self.bytes || (has_schema && serde_json::from_slice(json).is_ok_and(|key: Value| self.decoded.contains(&key)));
+        self.is_found |= is_match;
+        self.has_met_binary_keys = self.has_met_binary_keys || (!has_schema && readable::as_text(key).is_none());
+        is_match
+    }
+
+    /// Says that the key was not found, and what to try. `hashed` names the partitions that were
+    /// read if the key has chosen them.
+    pub(super) fn not_found(&self, hashed: Option<&str>, began_at_end: bool) -> String {
+        let mut notice = format!("found no record with the key {}", shell_word(&self.text));
+        if let Some(partitions) = hashed {
+            notice += &format!(
+                " in {partitions}, where Java's producer puts it; add --all-partitions if another client wrote it, it has a schema, \
+                 or partitions were added"
+            );
+        }
+        if began_at_end {
+            notice += "; only new records were read: add --from-beginning";
+        } else if self.is_text && self.has_met_binary_keys {
+            notice += "; some keys are not text: add --key-deserializer long or hex, or name their schema";
+        }
+        notice
+    }
+}

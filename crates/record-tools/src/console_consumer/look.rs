@@ -1,0 +1,26 @@
+//! How keys, values and headers look on a terminal.
+
+use crate::readable::{self, Kind, Layout};
+use crate::terminal::own_bytes;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Look {
+    /// The codes that begin each kind of text. There are none without colours.
+    codes: Vec<(Kind, Vec<u8>)>,
+    reset: Vec<u8>,
+}
+
+impl Look {
+    pub(super) fn new(has_color: bool) -> Look {
+        let code = |kind: Kind| own_bytes(format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes());
+        let kinds = [Kind::Name, Kind::String, Kind::Number, Kind::Literal, Kind::Hex, Kind::Escape];
+        Look { codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(), reset: own_bytes(b"\x1b[0m") }
+    }
+
+    pub(super) fn write(&self, bytes: &[u8], layout: Layout, out: &mut Vec<u8>) {
+        readable::pieces(bytes, layout, &mut |kind, text| match self.codes.iter().find(|(colored, _)| *colored == kind) {
+            Some((_, code)) => [&code[..], text.as_bytes(), &self.reset[..]].into_iter().for_each(|part| out.extend_from_slice(part)),
+            None => out.extend_from_slice(text.as_bytes()),
+        });
+    }
+}

@@ -1,0 +1,126 @@
+//! Reads the flags and properties that say how both console consumers print records.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use ottla_schema::SchemaType;
+use ottla_wire::internal::Collect;
+
+use super::decoding::Decoding;
+use super::formatter::{self, Formatter};
+use super::key;
+use super::schemas::Settings;
+use super::search::Search;
+use crate::args::Options;
+use crate::exit::Usage;
+use crate::output::Format;
+use crate::session::Session;
+use crate::{connect, schema_options};
+
+/// Returns which of an option's two names to read, and prints a notice if the old one was used.
+/// Returns an error if both were given.
+pub(crate) fn either<'a>(session: &mut Session, options: &Options, old: &'a str, new: &'a str) -> anyhow::Result<&'a str> {
+    if options.has(old) && options.has(new) {
+        return Err(Usage::new(format!("Options --{old} and --{new} cannot be specified together.")).into());
+    }
+    if !options.has(old) {
+        return Ok(new);
+    }
+    let notice = format!("Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.");
+    if session.compat() {
+        writeln!(session.out, "{notice}")?;
+    } else if !session.quiet() {
+        session.warn(notice);
+    }
+    Ok(old)
+}
+
+/// Parses `name=value` pairs. The last pair wins if a name is repeated, and a missing value is
+/// empty.
+pub(crate) fn pairs(texts: &[&str]) -> BTreeMap<String, String> {
+    texts.iter().map(|text| text.split_once('=').unwrap_or((text, ""))).map(|(key, value)| (key.to_owned(), value.to_owned())).collect_map()
+}
+
+/// Returns the formatter that the options select, and what decodes the records for it.
+/// `confluents` is the format of the default formatter, if that is one of Confluent's. The search
+/// gets its deserializers and its decoding here.
+pub(crate) fn read_printing(
+    session: &mut Session,
+    options: &Options,
+    confluents: Option<SchemaType>,
+    skips_errors: bool,
+    search: &mut Search,
+) -> anyhow::Result<(Formatter, Option<Box<Decoding>>)> {
+    let property_option = either(session, options, "property", "formatter-property")?;
+    let mut properties: BTreeMap<String, String> = match options.value("formatter-config")? {
+        Some(path) => connect::properties_file(session, path)?,
+        None => BTreeMap::new(),
+    };
+    let abbreviated = key::as_abbreviation(options, session.compat());
+    if let Some(class) = abbreviated.filter(|_| !session.compat() && !session.quiet()) {
+        session
+            .warn(format_args!("--key {class} is read as --key-deserializer {class}; to look for this key, add --key-deserializer string"));
+    }
+    for (part, abbreviated) in [("key", abbreviated), ("value", None), ("headers", None)] {
+        if let Some(class) = options.value(&format!("{part}-deserializer"))?.or(abbreviated).filter(|class| !class.is_empty()) {
+            properties.insert(format!("{part}.deserializer"), class.to_owned());
+        }
+    }
+    properties.extend(pairs(&options.values(property_option)));
+    let class = options.value("formatter")?;
+    let confluents = class.map_or(confluents, |class| schema_options::format_of_class(class, "Formatter"));
+    let settings = Settings::take(&mut properties, confluents, session.compat())?;
+    // Confluent's formatters have the columns of Kafka's default one, without its oddities.
+    let class = class.map(|class| if confluents.is_some() { "DefaultMessageFormatter" } else { class });
+    let compat = session.compat() && confluents.is_none();
+    let searched = match search.flag() {
+        Some(_) => search.read_as(formatter::named_deserializers(&properties, compat, &mut |_| {})?)?,
+        None => [false; 2],
+    };
+    let mut formatter = read_formatter(session, options, class, properties, compat)?;
+    let [prints_key, prints_value] = formatter.printed();
+    if search.selects() && !prints_value {
+        return Err(Usage::new("--select takes the place of the value, which is not printed here").into());
+    }
+    let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.selects()], searched)?;
+    let mut decoding = decodings.printed;
+    search.decoding = decodings.searched;
+    if search.selects() {
+        formatter.show_selections();
+    }
+    if session.terminals.stdout && session.format() == Format::Table && !session.compat() {
+        formatter.show_to_people(session.color());
+    }
+    if let Some(decoding) = decoding.as_mut().filter(|_| skips_errors) {
+        decoding.skip_errors();
+    }
+    Ok((formatter, decoding))
+}
+
+fn read_formatter(
+    session: &mut Session,
+    options: &Options,
+    class: Option<&str>,
+    properties: BTreeMap<String, String>,
+    compat: bool,
+) -> anyhow::Result<Formatter> {
+    if let Some(template) = options.value("format")? {
+        options.conflict("format", &["formatter", "output"])?;
+        return Formatter::of_template(template, properties, compat, &mut |warning| session.warn(warning));
+    }
+    if session.format() == Format::Json && class.is_none() {
+        for key in ["key.deserializer", "value.deserializer", "headers.deserializer", "timestamp.format"] {
+            if properties.contains_key(key) {
+                session.warn(format_args!("{key} has no effect on --output json, which holds a record as it is"));
+            }
+        }
+        return Ok(Formatter::Json);
+    }
+    if options.last("output") == Some("table") && options.has("output") {
+        let text = "--output table is not for records, which come one by one; use --output json, or columns as with \
+                    --formatter-property print.key=true";
+        return Err(Usage::new(text).into());
+    }
+    let formatter = Formatter::new(class.unwrap_or("DefaultMessageFormatter"), &properties, compat, &mut |warning| session.warn(warning))?;
+    Ok(formatter)
+}

@@ -1,0 +1,55 @@
+//! Reads the lists of `--partition` and the ranges of `--offset`.
+
+use std::ops::RangeInclusive;
+
+use crate::args::Options;
+use crate::exit::Usage;
+
+/// Returns the partitions that `--partition` lists, as in `0,2,5-7`. Kafka's tool takes one number.
+pub(super) fn partitions(options: &Options, compat: bool) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {
+    let texts = options.values("partition");
+    let is_list = !compat && (texts.len() > 1 || texts.iter().any(|text| text.trim_start_matches('-').contains([',', '-', '.'])));
+    if !is_list {
+        return Ok(options.parsed("partition")?.map(|partition| vec![partition..=partition]));
+    }
+    texts.iter().flat_map(|text| text.split(',')).map(partition_range).collect::<Result<_, _>>().map(Some)
+}
+
+fn partition_range(text: &str) -> Result<RangeInclusive<i32>, Usage> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let number = |text: &str| text.trim().parse::<i32>().ok().filter(|number| *number >= 0);
+    match number(first).zip(number(last)) {
+        Some((first, last)) if first <= last => Ok(first..=last),
+        Some((first, last)) => Err(Usage(format!("--partition {text} is backwards; write {last}-{first}"))),
+        None => Err(Usage(format!("--partition takes numbers and ranges, as in 0,2,5-7, not '{text}'"))),
+    }
+}
+
+/// A range of offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct OffsetRange {
+    pub(super) start: Option<i64>,
+    /// The first offset that is not read.
+    pub(super) end: Option<i64>,
+}
+
+/// Returns the range that `--offset` names, as in `100..200`, or `None` if it names no range.
+pub(super) fn offsets(options: &Options, compat: bool) -> Result<Option<OffsetRange>, Usage> {
+    let Some((start, end)) = options.value("offset")?.and_then(|text| text.split_once("..")).filter(|_| !compat) else { return Ok(None) };
+    let wrong = || Usage(format!("--offset takes a range as in 100..200, 100..=199, 100.. or ..200, not '{start}..{end}'"));
+    let number = |text: &str| text.trim().parse::<i64>().ok().filter(|number| *number >= 0).ok_or_else(wrong);
+    let range = OffsetRange {
+        start: if start.is_empty() { None } else { Some(number(start)?) },
+        end: match end.strip_prefix('=') {
+            Some(last) => Some(number(last)?.saturating_add(1)),
+            None if end.is_empty() && !start.is_empty() => None,
+            None => Some(number(end)?),
+        },
+    };
+    if range.end.is_some_and(|end| end <= range.start.unwrap_or(0)) {
+        return Err(Usage(format!(
+            "--offset {start}..{end} is empty; the start comes first, and the end is left out unless you write ..="
+        )));
+    }
+    Ok(Some(range))
+}

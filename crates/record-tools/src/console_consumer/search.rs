@@ -1,0 +1,167 @@
+//! `--key`, `--where` and `--select` find records by their key and their fields.
+//!
+//! A search decodes records for itself, into JSON that is made for comparing. So it gives the same
+//! answer however the records are printed, and changes nothing in how they are printed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+
+use super::decoding::Decoding;
+use super::deserializer::Deserializer;
+use super::formatter::FormatError;
+use super::key::{self, Key};
+use super::stop::Stop;
+use crate::args::{Options, flag, value};
+use crate::client::consumer::RecordHeader;
+use crate::exit::Usage;
+use crate::query::{Excess, Query};
+use crate::session::Session;
+use crate::to_print::{Shown, ToPrint};
+
+/// Returns the flags about fields.
+pub(crate) fn args() -> [clap::Arg; 3] {
+    [
+        value("where", "CONDITION", "Only records for which this holds, in jq's language: '.amount > 100'").long_help(
+            "Only records for which this holds, in jq's language: '.amount > 100'. The dot is the value, as JSON or decoded by its \
+             schema; there are also $key, $headers, $topic, $partition, $offset and $timestamp. May be repeated. Records that are not \
+             JSON, or on which the condition fails, are left out and counted",
+        ),
+        value("select", "FILTER", "Print this in the place of the value, in jq's language: '{id, amount, $offset}'"),
+        flag("raw-output", "Print the strings that --select gives without quotes, as jq -r does"),
+    ]
+}
+
+#[derive(Default)]
+pub(crate) struct Search {
+    key_text: Option<String>,
+    pub(super) key: Option<Key>,
+    conditions: Vec<Query>,
+    selection: Option<Query>,
+    is_raw: bool,
+    /// Those of the key, the value and the headers, as far as they change what a filter sees.
+    deserializers: [Option<Deserializer>; 3],
+    pub(super) decoding: Option<Box<Decoding>>,
+    /// What `--select` has given for the last record that passed.
+    selected: Vec<Vec<u8>>,
+}
+
+impl Search {
+    /// Compiles the filters. [`Search::read_as`] must follow.
+    pub(super) fn read(options: &Options, compat: bool) -> Result<Search, Usage> {
+        let condition = |text| Query::condition(text).map_err(|reason| Usage(format!("--where: {reason}")));
+        let selection = |text| Query::selection(text).map_err(|reason| Usage(format!("--select: {reason}")));
+        let key_text = options.value("key")?.filter(|_| key::as_abbreviation(options, compat).is_none());
+        if options.has("all-partitions") && key_text.is_none() {
+            return Err(Usage::new("--all-partitions is for --key; without it, all partitions are read anyway"));
+        }
+        options.conflict("all-partitions", &["partition"])?;
+        if options.has("raw-output") && !options.has("select") {
+            return Err(Usage::new("--raw-output is for the strings of --select; values are printed as they are anyway"));
+        }
+        Ok(Search {
+            key_text: key_text.map(str::to_owned),
+            conditions: options.values("where").into_iter().map(condition).collect::<Result<_, _>>()?,
+            selection: options.value("select")?.map(selection).transpose()?,
+            is_raw: options.has("raw-output"),
+            ..Search::default()
+        })
+    }
+
+    /// Takes the deserializers that the user has named. Returns whether the search needs keys to be
+    /// decoded by their schema, and whether it needs that of values.
+    pub(super) fn read_as(&mut self, [key, value, headers]: [Option<Deserializer>; 3]) -> Result<[bool; 2], Usage> {
+        self.key = self.key_text.as_deref().map(|text| Key::new(text, key)).transpose()?;
+        let reads = |at: usize| self.conditions.iter().chain(&self.selection).any(|query| query.reads()[at]);
+        let needs = [key.is_none() && (self.key.is_some() || reads(0)), value.is_none_or(Deserializer::is_encoding) && reads(1)];
+        self.deserializers = [key.filter(|_| reads(0)), value.filter(|value| value.prints_json() && reads(1)), headers];
+        Ok(needs)
+    }
+
+    /// Returns the first flag of the search that was given.
+    pub(super) fn flag(&self) -> Option<&'static str> {
+        let flags = [("key", self.key_text.is_some()), ("where", !self.conditions.is_empty()), ("select", self.selects())];
+        flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
+
+    pub(super) fn selects(&self) -> bool {
+        self.selection.is_some()
+    }
+
+    fn queries(&mut self) -> impl Iterator<Item = &mut Query> {
+        self.conditions.iter_mut().chain(&mut self.selection)
+    }
+
+    /// Lets a signal end a filter that is running. Callers must be within the runtime.
+    pub(super) fn interrupt_by(&mut self, stop: &Stop) {
+        let (flag, stop) = (Arc::new(AtomicBool::new(false)), stop.clone());
+        self.queries().for_each(|query| query.interrupt_by(Arc::clone(&flag)));
+        tokio::spawn(async move {
+            stop.wait().await;
+            flag.store(true, Ordering::Relaxed);
+        });
+    }
+
+    /// Forgets what was counted, because the records will be read again.
+    pub(super) fn restart(&mut self) {
+        self.queries().for_each(Query::restart);
+    }
+
+    /// Returns whether a record passes, or `None` if its schemas have to be fetched first.
+    #[inline]
+    pub(super) fn passes(&mut self, record: &ToPrint<'_>) -> Option<Result<bool, FormatError>> {
+        if self.key.is_none() && self.conditions.is_empty() && self.selection.is_none() {
+            return Some(Ok(true));
+        }
+        self.decoding.as_mut().is_none_or(|decoding| decoding.decode(record)).then(|| self.test(record))
+    }
+
+    fn test(&mut self, record: &ToPrint<'_>) -> Result<bool, FormatError> {
+        let decoded = self.decoding.as_ref().map_or(*record, |decoding| decoding.view(record));
+        if self.key.as_mut().is_some_and(|key| !key.matches(record, &decoded)) {
+            return Ok(false);
+        }
+        let [of_key, of_value, of_headers] = self.deserializers;
+        let (key, value) = (deserialized(of_key, decoded.key)?, deserialized(of_value, decoded.value)?);
+        let header = |header: &RecordHeader| -> Result<RecordHeader, FormatError> {
+            Ok(RecordHeader { key: header.key.clone(), value: deserialized(of_headers, header.value.as_deref())?.map(Bytes::from) })
+        };
+        let headers: Option<Vec<RecordHeader>> = of_headers.map(|_| decoded.headers.iter().map(header).collect()).transpose()?;
+        let seen = ToPrint {
+            key: key.as_deref().or(decoded.key),
+            value: value.as_deref().or(decoded.value),
+            headers: headers.as_deref().unwrap_or(decoded.headers),
+            shown: &[if of_key.is_some_and(Deserializer::prints_json) { Shown::Json(None) } else { decoded.shown[0] }, decoded.shown[1]],
+            ..decoded
+        };
+        let stopped = |flag: &str, excess: Excess| FormatError::new(format!("--{flag} was stopped, because {excess}"));
+        for condition in &mut self.conditions {
+            if !condition.test(&seen).map_err(|excess| stopped("where", excess))? {
+                return Ok(false);
+            }
+        }
+        let Some(selection) = &mut self.selection else { return Ok(true) };
+        self.selected = selection.select(&seen, self.is_raw).map_err(|excess| stopped("select", excess))?;
+        Ok(!self.selected.is_empty())
+    }
+
+    /// Returns the texts that replace the value of the last record that passed. Without `--select`
+    /// there are none.
+    pub(super) fn selected(&self) -> &[Vec<u8>] {
+        &self.selected
+    }
+
+    /// Tells the user what the filters have left out, and why they may be wrong.
+    pub(super) fn conclude(&self, session: &mut Session) {
+        let named = self.conditions.iter().map(|query| ("--where", query)).chain(self.selection.iter().map(|query| ("--select", query)));
+        named.flat_map(|(flag, query)| query.notices(flag)).for_each(|notice| session.warn(notice));
+    }
+}
+
+fn deserialized(deserializer: Option<Deserializer>, bytes: Option<&[u8]>) -> Result<Option<Vec<u8>>, FormatError> {
+    let Some((deserializer, bytes)) = deserializer.zip(bytes) else { return Ok(None) };
+    let mut text = Vec::new();
+    deserializer.write(bytes, &mut text)?;
+    Ok(Some(text))
+}

@@ -1,0 +1,184 @@
+//! The filters of `--where` and `--select`, and records as people read them, without a broker.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use ottla::common::inert;
+use ottla::protocol::batch::{RecordHeader, TimestampType};
+use ottla_record_tools::query::{Excess, Query};
+use ottla_record_tools::readable::{self, Kind, Layout};
+use ottla_record_tools::to_print::{AS_BYTES, ToPrint};
+use proptest::prelude::*;
+use proptest::sample::select;
+
+fn record(value: &str) -> ToPrint<'_> {
+    ToPrint {
+        topic: "t",
+        partition: 2,
+        offset: 7,
+        leader_epoch: None,
+        delivery_count: None,
+        timestamp: 1000,
+        timestamp_type: TimestampType::CreateTime,
+        key: Some(b"k"),
+        value: Some(value.as_bytes()),
+        headers: &[],
+        shown: AS_BYTES,
+    }
+}
+
+/// Returns the outputs with blanks between them, followed by what the user is told of failures.
+fn outputs(filter: &str, record: &ToPrint<'_>) -> Result<String, Excess> {
+    let mut query = Query::selection(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
+    let texts = query.select(record, false)?.into_iter().map(|text| String::from_utf8(text).expect("JSON is text"));
+    Ok(texts.chain(query.notices("!").into_iter().filter(|notice| notice.contains("left out"))).collect::<Vec<_>>().join(" "))
+}
+
+#[test]
+fn filters_give_what_jq_gives_and_numbers_stay_exact() {
+    let value = r#"{"id":18446744073709551615,"low":-9223372036854775808,"price":1.10,"tags":["é,","b\"c"],"a":1,"\u0061":2}"#;
+    let headers = [RecordHeader { key: "trace".into(), value: Some(b"\xff"[..].into()) }];
+    for (filter, expected) in [
+        (".id, .id - 1, .low, (.low | length)", "18446744073709551615 18446744073709551614 -9223372036854775808 9223372036854775808"),
+        (".id > 18446744073709551614, .id == 18446744073709551614, .low < -9223372036854775807", "true false true"),
+        ("{price, a}, .price == 1.1, .a / 2, nan", r#"{"price":1.10,"a":2} true 1 null"#),
+        ("del(.id, .tags) | .a += 1", r#"{"low":-9223372036854775808,"price":1.10,"a":3}"#),
+        ("[$key, $topic, $partition, $offset, $timestamp], $headers", r#"["k","t",2,7,1000] {"trace":{"base64":"/w=="}}"#),
+        (r#".tags | has(1), has(2), contains(["b"]), index("é,"), (.[0] | length, index(","), test("^é"))"#, "true false true 0 2 1 true"),
+        (r#"[.tags[], 1, null, false] | @csv, @tsv"#, r#""\"é,\",\"b\"\"c\",1,,false" "é,\tb\"c\t1\t\tfalse""#),
+        (r#"(.a | IN(1, 2)), IN(.a; 3), ("12" | tonumber), (.tags | tojson | fromjson | .[1] | gsub("\""; "-"))"#, r#"true false 12 "b-c""#),
+        ("try (.tags[] |= error(1)) catch ., (label $out | .tags[] |= break $out)", "1"),
+        (".a, .a.b", r#"! failed on and left out 1 record, at offset 7 of t-2: cannot index 2 with "b""#),
+    ] {
+        assert_eq!(outputs(filter, &ToPrint { headers: &headers, ..record(value) }).as_deref(), Ok(expected), "{filter}");
+    }
+    assert_eq!(outputs("$key", &record("text")).as_deref(), Ok("\"k\""), "a value that is not read need not be JSON");
+    assert_eq!(outputs(".", &ToPrint { value: None, ..record("") }).as_deref(), Ok("null"));
+}
+
+#[test]
+fn a_mistake_in_a_filter_is_named_with_its_place() {
+    for (filter, expected) in [
+        (".a > ", "value expected at the end"),
+        (".ä", "unexpected character at character 2 (ä)"),
+        (".a > 1 && .b", "unexpected character at character 8 (&& .b); write and"),
+        (".a == 'x'", "a string stands between"),
+        (".a = 1", "compare with =="),
+        ("amount > 1", "the field .amount"),
+        (".a | startwith(\"x\")", "did you mean startswith?"),
+        ("$value", "unknown variable at character 1 ($value); the value is ."),
+        ("import \"a\" as $a; $a", "cannot import"),
+        ("include \"a\"; .", "cannot import"),
+        ("def f(g): f(g); f(.)", "cannot call itself"),
+        (&".a".repeat(5000), "a path may have 128 parts"),
+        (&"(".repeat(16_000), "closing parenthesis expected"),
+    ] {
+        let error = Query::condition(filter).err().unwrap_or_default();
+        assert!(error.contains(expected), "{filter:.40}: {error}");
+    }
+    for outside in ["env", "$ENV", "input", "inputs", "halt", "halt_error", "input_filename", "debug", "stderr"] {
+        assert!(Query::condition(outside).is_err(), "{outside}");
+    }
+}
+
+#[test]
+fn no_filter_or_value_takes_the_stack_the_memory_or_forever() {
+    for (filter, excess) in [
+        ("def f: f; try f catch 1", Excess::Steps),
+        ("last(range(1e18))", Excess::Steps),
+        ("def f: 1 + f; f", Excess::Stack),
+        (&format!("{}1", "-".repeat(16_000)), Excess::Stack),
+        ("\"x\" * 1000000000000", Excess::Memory),
+        ("\"x\" | last(repeat(1) as $_ | recurse(. + .))", Excess::Memory),
+        ("\"x\" * 1000000 | repeat(.)", Excess::Memory),
+        ("3 | last(recurse(. * .))", Excess::Memory),
+        ("reduce range(100) as $i (\"x\" * 10000; [., .]) | tojson", Excess::Memory),
+        ("last(recurse([.]))", Excess::Depth),
+        ("{} | last(recurse(.a = .))", Excess::Depth),
+    ] {
+        assert_eq!(outputs(filter, &record("1")), Err(excess), "{filter:.40}");
+    }
+    let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
+    assert_eq!(outputs("walk(.) == ., ([.. | 1] | length)", &record(&nested(128))).as_deref(), Ok("true 128"));
+    assert!(outputs(".", &record(&nested(200_000))).expect("no excess").ends_with("the value has more than 128 levels"));
+    assert!(shown(nested(200_000).as_bytes(), Layout::Indented).len() < 410_000);
+    let mut query = Query::condition("true").expect("a filter");
+    query.interrupt_by(Arc::new(AtomicBool::new(true)));
+    assert_eq!(query.test(&record("1")), Err(Excess::Interrupted));
+}
+
+fn json() -> impl Strategy<Value = String> {
+    let scalar = select(vec!["null", "true", "0", "-0", "1.50", "18446744073709551615", "\"a\"", "\"\\ud800\"", "\" ,:\\\"]\\\\\""]);
+    let names = || select(vec!["a", "b", "c", "\\u0061", "\\ud800"]);
+    let object = move |member: BoxedStrategy<String>| {
+        let member = (names(), member).prop_map(|(name, value)| format!("\"{name}\" :\n{value}"));
+        prop::collection::vec(member, 0..5).prop_map(|members| format!("{{ {}}}", members.join(" , ")))
+    };
+    let any = scalar.prop_map(str::to_owned).prop_recursive(3, 12, 3, move |inner| {
+        prop_oneof![object(inner.clone()), prop::collection::vec(inner, 0..3).prop_map(|items| format!("[{} ]", items.join(",")))]
+    });
+    let any = any.boxed();
+    prop_oneof![4 => object(any.clone()), 1 => any]
+}
+
+/// Filters of each form that the search for fields tells apart. `L` and `R` stand for filters.
+fn filter() -> impl Strategy<Value = String> {
+    let fields = select(vec![".a", ".b", ".a.b", ".c?", ".[\"b\"]", ".a[]?", "{a}", "{\"c\"}", "has(\"b\")", "\"a\"", "null", "{$key}"]);
+    let whole = select(vec![".", "..", ".[]", "keys", "length", "@json", "not"]);
+    let forms = "(L | R)#(L, R)#(L // R)#(L and R)#(L == R)#(L + R)#[L]#{x: (L)}#{(L | tojson): (R)}#{\"\\(L)\"}#\"\\(L)\"#@json \"\\(L)\"#\
+                 (L)[R]#.a[L]#.[L]#.b[(L):(R)]#(L).a#has(L)#(L as $x | R)#(L as {a: $x} | [$x, R])#(try (L) catch (R))#(L)?#-(L)#\
+                 if L then R end#if L then R else .b end#select(L)#any(L; R)#first(L)#isempty(L)#(.a = (L))#\
+                 (def null: L; null)#reduce (L) as $x (R; .)";
+    let forms: Vec<&str> = forms.split('#').collect();
+    prop_oneof![6 => fields, 1 => whole].prop_map(str::to_owned).prop_recursive(3, 8, 2, move |inner| {
+        (select(forms.clone()), inner.clone(), inner).prop_map(|(form, left, right)| form.replace('L', &left).replace('R', &right))
+    })
+}
+
+fn shown(bytes: &[u8], layout: Layout) -> String {
+    let mut all = String::new();
+    readable::pieces(bytes, layout, &mut |kind, text| {
+        assert!(!text.contains(inert::is_obeyed) || (layout == Layout::Indented && matches!(kind, Kind::Break | Kind::Tab)), "{text:?}");
+        all.push_str(text);
+    });
+    all
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+
+    /// A filter that begins with the dot alone makes the query build the whole value.
+    #[test]
+    fn building_only_some_fields_changes_no_answer(filter in filter(), values in prop::collection::vec((json(), any::<prop::sample::Index>()), 8)) {
+        let mut queries = [filter.clone(), format!(". | {filter}")].map(|filter| Query::selection(&filter).expect("a filter"));
+        for (value, place) in values {
+            let mut damaged = value.clone();
+            damaged.remove(place.index(value.len()));
+            for value in [value, damaged] {
+                let [some, all] = queries.each_mut().map(|query| {
+                    query.restart();
+                    let outputs = query.select(&record(&value), false);
+                    (outputs, query.notices("").into_iter().filter(|notice| !notice.contains("no record had")).collect::<Vec<_>>())
+                });
+                prop_assert_eq!(some, all, "{}", value);
+            }
+        }
+    }
+
+    #[test]
+    fn showing_json_changes_only_its_blanks(value in json()) {
+        let without_blanks = |text: &str| text.replace([' ', '\n'], "");
+        let (line, lines) = (shown(value.as_bytes(), Layout::OneLine), shown(value.as_bytes(), Layout::Indented));
+        prop_assert_eq!(without_blanks(&lines), without_blanks(&value));
+        prop_assert_eq!(shown(lines.as_bytes(), Layout::OneLine), line.clone());
+        prop_assert_eq!(outputs(".", &record(&line)), outputs(".", &record(&value)));
+    }
+
+    #[test]
+    fn no_piece_has_a_control_character(bytes: Vec<u8>, text in "[a\n\t\r\u{1b}\u{7f}\u{9b}\u{202e}]{0,6}") {
+        for bytes in [bytes, format!("[\"{text}\"]").into_bytes(), text.into_bytes()] {
+            shown(&bytes, Layout::OneLine);
+            shown(&bytes, Layout::Indented);
+        }
+    }
+}
