@@ -46,7 +46,10 @@ fn filters_give_what_jq_gives_and_numbers_stay_exact() {
         ("[$key, $topic, $partition, $offset, $timestamp], $headers", r#"["k","t",2,7,1000] {"trace":{"base64":"/w=="}}"#),
         (r#".tags | has(1), has(2), contains(["b"]), index("é,"), (.[0] | length, index(","), test("^é"))"#, "true false true 0 2 1 true"),
         (r#"[.tags[], 1, null, false] | @csv, @tsv"#, r#""\"é,\",\"b\"\"c\",1,,false" "é,\tb\"c\t1\t\tfalse""#),
-        (r#"(.a | IN(1, 2)), IN(.a; 3), ("12" | tonumber), (.tags | tojson | fromjson | .[1] | gsub("\""; "-"))"#, r#"true false 12 "b-c""#),
+        (
+            r#"(.a | IN(1, 2)), IN(.a; 3), ("12" | tonumber), (.tags | tojson | fromjson | .[1] | gsub("\""; "-"))"#,
+            r#"true false 12 "b-c""#,
+        ),
         ("try (.tags[] |= error(1)) catch ., (label $out | .tags[] |= break $out)", "1"),
         (".a, .a.b", r#"! failed on and left out 1 record, at offset 7 of t-2: cannot index 2 with "b""#),
     ] {

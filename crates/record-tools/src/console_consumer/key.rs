@@ -26,7 +26,8 @@ pub(super) struct Key {
     /// What a key with a schema must be: the text as a string, or as the JSON that it is.
     decoded: Vec<Value>,
     is_text: bool,
-    pub(super) is_found: bool,
+    /// Whether the key was found, or the user was told that it was not.
+    is_settled: bool,
     has_met_binary_keys: bool,
 }
 
@@ -39,7 +40,7 @@ impl Key {
             bytes: deserializer.bytes_of(text).ok_or_else(wrong)?,
             decoded: [Value::from(text)].into_iter().chain(serde_json::from_str::<Value>(text).ok()).collect(),
             is_text: deserializer == Deserializer::String,
-            is_found: false,
+            is_settled: false,
             has_met_binary_keys: false,
         })
     }
@@ -50,14 +51,17 @@ impl Key {
         let has_schema = decoded.shown[0] != Shown::Bytes;
         let is_match =
             key == self.bytes || (has_schema && serde_json::from_slice(json).is_ok_and(|key: Value| self.decoded.contains(&key)));
-        self.is_found |= is_match;
+        self.is_settled |= is_match;
         self.has_met_binary_keys = self.has_met_binary_keys || (!has_schema && readable::as_text(key).is_none());
         is_match
     }
 
-    /// Says that the key was not found, and what to try. `hashed` names the partitions that were
+    /// Says once that the key was not found, and what to try. `hashed` names the partitions that were
     /// read if the key has chosen them.
-    pub(super) fn not_found(&self, hashed: Option<&str>, began_at_end: bool) -> String {
+    pub(super) fn not_found(&mut self, hashed: Option<&str>, began_at_end: bool) -> Option<String> {
+        if std::mem::replace(&mut self.is_settled, true) {
+            return None;
+        }
         let mut notice = format!("found no record with the key {}", shell_word(&self.text));
         if let Some(partitions) = hashed {
             notice += &format!(
@@ -70,6 +74,6 @@ impl Key {
         } else if self.is_text && self.has_met_binary_keys {
             notice += "; some keys are not text: add --key-deserializer long or hex, or name their schema";
         }
-        notice
+        Some(notice)
     }
 }

@@ -4,6 +4,8 @@
 //! Invariant: in a group, everything before a position is written before the next poll, because
 //! that poll may commit the position.
 
+mod start;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -16,15 +18,13 @@ use super::decoding::Decoding;
 use super::formatter::FormatError;
 use super::in_pipe::InPipe;
 use super::options::{Request, Start};
-use super::partitions::{self, Choice, Finder, Found, Source};
+use super::partitions::{self, Choice, Finder};
 use super::progress::Progress;
 use super::search::Search;
 use super::stop::{Ending, Stop};
-use super::tail::{self, Extent, Sieve};
 use super::waiting::IdleMember;
 use super::writer::Writer;
 use crate::client::ClientError;
-use crate::client::admin::OffsetSpec;
 use crate::client::consumer::{Consumer, ConsumerError, ConsumerRecord, LentRecord, RecordHeader};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_partition::TopicPartition;
@@ -37,11 +37,11 @@ use crate::to_print::{AS_BYTES, Shown, ToPrint};
 const BUFFER: usize = 256 << 10;
 /// How long a search keeps the records that it has found, so that it need not write each alone.
 const HELD: Duration = Duration::from_millis(100);
+/// After this time without a record, a search has probably read all that there is.
+const CAUGHT_UP: Duration = Duration::from_secs(2);
 /// How often the positions are checked while an end is near. The last offset may be a transaction's
 /// marker, so there may be no record that shows that the end is reached.
 const LOOK: Duration = Duration::from_millis(50);
-/// How often to look for a topic if Kafka's tool would wait for it.
-const AGAIN: Duration = Duration::from_millis(200);
 /// How often to look for new topics and partitions.
 const DISCOVERY: Duration = Duration::from_secs(30);
 /// How often to ask again for the end of a partition if it is not known.
@@ -100,6 +100,8 @@ pub(super) struct Reading<'a> {
     stop: &'a Stop,
     decoding: Option<Box<Decoding>>,
     search: Search,
+    /// Whether the user was told before the end why a search may have found nothing.
+    has_explained: bool,
     progress: Progress,
     count: u64,
     /// Formatted records that the writer does not have yet.
@@ -147,6 +149,7 @@ impl<'a> Reading<'a> {
             stop,
             decoding,
             search,
+            has_explained: false,
             progress: Progress::new(session, request.is_search),
             count: 0,
             buffer: Vec::with_capacity(2 * BUFFER),
@@ -178,18 +181,26 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Tells the user what was counted while reading.
-    fn conclude(&self, session: &mut Session, end: &End) {
-        if let Some(decoding) = &self.decoding {
-            decoding.conclude(session);
-        }
+    /// Tells the user what a search has left out since the last call, and why it may be wrong.
+    fn explain_search(&mut self, session: &mut Session, is_complete: bool) {
+        self.progress.hide();
         self.search.conclude(session);
-        if let Some(key) = self.search.key.as_ref().filter(|key| !key.is_found && !matches!(end, End::Failed(_))) {
+        let began_at_end = self.began_at_end();
+        if let Some(key) = self.search.key.as_mut().filter(|_| is_complete) {
             let is_hashed = matches!(self.request.partitions, Choice::OfKey(_));
             let hashed = is_hashed.then(|| partitions::named(&self.consumer.assignment().into_iter().collect_set()));
-            let began_at_end = !self.request.by_group && matches!(self.start, Start::Configured | Start::Latest);
-            session.warn(key.not_found(hashed.as_deref(), began_at_end));
+            key.not_found(hashed.as_deref(), began_at_end).into_iter().for_each(|notice| session.warn(notice));
         }
+    }
+
+    fn began_at_end(&self) -> bool {
+        !self.request.by_group && matches!(self.start, Start::Configured | Start::Latest)
+    }
+
+    /// Returns whether a user watches a search of old records that has found nothing, and goes on.
+    fn owes_explanation(&self) -> bool {
+        let is_watched = self.request.is_search && self.progress.is_wanted() && !self.request.by_group;
+        is_watched && !self.has_explained && self.count == 0 && self.ends.is_none() && !self.began_at_end()
     }
 
     async fn try_run(&mut self, session: &mut Session, writer: &mut Writer) -> Result<Infallible, End> {
@@ -229,155 +240,14 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Finds the partitions and their ends, then subscribes to the topic or assigns the partitions.
-    async fn begin(&mut self, session: &mut Session) -> Result<(), End> {
-        let ends_now = self.request.ends_now();
-        // Kafka's tool joins the group before the topic exists.
-        let found = if self.request.by_group && self.compat && !ends_now { Found::default() } else { self.find(session).await? };
-        if let (Start::Tail(count), false) = (self.start, self.request.by_group) {
-            return self.print_last(session, &found.all, count).await;
-        }
-        if ends_now {
-            self.find_ends(&found.all).await?;
-        } else if self.request.is_search && self.progress.is_wanted() && !self.request.by_group {
-            let ends = partitions::offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
-            self.expect(&ends.known).await?;
-        }
-        if self.request.by_group {
-            match &self.request.source {
-                Source::Topics(topics) => self.consumer.subscribe(topics.iter().map(String::as_str))?,
-                Source::Include(pattern) => self.consumer.subscribe_pattern(pattern)?,
-            }
-            return Ok(());
-        }
-        let all: Vec<TopicPartition> = found.all.into_iter().collect();
-        self.consumer.assign(all.iter().cloned());
-        // The consumer looks up the offset of each partition as soon as that partition has a
-        // leader.
-        match self.start {
-            Start::Earliest => self.consumer.seek_to_beginning(&all)?,
-            Start::Latest => self.consumer.seek_to_end(&all)?,
-            Start::Time(time) => self.consumer.seek_to_time(&all, time)?,
-            Start::Offset(offset) => all.iter().try_for_each(|partition| self.consumer.seek(partition, offset))?,
-            Start::AtLeast(offset) => {
-                // The consumer would answer an offset that was deleted by going to the end.
-                let firsts = partitions::offsets(self.consumer, &all, OffsetSpec::Earliest).await?.known;
-                let shortened = firsts.iter().filter(|(_, first)| **first > offset).map(|(partition, _)| partition.clone()).collect_set();
-                if !shortened.is_empty() {
-                    session.warn(format_args!(
-                        "offset {offset} is deleted in {}; reading from the first that is left",
-                        partitions::named(&shortened)
-                    ));
-                }
-                for partition in &all {
-                    match firsts.get(partition) {
-                        Some(first) => self.consumer.seek(partition, offset.max(*first))?,
-                        None => self.consumer.seek_to_beginning(std::slice::from_ref(partition))?,
-                    }
-                }
-            }
-            Start::Configured | Start::Tail(_) => {}
-        }
-        Ok(())
-    }
-
-    /// Finds the partitions to read, and reports the reason if there are none.
-    async fn find(&mut self, session: &mut Session) -> Result<Found, End> {
-        let waiting_since = Instant::now();
-        loop {
-            let found = self.finder.find(self.consumer).await?;
-            match (&self.request.source, found) {
-                (_, Some(Found { absent: Some(TopicPartition { topic, partition }), .. })) if !self.compat => {
-                    let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
-                    return Err(End::Failed(failure.advise("they are counted from 0").into()));
-                }
-                (_, Some(found)) if !found.all.is_empty() => {
-                    if !found.leaderless.is_empty() {
-                        let names = partitions::named(&found.leaderless);
-                        let (have, it, they) = match found.leaderless.len() {
-                            1 => ("has", "its", "it is"),
-                            _ => ("have", "their", "they are"),
-                        };
-                        session.warn(format_args!("{names} {have} no leader (is {it} broker down?); {they} read as soon as there is one"));
-                    }
-                    return Ok(found);
-                }
-                (Source::Include(_), _) if self.compat => return Ok(Found::default()),
-                (Source::Include(pattern), _) if self.request.exit_at_end => {
-                    return Err(End::Failed(Failure::new(format!("no topic matches '{pattern}'")).into()));
-                }
-                (Source::Include(pattern), _) => {
-                    session.warn(format_args!("no topic matches '{pattern}' yet, waiting for one"));
-                    return Ok(Found::default());
-                }
-                (Source::Topics(_), None) if !self.compat => return Err(End::Failed(self.finder.does_not_exist(self.consumer).await)),
-                (Source::Topics(_), _) => {}
-            }
-            if self.request.timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {
-                return Err(End::Idle);
-            }
-            tokio::time::sleep(AGAIN).await;
-        }
-    }
-
-    /// Finds the end offsets of partitions. Those without an answer are asked again later.
-    async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), End> {
-        self.asked = Instant::now();
-        let to = self.request.to.filter(|to| *to <= now_ms());
-        let found = partitions::ends(self.consumer, partitions, to, self.request.end_offset).await?;
-        if self.progress.is_wanted() {
-            self.expect(&found.known).await?;
-        }
-        self.endless = found.unknown;
-        self.ends.get_or_insert_default().extend(found.known);
-        Ok(())
-    }
-
-    /// Tells the progress line how many offsets lie between the start and these ends.
-    async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), End> {
-        let (place, least) = match self.start {
-            Start::Earliest => (OffsetSpec::Earliest, 0),
-            Start::Offset(offset) | Start::AtLeast(offset) => (OffsetSpec::Earliest, offset),
-            Start::Time(time) => (OffsetSpec::Timestamp(time), 0),
-            Start::Configured | Start::Latest | Start::Tail(_) => return Ok(()),
-        };
-        let starts = partitions::offsets(self.consumer, ends.keys(), place).await?.known;
-        let length = |(partition, end): (&TopicPartition, &i64)| {
-            starts.get(partition).filter(|start| **start >= 0).map_or(0, |start| (end - least.max(*start)).max(0).unsigned_abs())
-        };
-        self.progress.expect_more(ends.iter().map(length).sum());
-        Ok(())
-    }
-
-    /// Prints the last records of all partitions together, then sets the positions after them.
-    async fn print_last(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), End> {
-        let to = self.request.to.filter(|to| *to <= now_ms());
-        let ends = partitions::ends(self.consumer, all, to, self.request.end_offset).await?;
-        let beginnings = partitions::offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest).await?;
-        let extent = |(partition, beginning): (TopicPartition, i64)| {
-            let end = ends.known.get(&partition).copied().unwrap_or(beginning);
-            (partition, Extent { beginning, end })
-        };
-        let extents = beginnings.known.into_iter().map(extent).collect_map();
-        let count = usize::try_from(count).unwrap_or_default();
-        let (decoding, search, progress) = (self.decoding.as_deref_mut(), &mut self.search, &mut self.progress);
-        let last =
-            tail::last_records(self.consumer, &extents, count, Sieve { filter: &self.request.filter, decoding, search, progress }).await?;
-        self.print_all(session, &last).await?;
-        let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
-        if self.request.ends_now() {
-            return Err(if missing.is_empty() { End::Done } else { End::Failed(not_read(&missing)) });
-        }
-        self.consumer.assign(all.iter().cloned());
-        extents.iter().try_for_each(|(partition, extent)| self.consumer.seek(partition, extent.end))?;
-        missing.into_iter().try_for_each(|partition| self.consumer.seek_to_end(&[partition]))?;
-        Ok(())
-    }
-
     /// Does the regular checks that are due while there is nothing to print.
     async fn look(&mut self, session: &mut Session) -> Result<(), End> {
         if let Some(idle_member) = &mut self.idle_member {
             idle_member.look(session, self.consumer).await;
+        }
+        if self.owes_explanation() && self.idle_since.elapsed() >= CAUGHT_UP {
+            self.has_explained = true;
+            self.explain_search(session, true);
         }
         if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
             let all = self.finder.find(self.consumer).await?.unwrap_or_default().all;
@@ -455,6 +325,9 @@ impl<'a> Reading<'a> {
             wait = wait.min(LOOK);
         } else if let Some(to) = self.request.to {
             wait = wait.min(Duration::from_millis(u64::try_from(to - now_ms()).unwrap_or(0).max(1)));
+        }
+        if self.owes_explanation() {
+            wait = wait.min(CAUGHT_UP);
         }
         if self.idle_member.is_some() {
             wait = wait.min(IdleMember::LOOK);
@@ -738,8 +611,11 @@ impl<'a> Reading<'a> {
 
     /// Sets the positions from which the group will continue. Returns how many records were
     /// printed.
-    pub(super) fn finish(self, session: &mut Session, printed: bool, end: &End) -> u64 {
-        self.conclude(session, end);
+    pub(super) fn finish(mut self, session: &mut Session, printed: bool, end: &End) -> u64 {
+        if let Some(decoding) = &self.decoding {
+            decoding.conclude(session);
+        }
+        self.explain_search(session, !matches!(end, End::Failed(_)));
         // Ctrl-C also ends the reader of a pipe, but then the user has seen the records.
         let is_signalled = matches!(self.stop.now(), Ending::Signal(_) | Ending::Again);
         let is_closed = (!printed || matches!(end, End::Stopped(Ending::HangUp))) && !is_signalled;

@@ -103,7 +103,7 @@ impl Search {
         });
     }
 
-    /// Forgets what was counted, because the records will be read again.
+    /// Forgets what was counted, because it was told or the records will be read again.
     pub(super) fn restart(&mut self) {
         self.queries().for_each(Query::restart);
     }
@@ -152,10 +152,11 @@ impl Search {
         &self.selected
     }
 
-    /// Tells the user what the filters have left out, and why they may be wrong.
-    pub(super) fn conclude(&self, session: &mut Session) {
+    /// Tells the user what the filters have left out since the last call, and why they may be wrong.
+    pub(super) fn conclude(&mut self, session: &mut Session) {
         let named = self.conditions.iter().map(|query| ("--where", query)).chain(self.selection.iter().map(|query| ("--select", query)));
         named.flat_map(|(flag, query)| query.notices(flag)).for_each(|notice| session.warn(notice));
+        self.restart();
     }
 }
 

@@ -57,8 +57,9 @@ impl Stop {
 
     async fn until(&self, reached: impl FnMut(&Ending) -> bool) -> Ending {
         let mut ending = self.ending.clone();
-        match ending.wait_for(reached).await {
-            Ok(ending) => *ending,
+        let reason = ending.wait_for(reached).await.map(|ending| *ending);
+        match reason {
+            Ok(ending) => ending,
             // The senders are gone, so there will never be a reason to stop.
             Err(_) => std::future::pending().await,
         }

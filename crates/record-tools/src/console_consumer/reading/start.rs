@@ -1,0 +1,166 @@
+//! Finds the partitions to read, and where reading starts and ends in each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_wire::internal::Collect;
+use tokio::time::Instant;
+
+use super::{End, Reading, not_read, now_ms};
+use crate::client::admin::OffsetSpec;
+use crate::common::topic_partition::TopicPartition;
+use crate::console_consumer::options::Start;
+use crate::console_consumer::partitions::{self, Found, Source};
+use crate::console_consumer::tail::{self, Extent, Sieve};
+use crate::exit::Failure;
+use crate::session::Session;
+
+/// How often to look for a topic if Kafka's tool would wait for it.
+const AGAIN: Duration = Duration::from_millis(200);
+
+impl Reading<'_> {
+    /// Finds the partitions and their ends, then subscribes to the topic or assigns the partitions.
+    pub(super) async fn begin(&mut self, session: &mut Session) -> Result<(), End> {
+        let ends_now = self.request.ends_now();
+        // Kafka's tool joins the group before the topic exists.
+        let found = if self.request.by_group && self.compat && !ends_now { Found::default() } else { self.find(session).await? };
+        if let (Start::Tail(count), false) = (self.start, self.request.by_group) {
+            return self.print_last(session, &found.all, count).await;
+        }
+        if ends_now {
+            self.find_ends(&found.all).await?;
+        } else if self.request.is_search && self.progress.is_wanted() && !self.request.by_group {
+            let ends = partitions::offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
+            self.expect(&ends.known).await?;
+        }
+        if self.request.by_group {
+            match &self.request.source {
+                Source::Topics(topics) => self.consumer.subscribe(topics.iter().map(String::as_str))?,
+                Source::Include(pattern) => self.consumer.subscribe_pattern(pattern)?,
+            }
+            return Ok(());
+        }
+        let all: Vec<TopicPartition> = found.all.into_iter().collect();
+        self.consumer.assign(all.iter().cloned());
+        // The consumer looks up the offset of each partition as soon as that partition has a
+        // leader.
+        match self.start {
+            Start::Earliest => self.consumer.seek_to_beginning(&all)?,
+            Start::Latest => self.consumer.seek_to_end(&all)?,
+            Start::Time(time) => self.consumer.seek_to_time(&all, time)?,
+            Start::Offset(offset) => all.iter().try_for_each(|partition| self.consumer.seek(partition, offset))?,
+            Start::AtLeast(offset) => {
+                // The consumer would answer an offset that was deleted by going to the end.
+                let firsts = partitions::offsets(self.consumer, &all, OffsetSpec::Earliest).await?.known;
+                let shortened = firsts.iter().filter(|(_, first)| **first > offset).map(|(partition, _)| partition.clone()).collect_set();
+                if !shortened.is_empty() {
+                    session.warn(format_args!(
+                        "offset {offset} is deleted in {}; reading from the first that is left",
+                        partitions::named(&shortened)
+                    ));
+                }
+                for partition in &all {
+                    match firsts.get(partition) {
+                        Some(first) => self.consumer.seek(partition, offset.max(*first))?,
+                        None => self.consumer.seek_to_beginning(std::slice::from_ref(partition))?,
+                    }
+                }
+            }
+            Start::Configured | Start::Tail(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Finds the partitions to read, and reports the reason if there are none.
+    async fn find(&mut self, session: &mut Session) -> Result<Found, End> {
+        let waiting_since = Instant::now();
+        loop {
+            let found = self.finder.find(self.consumer).await?;
+            match (&self.request.source, found) {
+                (_, Some(Found { absent: Some(TopicPartition { topic, partition }), .. })) if !self.compat => {
+                    let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
+                    return Err(End::Failed(failure.advise("they are counted from 0").into()));
+                }
+                (_, Some(found)) if !found.all.is_empty() => {
+                    if !found.leaderless.is_empty() {
+                        let names = partitions::named(&found.leaderless);
+                        let (have, it, they) = match found.leaderless.len() {
+                            1 => ("has", "its", "it is"),
+                            _ => ("have", "their", "they are"),
+                        };
+                        session.warn(format_args!("{names} {have} no leader (is {it} broker down?); {they} read as soon as there is one"));
+                    }
+                    return Ok(found);
+                }
+                (Source::Include(_), _) if self.compat => return Ok(Found::default()),
+                (Source::Include(pattern), _) if self.request.exit_at_end => {
+                    return Err(End::Failed(Failure::new(format!("no topic matches '{pattern}'")).into()));
+                }
+                (Source::Include(pattern), _) => {
+                    session.warn(format_args!("no topic matches '{pattern}' yet, waiting for one"));
+                    return Ok(Found::default());
+                }
+                (Source::Topics(_), None) if !self.compat => return Err(End::Failed(self.finder.does_not_exist(self.consumer).await)),
+                (Source::Topics(_), _) => {}
+            }
+            if self.request.timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {
+                return Err(End::Idle);
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+    }
+
+    /// Finds the end offsets of partitions. Those without an answer are asked again later.
+    pub(super) async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), End> {
+        self.asked = Instant::now();
+        let to = self.request.to.filter(|to| *to <= now_ms());
+        let found = partitions::ends(self.consumer, partitions, to, self.request.end_offset).await?;
+        if self.progress.is_wanted() {
+            self.expect(&found.known).await?;
+        }
+        self.endless = found.unknown;
+        self.ends.get_or_insert_default().extend(found.known);
+        Ok(())
+    }
+
+    /// Tells the progress line how many offsets lie between the start and these ends.
+    async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), End> {
+        let (place, least) = match self.start {
+            Start::Earliest => (OffsetSpec::Earliest, 0),
+            Start::Offset(offset) | Start::AtLeast(offset) => (OffsetSpec::Earliest, offset),
+            Start::Time(time) => (OffsetSpec::Timestamp(time), 0),
+            Start::Configured | Start::Latest | Start::Tail(_) => return Ok(()),
+        };
+        let starts = partitions::offsets(self.consumer, ends.keys(), place).await?.known;
+        let length = |(partition, end): (&TopicPartition, &i64)| {
+            starts.get(partition).filter(|start| **start >= 0).map_or(0, |start| (end - least.max(*start)).max(0).unsigned_abs())
+        };
+        self.progress.expect_more(ends.iter().map(length).sum());
+        Ok(())
+    }
+
+    /// Prints the last records of all partitions together, then sets the positions after them.
+    async fn print_last(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), End> {
+        let to = self.request.to.filter(|to| *to <= now_ms());
+        let ends = partitions::ends(self.consumer, all, to, self.request.end_offset).await?;
+        let beginnings = partitions::offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest).await?;
+        let extent = |(partition, beginning): (TopicPartition, i64)| {
+            let end = ends.known.get(&partition).copied().unwrap_or(beginning);
+            (partition, Extent { beginning, end })
+        };
+        let extents = beginnings.known.into_iter().map(extent).collect_map();
+        let count = usize::try_from(count).unwrap_or_default();
+        let (decoding, search, progress) = (self.decoding.as_deref_mut(), &mut self.search, &mut self.progress);
+        let last =
+            tail::last_records(self.consumer, &extents, count, Sieve { filter: &self.request.filter, decoding, search, progress }).await?;
+        self.print_all(session, &last).await?;
+        let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
+        if self.request.ends_now() {
+            return Err(if missing.is_empty() { End::Done } else { End::Failed(not_read(&missing)) });
+        }
+        self.consumer.assign(all.iter().cloned());
+        extents.iter().try_for_each(|(partition, extent)| self.consumer.seek(partition, extent.end))?;
+        missing.into_iter().try_for_each(|partition| self.consumer.seek_to_end(&[partition]))?;
+        Ok(())
+    }
+}
