@@ -71,7 +71,7 @@ fn stray_words_never_take_a_line_from_its_tool() {
         "topics --list",
         "topics -l",
         "topics --describe",
-        "topics --del --topic=t",
+        "topics --delete --topic=t",
         "groups --list",
         "configs --describe --broker-defaults",
         "acls --remove --cluster",
