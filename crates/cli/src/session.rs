@@ -20,9 +20,11 @@ use super::connect_error::{self, ConnectError};
 use super::consent::{Consent, is_yes};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::format::{Format, wants_color};
+use super::local_broker::{self, LocalBroker};
 use super::progress::{self, Accompanied, Boxed};
 use super::terminal::{Guarded, printable};
 use super::{denied, secret_text};
+use crate::client::ClientError;
 use crate::common::{inert, loggers};
 
 /// The time after which the user gets a notice if a cluster does not answer, or a topic does not
@@ -60,9 +62,13 @@ pub struct Session {
     /// The user's name for the current cluster.
     cluster: Option<String>,
     consent: Arc<Consent>,
+    /// `None` in Kafka's tools, which have no default address.
+    local_broker: Option<Arc<LocalBroker>>,
     /// The parts of the command line that contain a secret, the longest first, each with the text
     /// that replaces it.
     secrets: Vec<(String, String)>,
+    /// Phrases in messages, each with the text that replaces it.
+    wording: &'static [(&'static str, &'static str)],
     /// Whether the user was told what to do about a missing right.
     has_advised: bool,
 }
@@ -112,7 +118,9 @@ impl Session {
             asked_profile: None,
             cluster: None,
             consent: Arc::new(Consent::new(terminals.stdin && terminals.stderr)),
+            local_broker: None,
             secrets: Vec::new(),
+            wording: &[],
             has_advised: false,
         }
     }
@@ -120,6 +128,25 @@ impl Session {
     /// Creates a session for tests of arguments. It has no terminal, and its output is discarded.
     pub fn unheard(environment: BTreeMap<String, String>) -> Session {
         Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
+    }
+
+    /// Makes the broker on this machine the cluster of clients for which no flag, file, variable or
+    /// profile names one. It is for commands that Kafka does not have, so it also turns off
+    /// `KAFKA_CLI_COMPAT`. Call it before [`Session::choose`].
+    pub fn default_to_local_broker(&mut self) {
+        self.local_broker = Some(Arc::default());
+        if std::mem::take(&mut self.compat) && !self.terminals.stderr {
+            self.err = Box::new(Guarded::errors(std::mem::replace(&mut self.err, Box::new(io::sink()))));
+        }
+    }
+
+    pub(crate) fn local_broker(&self) -> Option<&Arc<LocalBroker>> {
+        self.local_broker.as_ref()
+    }
+
+    /// Returns whether the error says that no cluster was named, and no broker runs on this machine.
+    pub(crate) fn lacks_local_broker(&self, error: &ClientError) -> bool {
+        self.local_broker.as_ref().is_some_and(|local| local.is_absent(error))
     }
 
     /// Applies the options that every tool has (`--output`, `--color`, `--quiet`, `--yes`,
@@ -175,6 +202,13 @@ impl Session {
         // continues. Errors while writing are ignored, because reporting them on standard error
         // would panic.
         let _ = logging.log_internal_errors(false).event_format(loggers::Line).try_init();
+    }
+
+    /// Lets messages speak in the form that the user has typed. They get these phrases replaced, and
+    /// begin with `program` if there is one.
+    pub fn reword(&mut self, program: Option<String>, wording: &'static [(&'static str, &'static str)]) {
+        self.program = program.unwrap_or_else(|| std::mem::take(&mut self.program));
+        self.wording = wording;
     }
 
     pub fn program(&self) -> &str {
@@ -249,6 +283,7 @@ impl Session {
     /// advice.
     fn for_user(&mut self, message: String) -> Failure {
         let message = self.secrets.iter().fold(message, |message, (secret, hidden)| message.replace(secret, hidden));
+        let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
         Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice }
@@ -267,7 +302,9 @@ impl Session {
         let explained = error.downcast_ref::<ConnectError>().filter(|_| !self.compat).map(ConnectError::explained);
         let kafkas = error.downcast_ref::<Failure>().filter(|_| self.compat).map(|failure| failure.message.clone());
         let mut line = explained.map(|failure| failure.to_string()).or(kafkas).unwrap_or_else(|| super::exit::one_line(error));
-        if let Some(advice) = connect_error::advice(error).filter(|_| !self.compat) {
+        let lacks_broker = error.chain().filter_map(|cause| cause.downcast_ref()).any(|cause| self.lacks_local_broker(cause));
+        let advice = if lacks_broker { Some(local_broker::ADVICE) } else { connect_error::advice(error) };
+        if let Some(advice) = advice.filter(|_| !self.compat) {
             line = format!("{line}; {advice}");
         }
         let line = self.for_user(line);

@@ -9,17 +9,18 @@ use std::fmt;
 use std::io::Write;
 
 use bytes::Bytes;
-use ottla_serdes::internal::SchemaId;
 
 use super::coordinator_records::Kind;
 use super::deserializer::{self, Deserializer};
-use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
+use super::look::Look;
 use crate::exit::{Failure, Usage};
-use crate::record_json::{self, RecordToWrite};
+use crate::readable::Layout;
+use crate::record_json;
 use crate::suggest;
 use crate::template::{self, Field, Part};
 use crate::terminal::own_bytes;
 use crate::time::TimeFormat;
+use crate::to_print::{Shown, ToPrint};
 
 /// Why a record cannot be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,69 +30,6 @@ pub(crate) struct FormatError(String);
 impl FormatError {
     pub(crate) fn new(message: String) -> FormatError {
         FormatError(message)
-    }
-}
-
-/// What stands in the place of a key or value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shown {
-    Bytes,
-    /// The decoded text, and the schema that the record has named.
-    Json(Option<SchemaId>),
-}
-
-pub(crate) const AS_BYTES: &[Shown; 2] = &[Shown::Bytes; 2];
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ToPrint<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
-    pub(crate) leader_epoch: Option<i32>,
-    /// Only records that were read through a share group have it.
-    pub(crate) delivery_count: Option<i16>,
-    /// Milliseconds since the epoch, or -1 if the record has no timestamp.
-    pub(crate) timestamp: i64,
-    pub(crate) timestamp_type: TimestampType,
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) value: Option<&'a [u8]>,
-    pub(crate) headers: &'a [RecordHeader],
-    /// What `key` and `value` hold.
-    pub(crate) shown: &'a [Shown; 2],
-}
-
-impl ToPrint<'_> {
-    /// Returns a copy that outlives the fetch.
-    pub(super) fn to_record(self) -> ConsumerRecord {
-        ConsumerRecord {
-            topic: self.topic.into(),
-            partition: self.partition,
-            offset: self.offset,
-            leader_epoch: self.leader_epoch,
-            timestamp: self.timestamp,
-            timestamp_type: self.timestamp_type,
-            key: self.key.map(Bytes::copy_from_slice),
-            value: self.value.map(Bytes::copy_from_slice),
-            headers: self.headers.to_vec(),
-        }
-    }
-}
-
-impl<'a> From<&'a ConsumerRecord> for ToPrint<'a> {
-    fn from(record: &'a ConsumerRecord) -> ToPrint<'a> {
-        ToPrint {
-            topic: &record.topic,
-            partition: record.partition,
-            offset: record.offset,
-            leader_epoch: record.leader_epoch,
-            delivery_count: None,
-            timestamp: record.timestamp,
-            timestamp_type: record.timestamp_type,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &record.headers,
-            shown: AS_BYTES,
-        }
     }
 }
 
@@ -213,6 +151,21 @@ impl Formatter {
         }
     }
 
+    /// Lets the columns show keys, values and headers as people read them. A template says itself
+    /// how they look.
+    pub(super) fn show_to_people(&mut self, has_color: bool) {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) = self {
+            columns.look = Some(Look::new(has_color));
+        }
+    }
+
+    /// Prepares for texts that stand in the place of values, which are deserialized already.
+    pub(super) fn show_selections(&mut self) {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Template(_, columns) = self {
+            columns.value_deserializer.take_if(|deserializer| !deserializer.is_encoding());
+        }
+    }
+
     /// Returns the deserializers of keys, values and headers.
     pub(crate) fn deserializers(&self) -> [Option<Deserializer>; 3] {
         match self {
@@ -253,20 +206,7 @@ impl Formatter {
                 kind.write(record.offset, key.as_ref(), value.as_ref(), line_end, out)
             }
             Formatter::Json => {
-                let record = RecordToWrite {
-                    topic: record.topic,
-                    partition: record.partition,
-                    offset: record.offset,
-                    timestamp: record.timestamp,
-                    timestamp_type: record.timestamp_type,
-                    leader_epoch: record.leader_epoch,
-                    delivery_count: record.delivery_count,
-                    headers: record.headers,
-                    key: record.key,
-                    value: record.value,
-                    decoded: record.shown.map(|shown| if let Shown::Json(id) = shown { Some(id) } else { None }),
-                };
-                record_json::write(out, &record);
+                record_json::write_line(out, record);
                 Ok(())
             }
         }
@@ -297,6 +237,7 @@ pub(crate) struct Columns {
     /// What stands before the id of a schema, if ids are printed.
     id_separator: Option<Vec<u8>>,
     hides_header_values: bool,
+    look: Option<Look>,
     /// With this, as in Kafka, there are never epochs, and a null is printed by deserializing the
     /// bytes of its literal.
     compat: bool,
@@ -306,27 +247,7 @@ impl Columns {
     pub(crate) fn new(properties: &BTreeMap<String, String>, compat: bool, warn: &mut dyn FnMut(String)) -> anyhow::Result<Columns> {
         let shown = |key: &str, default| properties.get(key).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"));
         let bytes = |key: &str, default: &str| properties.get(key).map_or(default, String::as_str).as_bytes().to_vec();
-        let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
-            let Some(class) = properties.get(key) else { return Ok(None) };
-            match Deserializer::parse(class, compat) {
-                Some(found) => Ok(Some(found)),
-                // Kafka's tool continues and prints the bytes unchanged.
-                None if compat => {
-                    warn(format!("Unable to instantiate a deserializer from {class}"));
-                    Ok(None)
-                }
-                None => {
-                    let known = format!("use one of {}", deserializer::names());
-                    Err(Failure::new(format!("unknown deserializer '{class}'")).advise(known).into())
-                }
-            }
-        };
-        let headers_deserializer = match deserializer("headers.deserializer")? {
-            // Kafka's own help uses this name.
-            None if !compat => deserializer("header.deserializer")?,
-            found => found,
-        };
-        let (key_deserializer, value_deserializer) = (deserializer("key.deserializer")?, deserializer("value.deserializer")?);
+        let [key_deserializer, value_deserializer, headers_deserializer] = named_deserializers(properties, compat, warn)?;
         if !compat {
             let known = |key: &str| {
                 KEYS.contains(&key)
@@ -363,6 +284,7 @@ impl Columns {
             time_format,
             id_separator: None,
             hides_header_values: false,
+            look: None,
             compat,
         })
     }
@@ -414,19 +336,24 @@ impl Columns {
                 }
                 Deserializer::String.write(&header.key, out)?;
                 out.push(b':');
-                self.bytes(self.headers_deserializer, header.value.as_deref().filter(|_| !self.hides_header_values), out)?;
+                self.column(
+                    self.headers_deserializer,
+                    header.value.as_deref().filter(|_| !self.hides_header_values),
+                    Layout::OneLine,
+                    out,
+                )?;
             }
             end_column(out);
         }
         if self.key {
-            self.bytes(self.key_deserializer, record.key, out)?;
+            self.column(self.key_deserializer, record.key, Layout::OneLine, out)?;
             if self.key_deserializer.is_none() {
                 self.schema_id(record.shown[0], &self.null_literal, out);
             }
             end_column(out);
         }
         if self.value {
-            self.bytes(self.value_deserializer, record.value, out)?;
+            self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
             self.schema_id(record.shown[1], b"null", out);
             end_column(out);
         }
@@ -479,6 +406,22 @@ impl Columns {
         Ok(())
     }
 
+    fn column(
+        &self,
+        deserializer: Option<Deserializer>,
+        bytes: Option<&[u8]>,
+        layout: Layout,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        match (&self.look, deserializer, bytes) {
+            (Some(look), None, Some(bytes)) => {
+                look.write(bytes, layout, out);
+                Ok(())
+            }
+            _ => self.bytes(deserializer, bytes, out),
+        }
+    }
+
     fn bytes(&self, deserializer: Option<Deserializer>, bytes: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         match (deserializer, bytes) {
             (Some(deserializer), None) if self.compat => deserializer.write(&self.null_literal, out),
@@ -489,6 +432,35 @@ impl Columns {
             }
         }
     }
+}
+
+/// Returns the deserializers that the properties name for keys, values and headers.
+pub(super) fn named_deserializers(
+    properties: &BTreeMap<String, String>,
+    compat: bool,
+    warn: &mut dyn FnMut(String),
+) -> anyhow::Result<[Option<Deserializer>; 3]> {
+    let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
+        let Some(class) = properties.get(key) else { return Ok(None) };
+        match Deserializer::parse(class, compat) {
+            Some(found) => Ok(Some(found)),
+            // Kafka's tool continues and prints the bytes unchanged.
+            None if compat => {
+                warn(format!("Unable to instantiate a deserializer from {class}"));
+                Ok(None)
+            }
+            None => {
+                let known = format!("use one of {}", deserializer::names());
+                Err(Failure::new(format!("unknown deserializer '{class}'")).advise(known).into())
+            }
+        }
+    };
+    let headers_deserializer = match deserializer("headers.deserializer")? {
+        // Kafka's own help uses this name.
+        None if !compat => deserializer("header.deserializer")?,
+        found => found,
+    };
+    Ok([deserializer("key.deserializer")?, deserializer("value.deserializer")?, headers_deserializer])
 }
 
 pub const KEYS: [&str; 13] = [
@@ -514,6 +486,7 @@ fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 
     fn record() -> ConsumerRecord {
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };

@@ -4,6 +4,8 @@
 //! Invariant: in a group, everything before a position is written before the next poll, because
 //! that poll may commit the position.
 
+mod start;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,31 +15,33 @@ use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
 use super::decoding::Decoding;
-use super::formatter::{AS_BYTES, FormatError, ToPrint};
+use super::formatter::FormatError;
 use super::in_pipe::InPipe;
-use super::options::{Request, Source, Start};
-use super::partitions::{self, Finder, Found};
+use super::options::{Request, Start};
+use super::partitions::{self, Choice, Finder};
 use super::progress::Progress;
+use super::search::Search;
 use super::stop::{Ending, Stop};
-use super::tail::{self, Extent};
 use super::waiting::IdleMember;
 use super::writer::Writer;
 use crate::client::ClientError;
-use crate::client::admin::OffsetSpec;
 use crate::client::consumer::{Consumer, ConsumerError, ConsumerRecord, LentRecord, RecordHeader};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_partition::TopicPartition;
 use crate::connect;
 use crate::exit::Failure;
 use crate::session::Session;
+use crate::to_print::{AS_BYTES, Shown, ToPrint};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
 const BUFFER: usize = 256 << 10;
+/// How long a search keeps the records that it has found, so that it need not write each alone.
+const HELD: Duration = Duration::from_millis(100);
+/// After this time without a record, a search has probably read all that there is.
+const CAUGHT_UP: Duration = Duration::from_secs(2);
 /// How often the positions are checked while an end is near. The last offset may be a transaction's
 /// marker, so there may be no record that shows that the end is reached.
 const LOOK: Duration = Duration::from_millis(50);
-/// How often to look for a topic if Kafka's tool would wait for it.
-const AGAIN: Duration = Duration::from_millis(200);
 /// How often to look for new topics and partitions.
 const DISCOVERY: Duration = Duration::from_secs(30);
 /// How often to ask again for the end of a partition if it is not known.
@@ -95,6 +99,9 @@ pub(super) struct Reading<'a> {
     finder: &'a Finder,
     stop: &'a Stop,
     decoding: Option<Box<Decoding>>,
+    search: Search,
+    /// Whether the user was told before the end why a search may have found nothing.
+    has_explained: bool,
     progress: Progress,
     count: u64,
     /// Formatted records that the writer does not have yet.
@@ -116,6 +123,7 @@ pub(super) struct Reading<'a> {
     began: Instant,
     /// When the leaders were last asked for the ends of partitions.
     asked: Instant,
+    handed_over: Instant,
     idle_since: Instant,
     discovered: Instant,
 }
@@ -128,6 +136,7 @@ impl<'a> Reading<'a> {
         (consumer, finder): (&'a Consumer, &'a Finder),
         stop: &'a Stop,
         decoding: Option<Box<Decoding>>,
+        search: Search,
     ) -> Reading<'a> {
         let now = Instant::now();
         let watches = request.by_group && session.terminals.stderr && !session.compat() && !session.quiet();
@@ -139,7 +148,9 @@ impl<'a> Reading<'a> {
             finder,
             stop,
             decoding,
-            progress: Progress::new(session),
+            search,
+            has_explained: false,
+            progress: Progress::new(session, request.is_search),
             count: 0,
             buffer: Vec::with_capacity(2 * BUFFER),
             unwritten: BTreeMap::new(),
@@ -152,6 +163,7 @@ impl<'a> Reading<'a> {
             idle_member: watches.then(IdleMember::default),
             began: now,
             asked: now,
+            handed_over: now,
             idle_since: now,
             discovered: now,
         }
@@ -161,11 +173,34 @@ impl<'a> Reading<'a> {
     /// still contain formatted records.
     pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
         let Err(end) = self.try_run(session, writer).await;
-        self.progress.finish();
-        if let Some(decoding) = &self.decoding {
-            decoding.conclude(session);
+        self.progress.hide();
+        match (end, self.stop.now()) {
+            // A signal has interrupted a filter.
+            (End::Failed(error), signal @ Ending::Signal(_)) if self.request.is_search && error.is::<FormatError>() => End::Stopped(signal),
+            (end, _) => end,
         }
-        end
+    }
+
+    /// Tells the user what a search has left out since the last call, and why it may be wrong.
+    fn explain_search(&mut self, session: &mut Session, is_complete: bool) {
+        self.progress.hide();
+        self.search.conclude(session);
+        let began_at_end = self.began_at_end();
+        if let Some(key) = self.search.key.as_mut().filter(|_| is_complete) {
+            let is_hashed = matches!(self.request.partitions, Choice::OfKey(_));
+            let hashed = is_hashed.then(|| partitions::named(&self.consumer.assignment().into_iter().collect_set()));
+            key.not_found(hashed.as_deref(), began_at_end).into_iter().for_each(|notice| session.warn(notice));
+        }
+    }
+
+    fn began_at_end(&self) -> bool {
+        !self.request.by_group && matches!(self.start, Start::Configured | Start::Latest)
+    }
+
+    /// Returns whether a user watches a search of old records that has found nothing, and goes on.
+    fn owes_explanation(&self) -> bool {
+        let is_watched = self.request.is_search && self.progress.is_wanted() && !self.request.by_group;
+        is_watched && !self.has_explained && self.count == 0 && self.ends.is_none() && !self.began_at_end()
     }
 
     async fn try_run(&mut self, session: &mut Session, writer: &mut Writer) -> Result<Infallible, End> {
@@ -199,126 +234,20 @@ impl<'a> Reading<'a> {
                 let bytes = self.buffer.len();
                 self.hand_over(writer).await?;
                 self.written(writer, bytes).await?;
-            } else if self.buffer.len() >= BUFFER {
+            } else if self.buffer.len() >= BUFFER || (self.request.is_search && self.handed_over.elapsed() >= HELD) {
                 self.hand_over(writer).await?;
             }
         }
-    }
-
-    /// Finds the partitions and their ends, then subscribes to the topic or assigns the partitions.
-    async fn begin(&mut self, session: &mut Session) -> Result<(), End> {
-        let ends_now = self.request.ends_now();
-        // Kafka's tool joins the group before the topic exists.
-        let found = if self.request.by_group && self.compat && !ends_now { Found::default() } else { self.find(session).await? };
-        if let (Start::Tail(count), false) = (self.start, self.request.by_group) {
-            return self.print_last(session, &found.all, count).await;
-        }
-        if ends_now {
-            self.find_ends(&found.all).await?;
-        }
-        if self.request.by_group {
-            match &self.request.source {
-                Source::Topic(topic) => self.consumer.subscribe([topic.as_str()])?,
-                Source::Include(pattern) => self.consumer.subscribe_pattern(pattern)?,
-            }
-            return Ok(());
-        }
-        let all: Vec<TopicPartition> = found.all.into_iter().collect();
-        self.consumer.assign(all.iter().cloned());
-        // The consumer looks up the offset of each partition as soon as that partition has a
-        // leader.
-        match self.start {
-            Start::Earliest => self.consumer.seek_to_beginning(&all)?,
-            Start::Latest => self.consumer.seek_to_end(&all)?,
-            Start::Time(time) => self.consumer.seek_to_time(&all, time)?,
-            Start::Offset(offset) => all.iter().try_for_each(|partition| self.consumer.seek(partition, offset))?,
-            Start::Configured | Start::Tail(_) => {}
-        }
-        Ok(())
-    }
-
-    /// Finds the partitions to read, and reports the reason if there are none.
-    async fn find(&mut self, session: &mut Session) -> Result<Found, End> {
-        let waiting_since = Instant::now();
-        loop {
-            let found = self.finder.find(self.consumer).await?;
-            match (&self.request.source, found) {
-                (_, Some(found)) if !found.all.is_empty() => {
-                    if !found.leaderless.is_empty() {
-                        let names = partitions::named(&found.leaderless);
-                        let (have, it, they) = match found.leaderless.len() {
-                            1 => ("has", "its", "it is"),
-                            _ => ("have", "their", "they are"),
-                        };
-                        session.warn(format_args!("{names} {have} no leader (is {it} broker down?); {they} read as soon as there is one"));
-                    }
-                    return Ok(found);
-                }
-                (Source::Include(_), _) if self.compat => return Ok(Found::default()),
-                (Source::Include(pattern), _) if self.request.exit_at_end => {
-                    return Err(End::Failed(Failure::new(format!("no topic matches '{pattern}'")).into()));
-                }
-                (Source::Include(pattern), _) => {
-                    session.warn(format_args!("no topic matches '{pattern}' yet, waiting for one"));
-                    return Ok(Found::default());
-                }
-                (Source::Topic(topic), Some(_)) if !self.compat => {
-                    let partition = self.request.partition.unwrap_or_default();
-                    let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
-                    return Err(End::Failed(failure.advise("they are counted from 0").into()));
-                }
-                (Source::Topic(_), None) if !self.compat => return Err(End::Failed(self.finder.does_not_exist(self.consumer).await)),
-                (Source::Topic(_), _) => {}
-            }
-            if self.request.timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {
-                return Err(End::Idle);
-            }
-            tokio::time::sleep(AGAIN).await;
-        }
-    }
-
-    /// Finds the end offsets of partitions. Those without an answer are asked again later.
-    async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), End> {
-        self.asked = Instant::now();
-        let to = self.request.to.filter(|to| *to <= now_ms());
-        let found = partitions::ends(self.consumer, partitions, to).await?;
-        if self.progress.is_wanted() && self.start == Start::Earliest {
-            let starts = partitions::offsets(self.consumer, found.known.keys(), OffsetSpec::Earliest).await?.known;
-            let length = |(partition, end): (&TopicPartition, &i64)| (end - starts.get(partition).unwrap_or(end)).max(0).unsigned_abs();
-            self.progress.expect_more(found.known.iter().map(length).sum());
-        }
-        self.endless = found.unknown;
-        self.ends.get_or_insert_default().extend(found.known);
-        Ok(())
-    }
-
-    /// Prints the last records of all partitions together, then sets the positions after them.
-    async fn print_last(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), End> {
-        let to = self.request.to.filter(|to| *to <= now_ms());
-        let ends = partitions::ends(self.consumer, all, to).await?;
-        let beginnings = partitions::offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest).await?;
-        let extent = |(partition, beginning): (TopicPartition, i64)| {
-            let end = ends.known.get(&partition).copied().unwrap_or(beginning);
-            (partition, Extent { beginning, end })
-        };
-        let extents = beginnings.known.into_iter().map(extent).collect_map();
-        let count = usize::try_from(count).unwrap_or_default();
-        let last = tail::last_records(self.consumer, &extents, count, &self.request.filter, self.decoding.as_deref_mut()).await?;
-        self.print_all(session, &last).await?;
-        let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
-        if self.request.ends_now() {
-            return Err(if missing.is_empty() { End::Done } else { End::Failed(not_read(&missing)) });
-        }
-        self.consumer.assign(all.iter().cloned());
-        extents.iter().try_for_each(|(partition, extent)| self.consumer.seek(partition, extent.end))?;
-        missing.into_iter().try_for_each(|partition| self.consumer.seek_to_end(&[partition]))?;
-        Ok(())
     }
 
     /// Does the regular checks that are due while there is nothing to print.
     async fn look(&mut self, session: &mut Session) -> Result<(), End> {
         if let Some(idle_member) = &mut self.idle_member {
             idle_member.look(session, self.consumer).await;
+        }
+        if self.owes_explanation() && self.idle_since.elapsed() >= CAUGHT_UP {
+            self.has_explained = true;
+            self.explain_search(session, true);
         }
         if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
             let all = self.finder.find(self.consumer).await?.unwrap_or_default().all;
@@ -396,6 +325,9 @@ impl<'a> Reading<'a> {
             wait = wait.min(LOOK);
         } else if let Some(to) = self.request.to {
             wait = wait.min(Duration::from_millis(u64::try_from(to - now_ms()).unwrap_or(0).max(1)));
+        }
+        if self.owes_explanation() {
+            wait = wait.min(CAUGHT_UP);
         }
         if self.idle_member.is_some() {
             wait = wait.min(IdleMember::LOOK);
@@ -503,11 +435,13 @@ impl<'a> Reading<'a> {
 
     async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), End> {
         let stop = self.stop;
-        let Some(decoding) = &mut self.decoding else { return Ok(()) };
-        tokio::select! {
-            fetched = decoding.fetch(record) => fetched.map_err(End::Failed),
-            ending = stop.wait() => Err(End::Stopped(ending)),
+        for decoding in [&mut self.search.decoding, &mut self.decoding].into_iter().flatten() {
+            tokio::select! {
+                fetched = decoding.fetch(record) => fetched?,
+                ending = stop.wait() => return Err(End::Stopped(ending)),
+            }
         }
+        Ok(())
     }
 
     fn is_enough(&self) -> bool {
@@ -519,24 +453,35 @@ impl<'a> Reading<'a> {
     fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, End> {
         let from = if let Start::Time(from) = self.request.start { from } else { i64::MIN };
         let to = self.request.to.unwrap_or(i64::MAX);
+        let is_early = matches!(self.start, Start::AtLeast(first) if record.offset < first);
         // A record without a timestamp is in every time range.
-        if record.timestamp >= 0 && !(from..to).contains(&record.timestamp) {
+        if is_early || (record.timestamp >= 0 && !(from..to).contains(&record.timestamp)) {
             return Ok(true);
         }
         let start = self.buffer.len();
-        let written = match &mut self.decoding {
-            None => write_if_wanted(self.request, record, &mut self.buffer),
-            Some(decoding) => {
+        let Some(is_found) = self.search.passes(record) else { return Ok(false) };
+        let selected = self.search.selected();
+        let written = match (is_found, &mut self.decoding) {
+            (Ok(false), _) => Ok(false),
+            (Err(_), _) if self.stop.now() != Ending::No => return Err(End::Stopped(self.stop.now())),
+            (Err(error), _) => Err(error),
+            (Ok(true), None) => write_if_wanted(self.request, record, selected, &mut self.buffer),
+            (Ok(true), Some(decoding)) => {
                 if !decoding.decode(record) {
                     return Ok(false);
                 }
-                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, &mut self.buffer))
+                if decoding.problem().is_some() {
+                    self.progress.hide();
+                }
+                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, selected, &mut self.buffer))
             }
         };
+        self.progress.scan();
         if matches!(written, Ok(false)) {
             return Ok(true);
         }
         if record.value.is_none() && !std::mem::replace(&mut self.knows_of_deletions, true) {
+            self.progress.hide();
             session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
         }
         let Err(error) = written else {
@@ -552,6 +497,7 @@ impl<'a> Reading<'a> {
         if !self.request.skip_errors {
             return Err(End::Failed(explained(record, error)));
         }
+        self.progress.hide();
         session.warn(format_args!("skipped: {}", crate::exit::one_line(&explained(record, error))));
         Ok(true)
     }
@@ -597,7 +543,8 @@ impl<'a> Reading<'a> {
             let record = ToPrint::from(record);
             loop {
                 let printed = self.print_one(session, &record);
-                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(self.compat)..]))? {
+                let is_skipped = self.compat && matches!(printed, Err(End::Failed(_)));
+                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(is_skipped)..]))? {
                     break;
                 }
                 let fetched = self.fetch_schemas(&record).await;
@@ -634,8 +581,14 @@ impl<'a> Reading<'a> {
     /// Passes the formatted records to the writer.
     async fn hand_over(&mut self, writer: &mut Writer) -> Result<(), End> {
         let stop = self.stop;
+        self.handed_over = Instant::now();
+        let must_wait = self.progress.make_room(&self.buffer);
+        let sending = async {
+            writer.send(&mut self.buffer).await?;
+            if must_wait { writer.drain().await } else { Ok(()) }
+        };
         tokio::select! {
-            sent = writer.send(&mut self.buffer) => sent.map_err(|_| End::Stopped(Ending::HangUp)),
+            sent = sending => sent.map_err(|_| End::Stopped(Ending::HangUp)),
             ending = stop.wait() => Err(End::Stopped(ending)),
         }
     }
@@ -658,7 +611,11 @@ impl<'a> Reading<'a> {
 
     /// Sets the positions from which the group will continue. Returns how many records were
     /// printed.
-    pub(super) fn finish(self, session: &mut Session, printed: bool, end: &End) -> u64 {
+    pub(super) fn finish(mut self, session: &mut Session, printed: bool, end: &End) -> u64 {
+        if let Some(decoding) = &self.decoding {
+            decoding.conclude(session);
+        }
+        self.explain_search(session, !matches!(end, End::Failed(_)));
         // Ctrl-C also ends the reader of a pipe, but then the user has seen the records.
         let is_signalled = matches!(self.stop.now(), Ending::Signal(_) | Ending::Again);
         let is_closed = (!printed || matches!(end, End::Stopped(Ending::HangUp))) && !is_signalled;
@@ -677,13 +634,20 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// Formats a record if it passes the filter, and returns whether it does.
+/// Formats a record if it passes the filter, and returns whether it does. If texts were selected, it
+/// is formatted once with each as its value.
 #[inline]
-fn write_if_wanted(request: &Request, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<bool, FormatError> {
+fn write_if_wanted(request: &Request, record: &ToPrint<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
     if !request.filter.passes(record)? {
         return Ok(false);
     }
-    request.formatter.write(record, out).map(|()| true)
+    if selected.is_empty() {
+        request.formatter.write(record, out)?;
+    }
+    for text in selected {
+        request.formatter.write(&ToPrint { value: Some(text), shown: &[record.shown[0], Shown::Bytes], ..*record }, out)?;
+    }
+    Ok(true)
 }
 
 fn now_ms() -> i64 {

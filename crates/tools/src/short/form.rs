@@ -1,0 +1,64 @@
+//! Decides whether a command line is a short command or one of Kafka's tools, because `topics`,
+//! `groups`, `configs` and `acls` are both.
+//!
+//! Invariant: a line that the tool can run is the tool's, whatever stray words it has. Such a line
+//! has one of the tool's actions, such as `--list`.
+
+use clap::Arg;
+
+use super::definition::Short;
+use crate::args::{Options, listed};
+use crate::exit::Usage;
+use crate::{TOOLS, Tool, suggest};
+
+pub(super) enum Form {
+    /// The command, and whether the first operand is its verb.
+    Short(&'static Short, bool),
+    Kafkas(&'static Tool),
+}
+
+/// Returns the form of the words after a noun. `shorts` are the commands of that noun.
+pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> Result<Form, Usage> {
+    let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == shorts[0].nouns[0]) else { return Ok(Form::Short(shorts[0], false)) };
+    let command = (tool.command)();
+    let as_kafkas = Options::parse(command.clone(), words, compat).ok();
+    let has = |flag: &str| as_kafkas.as_ref().is_some_and(|options| !options.occurrences(&[flag]).is_empty());
+    let given = || command.get_arguments().filter(|arg| arg.get_long().is_some_and(has)).map(Arg::get_help_heading);
+    let has_action = given().any(|heading| heading == Some("Actions"));
+    // The other actions fail unless a flag says what they are about.
+    let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
+    let has_subject = given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
+    if has("version") || (has_action && (works_alone || has_subject)) {
+        return Ok(Form::Kafkas(tool));
+    }
+    // Flags may stand before the verb, and only the verb's definition says which take a value.
+    let mut first_operand = words.first().filter(|word| !word.starts_with('-')).cloned();
+    let mut mistaken = None;
+    for &short in shorts.iter().filter(|short| words.iter().any(|word| short.verbs.contains(&word.as_str()))) {
+        match Options::parse(short.command(), words, false).map(|options| options.stray().first().cloned()) {
+            Ok(Some(verb)) if short.verbs.contains(&verb.as_str()) => return Ok(Form::Short(short, true)),
+            Ok(_) => {}
+            // The command reports the mistake when it parses the words itself.
+            Err(_) if first_operand.as_ref().is_none_or(|verb| short.verbs.contains(&verb.as_str())) => mistaken = mistaken.or(Some(short)),
+            Err(_) => {}
+        }
+    }
+    let is_action = |flag: &str| shorts.iter().any(|short| short.action == Some(flag));
+    let has_action = has_action || words.iter().filter_map(|word| word.strip_prefix("--")).any(is_action);
+    if let Some(short) = mistaken.filter(|_| !has_action || first_operand.is_some()) {
+        return Ok(Form::Short(short, true));
+    }
+    if compat || has_action || has("help") {
+        return Ok(Form::Kafkas(tool));
+    }
+    let default = shorts[0];
+    if first_operand.is_none() {
+        first_operand = Options::parse(default.command(), words, false).ok().and_then(|options| options.stray().first().cloned());
+    }
+    let Some(word) = first_operand else { return Ok(Form::Short(default, false)) };
+    let word = crate::secret_text::hide(&word);
+    Err(Usage(match suggest::closest(&word, shorts.iter().flat_map(|short| short.verbs).copied()) {
+        Some(near) => format!("unknown command '{word}'; did you mean '{near}'?"),
+        None => format!("unknown command '{word}'; choose {}", listed(shorts.iter().map(|short| short.verbs[0]), "or")),
+    }))
+}
