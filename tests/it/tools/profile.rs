@@ -179,7 +179,6 @@ async fn a_guard_holds_however_the_address_is_given() {
         std::fs::write(&file, format!("bootstrap.servers={address}\n")).expect("a file");
         for line in [
             "kafka-topics --delete --topic t",
-            "kafka-topics --create --topic u",
             "kafka-console-producer --topic new",
             "kafka-console-consumer --topic t --group g --exit-at-end",
         ] {
@@ -199,6 +198,9 @@ async fn a_guard_holds_however_the_address_is_given() {
         refused(as_kafka.variable("KAFKA_CLI_COMPAT", "4.3"), "profile 'prod' is read-only").await;
     }
     assert_eq!(done(at_home(home, "kafka-topics --list --profile prod")).await, "t\n");
+    let create = || at_home(home, &format!("kafka-topics --create --topic u --bootstrap-server {behind}"));
+    refused(create().variable("KAFKA_PROFILE", "test"), "profile 'prod' is read-only").await;
+    done(create()).await;
     let elsewhere = format!("kafka-topics --create --topic u --bootstrap-server {}", test.address);
     done(at_home(home, &elsewhere).variable("KAFKA_PROFILE", "prod")).await;
 }

@@ -286,7 +286,6 @@ async fn a_guard_holds_for_every_verb_that_changes() {
     let at_home = |line: &str| ottla(&broker, line).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy());
     done(at_home(&format!("profile create prod --bootstrap-server {} --read-only", broker.address))).await;
     for line in [
-        "topics create u",
         "topics alter t -p 2",
         "topics delete t",
         "produce t",

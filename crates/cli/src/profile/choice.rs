@@ -7,7 +7,7 @@
 //! Invariant: a profile's login goes only to its own addresses and to the nodes that its cluster
 //! has named, unless one command line names both the profile and another address. Invariant: a
 //! guard protects its cluster however the address was given, unless the user has chosen another
-//! profile for that same address.
+//! profile for that same address, or has chosen none and only creates a topic.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -262,8 +262,13 @@ impl Choice {
         let name = by_address.as_ref().map(|profile| profile.name.clone()).unwrap_or_default();
         let (met, by_answer) = (Arc::new(OnceLock::<Seen>::new()), OnceLock::new());
         let (answer, consent) = (Arc::clone(&met), Arc::clone(&self.consent));
+        let is_unchosen = self.chosen.is_none();
         // The comparison waits for the first change, because it may have to resolve names.
         let guard = ChangeGuard::new(move |api| {
+            // A new topic takes nothing away, so a user who works without profiles may create one.
+            if is_unchosen && api == ApiKey::CreateTopics {
+                return Ok(());
+            }
             let profile = match answer.get() {
                 Some(met) => by_answer.get_or_init(|| find(Some(met))),
                 None => &by_address,
