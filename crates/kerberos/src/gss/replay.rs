@@ -3,8 +3,9 @@
 //! Invariant: what is forgotten is refused. Each removal raises a floor, and no authenticator at or
 //! below a floor is taken. A client that floods the cache raises only its own floor.
 //!
-//! The cache is in memory, as Java's is. A token that is replayed to another process, or after a
-//! restart, still cannot finish SASL, whose last step needs the session key.
+//! The cache is in memory, as Java's is, so another process with the same key takes a token again.
+//! With mutual authentication a recording then fails at SASL's last step, which needs a new subkey.
+//! Without it, as Kafka's Java client logs in, nothing of the acceptor's is new: only TLS helps.
 
 use std::collections::{BTreeSet, HashMap};
 
