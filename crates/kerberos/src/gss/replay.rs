@@ -17,7 +17,8 @@ use crate::principal::Principal;
 
 /// More than 200 logins a second for the usual five minutes. Beyond it the oldest are forgotten.
 const MAX_OF_A_CLIENT: usize = 1 << 16;
-/// Beyond it logins are refused.
+/// Beyond it each login takes the place of its client's oldest. Refusing it would let one user lock
+/// out all, since Active Directory gives tickets for a name in any mix of upper and lower case.
 const MAX_OF_ALL: usize = 1 << 20;
 const SWEEP_SECS: u64 = 10;
 
@@ -54,9 +55,8 @@ impl ReplayCache {
         if now.abs_diff(self.swept_at) >= SWEEP_SECS {
             self.sweep(now);
         }
-        if self.len >= self.max_of_all {
-            let text =
-                format!("{client} is refused, because {} logins within clockskew fill the replay cache; reconnect less often", self.len);
+        if self.clients.len() >= self.max_of_all && !self.clients.contains_key(client) {
+            let text = format!("{client} is refused, because {} principals fill the replay cache; connect again", self.clients.len());
             return Err(Error::of(Kind::Passing, &text));
         }
         let (micros, hash) = (time.secs * 1_000_000 + i64::from(time.micros), digest(&SHA256, cipher));
@@ -65,7 +65,8 @@ impl ReplayCache {
         {
             return Err(Error::of(Kind::Passing, &format!("the request of {client} is a replay, or too old to tell; connect again")));
         }
-        if seen.authenticators.len() <= self.max_of_a_client {
+        let share = if self.len < self.max_of_all { self.max_of_a_client } else { 1 };
+        if seen.authenticators.len() <= share {
             self.len += 1;
         } else if let Some((oldest, _)) = seen.authenticators.pop_first() {
             seen.floor = oldest;

@@ -225,7 +225,12 @@ fn a_flood_fills_neither_the_replay_cache_nor_the_place_of_others() {
     has(admit("flood", 1200, 1000).unwrap_err(), "replay");
     admit("ann", 1000, 1000).unwrap();
     admit("bob", 1000, 1000).unwrap();
-    has(admit("eve", 1000, 1000).unwrap_err(), "fill the replay cache");
+    // The cache is full, which costs a client only its older logins.
+    admit("ann", 1001, 1000).unwrap();
+    has(admit("ann", 1000, 1000).unwrap_err(), "replay");
+    admit("joe", 1000, 1000).unwrap();
+    has(admit("eve", 1000, 1000).unwrap_err(), "4 principals fill the replay cache");
+    admit("joe", 1001, 1000).unwrap();
     admit("eve", 1400, 1400).unwrap();
     has(admit("ann", 1000, 1000).unwrap_err(), "replay");
 }
