@@ -116,7 +116,8 @@ fn principals(entries: &[Stored<'_>]) -> Vec<Principal> {
 pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<Stored<'_>>> {
     let mut file = Cursor(bytes.strip_prefix(&MAGIC)?);
     let mut entries = Vec::new();
-    while !file.0.is_empty() {
+    // MIT and Java take a file to which a shell or a store of secrets has added a line end.
+    while !matches!(file.0, [] | b"\n" | b"\r\n") {
         // A negative size marks the hole that a removed entry leaves, and zero the end.
         let size = file.u32()? as i32;
         let record = file.take(size.unsigned_abs() as usize)?;
@@ -170,6 +171,13 @@ mod tests {
         assert_eq!(keytab.keys(Some(&name("ANN"))).unwrap().iter().map(|entry| entry.version).collect::<Vec<_>>(), [300, 2]);
         has(keytab.check(&name("old")).unwrap_err(), "uses the weak rc4-hmac");
         has(keytab.check(&name("bob")).unwrap_err(), "has no key of bob@A; it has ann@A, old@A");
+    }
+
+    #[test]
+    fn a_line_end_behind_the_last_entry_is_passed_over() {
+        for end in [&b"\n"[..], b"\r\n"] {
+            assert_eq!(parse(&[&MAGIC[..], &entry("ann", 1, 17), end].concat()).map(|entries| entries.len()), Some(1));
+        }
     }
 
     #[test]
