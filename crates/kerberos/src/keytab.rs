@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::binary::{Cursor, MAX_FILE_BYTES, read_file};
 use crate::crypto::{Enctype, Key};
-use crate::error::{Error, some_of};
+use crate::error::{Error, Kind, some_of};
 use crate::principal::Principal;
 
 pub(crate) const MAGIC: [u8; 2] = [5, 2];
@@ -90,8 +90,9 @@ impl Keytab {
         format!("the keytab {}", self.path.display())
     }
 
+    /// A failure here or in `parse` may pass: the file is being replaced, or no descriptor is free.
     fn read(&self) -> Result<Vec<u8>, Error> {
-        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::new(format!("cannot read {}: {error}", self.name())))
+        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::of(Kind::Passing, &format!("cannot read {}: {error}", self.name())))
     }
 
     fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Stored<'a>>, Error> {
@@ -103,7 +104,7 @@ impl Keytab {
                 [5, 3 | 4, ..] => "is a ticket cache; name a keytab, or use the cache",
                 _ => "is not a keytab; write one with ktadd, ktutil or ktpass",
             };
-            Error::new(format!("{} {cause}", self.name()))
+            Error::of(Kind::Passing, &format!("{} {cause}", self.name()))
         })
     }
 }

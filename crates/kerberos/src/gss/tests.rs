@@ -158,6 +158,18 @@ fn a_rotated_key_counts_as_soon_as_the_keytab_has_it() {
 }
 
 #[test]
+fn a_client_may_try_again_while_the_keytab_is_being_replaced() {
+    let service = Service::new("");
+    let (_, token) = Initiator::start(&service.ticket(), true).unwrap();
+    std::fs::remove_file(&service.keytab).unwrap();
+    assert!(service.acceptor.accept(&token).unwrap_err().is_retriable());
+    std::fs::write(&service.keytab, b"").unwrap();
+    assert!(service.acceptor.accept(&token).unwrap_err().is_retriable());
+    std::fs::write(&service.keytab, service.kdc.keytab(&["kafka/b1"])).unwrap();
+    service.acceptor.accept(&token).unwrap();
+}
+
+#[test]
 fn a_token_is_taken_once_and_only_whole() {
     let service = Service::new("");
     let (_, token) = Initiator::start(&service.ticket(), true).unwrap();
