@@ -260,7 +260,10 @@ impl Login {
         renew: bool,
         old: Option<&Credential>,
     ) -> Result<Credential, Error> {
-        let cached = cache::read(&self.0.config, name, client, self.0.clock.now_ms() / 1000);
+        let (config, name, client, now) = (self.0.config.clone(), name.map(str::to_owned), client.cloned(), self.0.clock.now_ms() / 1000);
+        // A KCM daemon can take seconds, in which the runtime's other connections must go on.
+        let cached = tokio::task::spawn_blocking(move || cache::read(&config, name.as_deref(), client.as_ref(), now)).await;
+        let cached = cached.map_err(|_| Error::new("the program is shutting down"))?;
         let Some(old) = old else { return cached };
         match cached {
             Ok(cached) if cached.client != old.client || cached.times.end > old.times.end => Ok(cached),

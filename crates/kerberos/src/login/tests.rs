@@ -1,5 +1,6 @@
 use ottla_wire::common::clock::ManualClock;
 use tempfile::NamedTempFile;
+use tokio::io::AsyncWriteExt;
 
 use super::*;
 use crate::TestKdc;
@@ -142,4 +143,21 @@ async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
     site.clock.advance(2 * HOUR);
     ticket(&login).await.unwrap();
     assert_eq!(std::fs::read(&site.file).unwrap(), before);
+}
+
+#[tokio::test]
+async fn other_tasks_go_on_while_the_kcm_daemon_is_asked() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("kcm");
+    let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+    // The daemon shares the runtime's only thread, and answers that it has no cache.
+    let _daemon = tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 1]).await.unwrap();
+        stream
+    });
+    let config = Config::parse(&format!("[libdefaults]\nkcm_socket = {}", socket.display())).unwrap();
+    let source = Source::Cache { name: Some("KCM:".to_owned()), principal: None, renew: false };
+    let login = Login::new(Arc::new(config), vec![source], Refresh::default());
+    has(login.principal().await.unwrap_err(), "there is no Kerberos ticket in KCM:");
 }
