@@ -118,12 +118,23 @@ impl Kdcs {
     async fn follow_referrals(&self, home: &Credential, mut service: Principal) -> Result<Credential, Error> {
         let mut granting = self.reach(home, &service.realm).await?;
         for _ in 0..MAX_HOPS {
-            let ticket = self.ask(&granting, &service, CANONICALIZE, granting.times.end).await?;
-            if ticket.service.eq_ignore_case(&service) {
-                return Ok(ticket);
-            }
-            service.realm = ticket.service.granted_realm().ok_or_else(|| mismatch(&service, "service"))?.to_owned();
-            granting = ticket;
+            let error = match self.ask(&granting, &service, CANONICALIZE, granting.times.end).await {
+                Ok(ticket) if ticket.service.eq_ignore_case(&service) => return Ok(ticket),
+                Ok(ticket) => match ticket.service.granted_realm().filter(|realm| !realm.eq_ignore_ascii_case(&service.realm)) {
+                    Some(realm) => {
+                        service.realm = realm.to_owned();
+                        granting = ticket;
+                        continue;
+                    }
+                    None => mismatch(&service, "service"),
+                },
+                Err(error) if error.kind == Kind::Other => error,
+                Err(error) => return Err(error),
+            };
+            // Some KDCs refuse the option, answer it with the account's own name, or refer to
+            // themselves. MIT and Java then ask without it too.
+            let ticket = self.ask(&granting, &service, 0, granting.times.end).await?;
+            return if ticket.service.eq_ignore_case(&service) { Ok(ticket) } else { Err(error) };
         }
         Err(endless(&service))
     }

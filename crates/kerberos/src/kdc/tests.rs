@@ -126,6 +126,29 @@ async fn a_reply_for_another_service_or_client_is_refused() {
 }
 
 #[tokio::test]
+async fn a_kdc_that_cannot_refer_is_asked_again_without_that_option() {
+    for refuses in [true, false] {
+        let kdc = with_ann();
+        let (service, granting) = (kdc.add("kafka/b1", "q"), log_in(&client("", &[&kdc]), "ann").await.unwrap());
+        let own = service.clone();
+        let old_kdc = serve_udp(move |request| {
+            let body = Value::read(request).unwrap().message(TGS_REQ).unwrap().get(4).unwrap().fields().unwrap();
+            let mut realm = kdc.realm();
+            if body.get(0).unwrap().flags().unwrap() & CANONICALIZE == 0 {
+                return realm.answer(request);
+            }
+            let account = realm.accounts.remove(&own).unwrap();
+            realm.refers_to = Some("A".to_owned());
+            let answer = if refuses { realm.error(13) } else { realm.answer(request) };
+            realm.accounts.insert(own.clone(), account);
+            answer
+        });
+        let kdcs = client(&by_udp_first(&[old_kdc.await]), &[]);
+        assert_eq!(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap().service, service);
+    }
+}
+
+#[tokio::test]
 async fn other_realms_are_reached_by_paths_and_referrals_but_not_in_circles() {
     let (a, b, c) = (with_ann(), TestKdc::start("B"), TestKdc::start("C"));
     [(&a, &b, "krbtgt/B"), (&b, &c, "krbtgt/C"), (&c, &a, "krbtgt/A")].into_iter().for_each(|(from, to, name)| trust(from, to, name));
