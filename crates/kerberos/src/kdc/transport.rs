@@ -90,8 +90,8 @@ impl Transport {
 
     async fn locate(&self, realm: &str, protocols: [Protocol; 2]) -> Result<Vec<Step>, Error> {
         let (entries, origin) = (self.config.kdcs(realm), self.config.origin());
-        let mut steps: Vec<Step> =
-            entries.iter().flat_map(|entry| protocols.into_iter().filter_map(|protocol| step(entry, protocol))).collect();
+        let mut steps =
+            in_order(entries.iter().map(|entry| protocols.iter().filter_map(|protocol| step(entry, *protocol)).collect()).collect());
         let mut cause = (Kind::Other, "dns_lookup_kdc is off".to_owned());
         if let Some(entry) = entries.first() {
             cause.1 = format!("\"{entry}\" is not HOST or HOST:PORT, and a KDC proxy is not supported");
@@ -103,9 +103,9 @@ impl Transport {
                     cause = (Kind::Passing, "no name server answers".to_owned());
                     break;
                 };
-                steps.extend(
-                    found.iter().flat_map(|(host, port)| offered.iter().map(|protocol| Step::Resolve(host.clone(), *port, *protocol))),
-                );
+                let ways =
+                    |(host, port): &(String, u16)| offered.iter().map(|protocol| Step::Resolve(host.clone(), *port, *protocol)).collect();
+                steps = in_order(found.iter().map(ways).collect());
                 if !steps.is_empty() {
                     break;
                 }
@@ -152,6 +152,15 @@ impl Transport {
     }
 }
 
+/// Tries each KDC once before any by its other protocol, so that a dead one costs one wait. All but
+/// the first begin with TCP, because the silence may also be that of a firewall which drops UDP.
+fn in_order(mut kdcs: Vec<Vec<Step>>) -> Vec<Step> {
+    for ways in kdcs.iter_mut().skip(1).filter(|ways| matches!(ways.first(), Some(Step::Resolve(.., Protocol::Udp)))) {
+        ways.reverse();
+    }
+    (0..2).flat_map(|round| kdcs.iter().filter_map(move |ways| ways.get(round).cloned())).collect()
+}
+
 /// Reads `host`, `host:88`, `[::1]:88`, or one of them behind Heimdal's `tcp/` or `udp/`.
 fn step(entry: &str, protocol: Protocol) -> Option<Step> {
     let address = match entry.split_once('/') {
@@ -191,6 +200,15 @@ async fn take(step: &Step, request: &[u8], patience: Duration) -> io::Result<Out
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn each_kdc_is_tried_once_before_any_is_tried_twice() {
+        use Protocol::{Tcp, Udp};
+        let transport = Transport::new(Arc::new(Config::parse("[realms]\nA = {\nkdc = a b udp/c\n}").unwrap()));
+        let expected = [("a", Udp), ("b", Tcp), ("c", Udp), ("a", Tcp), ("b", Udp)];
+        let expected = expected.map(|(host, protocol)| Step::Resolve(host.to_owned(), PORT, protocol));
+        assert!(transport.locate("A", [Udp, Tcp]).await.unwrap() == expected);
+    }
 
     #[test]
     fn an_entry_is_a_host_with_or_without_a_port() {
