@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::binary::{Cursor, MAX_FILE_BYTES, read_file};
 use crate::crypto::{Enctype, Key};
-use crate::error::{Error, some_of};
+use crate::error::{Error, Kind, some_of};
 use crate::principal::Principal;
 
 pub(crate) const MAGIC: [u8; 2] = [5, 2];
@@ -90,8 +90,9 @@ impl Keytab {
         format!("the keytab {}", self.path.display())
     }
 
+    /// A failure here or in `parse` may pass: the file is being replaced, or no descriptor is free.
     fn read(&self) -> Result<Vec<u8>, Error> {
-        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::new(format!("cannot read {}: {error}", self.name())))
+        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::of(Kind::Passing, &format!("cannot read {}: {error}", self.name())))
     }
 
     fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Stored<'a>>, Error> {
@@ -103,7 +104,7 @@ impl Keytab {
                 [5, 3 | 4, ..] => "is a ticket cache; name a keytab, or use the cache",
                 _ => "is not a keytab; write one with ktadd, ktutil or ktpass",
             };
-            Error::new(format!("{} {cause}", self.name()))
+            Error::of(Kind::Passing, &format!("{} {cause}", self.name()))
         })
     }
 }
@@ -116,7 +117,8 @@ fn principals(entries: &[Stored<'_>]) -> Vec<Principal> {
 pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<Stored<'_>>> {
     let mut file = Cursor(bytes.strip_prefix(&MAGIC)?);
     let mut entries = Vec::new();
-    while !file.0.is_empty() {
+    // MIT and Java take a file to which a shell or a store of secrets has added a line end.
+    while !matches!(file.0, [] | b"\n" | b"\r\n") {
         // A negative size marks the hole that a removed entry leaves, and zero the end.
         let size = file.u32()? as i32;
         let record = file.take(size.unsigned_abs() as usize)?;
@@ -170,6 +172,13 @@ mod tests {
         assert_eq!(keytab.keys(Some(&name("ANN"))).unwrap().iter().map(|entry| entry.version).collect::<Vec<_>>(), [300, 2]);
         has(keytab.check(&name("old")).unwrap_err(), "uses the weak rc4-hmac");
         has(keytab.check(&name("bob")).unwrap_err(), "has no key of bob@A; it has ann@A, old@A");
+    }
+
+    #[test]
+    fn a_line_end_behind_the_last_entry_is_passed_over() {
+        for end in [&b"\n"[..], b"\r\n"] {
+            assert_eq!(parse(&[&MAGIC[..], &entry("ann", 1, 17), end].concat()).map(|entries| entries.len()), Some(1));
+        }
     }
 
     #[test]

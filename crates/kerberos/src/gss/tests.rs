@@ -158,6 +158,18 @@ fn a_rotated_key_counts_as_soon_as_the_keytab_has_it() {
 }
 
 #[test]
+fn a_client_may_try_again_while_the_keytab_is_being_replaced() {
+    let service = Service::new("");
+    let (_, token) = Initiator::start(&service.ticket(), true).unwrap();
+    std::fs::remove_file(&service.keytab).unwrap();
+    assert!(service.acceptor.accept(&token).unwrap_err().is_retriable());
+    std::fs::write(&service.keytab, b"").unwrap();
+    assert!(service.acceptor.accept(&token).unwrap_err().is_retriable());
+    std::fs::write(&service.keytab, service.kdc.keytab(&["kafka/b1"])).unwrap();
+    service.acceptor.accept(&token).unwrap();
+}
+
+#[test]
 fn a_token_is_taken_once_and_only_whole() {
     let service = Service::new("");
     let (_, token) = Initiator::start(&service.ticket(), true).unwrap();
@@ -225,7 +237,12 @@ fn a_flood_fills_neither_the_replay_cache_nor_the_place_of_others() {
     has(admit("flood", 1200, 1000).unwrap_err(), "replay");
     admit("ann", 1000, 1000).unwrap();
     admit("bob", 1000, 1000).unwrap();
-    has(admit("eve", 1000, 1000).unwrap_err(), "fill the replay cache");
+    // The cache is full, which costs a client only its older logins.
+    admit("ann", 1001, 1000).unwrap();
+    has(admit("ann", 1000, 1000).unwrap_err(), "replay");
+    admit("joe", 1000, 1000).unwrap();
+    has(admit("eve", 1000, 1000).unwrap_err(), "4 principals fill the replay cache");
+    admit("joe", 1001, 1000).unwrap();
     admit("eve", 1400, 1400).unwrap();
     has(admit("ann", 1000, 1000).unwrap_err(), "replay");
 }
