@@ -40,6 +40,7 @@ use rewrite::{Rewritten, rewrite};
 
 pub use commands::{Commands, ToolCommand};
 pub use misplaced::as_option;
+pub use rewrite::meant;
 
 /// Defines a flag without a value.
 pub fn flag(name: &'static str, help: &'static str) -> Arg {

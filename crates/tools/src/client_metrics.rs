@@ -25,7 +25,7 @@ use crate::common::uuid::Uuid;
 pub(crate) const TOOL: Tool = Tool { name: "kafka-client-metrics", parser: Parser::Jopt, command, run };
 
 /// The properties of a client that `--match` can select by.
-const SELECTORS: [&str; 6] =
+pub(crate) const SELECTORS: [&str; 6] =
     ["client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"];
 
 fn command() -> Command {

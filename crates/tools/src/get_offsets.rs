@@ -25,7 +25,7 @@ use crate::{Parser, Tool, connect, java_exception, time};
 pub(crate) const TOOL: Tool = Tool { name: "kafka-get-offsets", parser: Parser::Jopt, command, run };
 
 /// The words that `--time` accepts, and the numbers that mean the same.
-const WORDS: [(&str, i64, OffsetSpec); 6] = [
+pub(crate) const WORDS: [(&str, i64, OffsetSpec); 6] = [
     ("latest", -1, OffsetSpec::Latest),
     ("earliest", -2, OffsetSpec::Earliest),
     ("max-timestamp", -3, OffsetSpec::MaxTimestamp),

@@ -216,6 +216,7 @@ struct Executable<'a> {
 /// What the executable needs of this crate beyond its API. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    use std::collections::BTreeMap;
     use std::ffi::OsString;
     use std::process::ExitCode;
 
@@ -226,13 +227,18 @@ pub mod internal {
     pub fn ottla_with_node(args: Vec<OsString>, others: &[OwnCommand], check_start: CheckStart) -> ExitCode {
         crate::run_ottla(args, others, Some(check_start))
     }
+
+    /// Splits half a command line as bash, zsh, fish and PowerShell would, for tests and fuzzers.
+    pub fn words_in_each_shell(line: &str, variables: &BTreeMap<String, String>) -> Vec<Vec<String>> {
+        crate::names::words_in_each_shell(line, variables)
+    }
 }
 
 const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
     BuiltIn { command: check::command, run: |session, words, it| check::run(session, words, it.check_start) },
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
-    BuiltIn { command: generate::completion_command, run: |session, words, it| generate::completion(session, words, it.commands) },
+    BuiltIn { command: generate::completion_command, run: |session, words, _| generate::completion(session, words) },
     BuiltIn { command: generate::command, run: |session, words, it| generate::run(session, words, it.commands) },
     BuiltIn { command: health::command, run: |session, words, _| health::run(session, words) },
     BuiltIn { command: links::command, run: |session, words, _| links::run(session, words) },
@@ -286,7 +292,7 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
     let result = match (built_in, first.as_str()) {
         (Some(built_in), _) => (built_in.run)(&mut session, &rest, &Executable { commands: &described, check_start }),
         // The completions of the shells call this.
-        (None, "complete") => names::run(&mut session, &rest),
+        (None, "complete") => names::run(&mut session, &rest, &described),
         (None, "-V" | "--version" | "-version") => version(&mut session),
         (None, "help" | "-h" | "--help" | "-help") => overview(&mut session, &described, rest.iter().any(|word| word == "--all")),
         (None, "") => overview(&mut session, &described, false).map(|_| Exit(2)),

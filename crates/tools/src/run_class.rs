@@ -19,7 +19,7 @@ pub(crate) const TOOL: Tool = Tool { name: "kafka-run-class", parser: Parser::Jo
 const SERVER: &str = "kafka-server-start";
 
 /// Each tool with its class in Kafka 4.3, and the classes of earlier releases.
-const CLASSES: &[(&str, &str, &[&str])] = &[
+pub(crate) const CLASSES: &[(&str, &str, &[&str])] = &[
     ("kafka-acls", "org.apache.kafka.tools.AclCommand", &["kafka.admin.AclCommand"]),
     ("kafka-broker-api-versions", "org.apache.kafka.tools.BrokerApiVersionsCommand", &["kafka.admin.BrokerApiVersionsCommand"]),
     ("kafka-client-compatibility", "org.apache.kafka.tools.ClientCompatibilityTest", &[]),

@@ -1,59 +1,21 @@
-//! The completions in real shells. A shell that is not installed is skipped, and the test says so.
+//! What Tab offers, and what it inserts in a real bash. `tests/interop/completion.py` has the other
+//! shells.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::Path;
 use std::process::Stdio;
 
+use ottla::common::inert;
+use ottla::tools::internal::words_in_each_shell;
+use proptest::prelude::*;
+use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::terminal::on_terminal;
-use super::{call, executable};
+use super::{call, executable, session};
 use crate::broker::Broker;
 
-const GROUPS: [&str; 11] = [
-    "billing $(touch ran)",
-    "cash `touch ran`",
-    "night shift",
-    "team:eu",
-    "user@host",
-    "it's \"x\" !! \\",
-    "quote'",
-    "*",
-    "!x$(touch ran)",
-    "two\nlines",
-    "wipe\x1b[2J",
-];
-
-/// What is typed before Tab, and the last argument that the tool gets after it.
-const CASES: &[(&str, &str)] = &[
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group bi", GROUPS[0]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group \"bi", GROUPS[0]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group=ca", GROUPS[1]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group night\\ s", GROUPS[2]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group team:", GROUPS[3]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group user@", GROUPS[4]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group it", GROUPS[5]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group 'it", GROUPS[5]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group \"it", GROUPS[5]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group 'qu", GROUPS[6]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group \\*", GROUPS[7]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group \"!", GROUPS[8]),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group tw", "tw"),
-    ("kafka-consumer-groups --bootstrap-server $BROKERS --group wi", "wi"),
-    ("kafka-topics --bootstrap-server \"$BROKERS\" --topic or", "orders"),
-    ("kafka-topics --command-config ~/client.properties --topic or", "orders"),
-    ("kafka-topics --profile production --topic or", "orders"),
-    ("kafka-topics --profile pr", "production"),
-    ("kafka-topics --config cleanup.policy=co", "cleanup.policy=compact"),
-    ("kafka-topics --under-min", "--under-min-isr-partitions"),
-    ("kafka-configs --topic orders --add-config retention.ms=1,cleanup.p", "retention.ms=1,cleanup.policy="),
-    ("kafka-configs --topic orders --add-config retention.ms=1,preallocate=t", "retention.ms=1,preallocate=true"),
-    ("kafka-configs --topic orders --delete-config retention.ms,cleanup.p", "retention.ms,cleanup.policy"),
-    ("kafka-console-consumer --formatter-property print.k", "print.key="),
-    ("kafka-console-producer --reader-property parse.key=t", "parse.key=true"),
-    ("ottla profile us", "use"),
-    ("ottla profile use pr", "production"),
-];
+const CASES: &str = include_str!("../../golden/completion.json");
 
 /// Returns those of the shells that are installed.
 pub(super) fn installed(shells: &[&'static str]) -> Vec<&'static str> {
@@ -68,65 +30,230 @@ pub(super) fn installed(shells: &[&'static str]) -> Vec<&'static str> {
     shells.iter().copied().filter(is_installed).collect()
 }
 
-/// Returns a shell in a home of its own that finds the programs.
-fn shell(name: &str, home: &Path) -> Command {
-    let programs = executable("ottla").parent().expect("a directory").display().to_string();
-    let path = format!("{programs}:{}", std::env::var("PATH").unwrap_or_default());
-    let mut command = Command::new(name);
-    command.env_clear().env("PATH", path).env("HOME", home).current_dir(home);
-    command
+fn golden<T: serde::de::DeserializeOwned>(key: &str) -> T {
+    serde_json::from_value(serde_json::from_str::<serde_json::Value>(CASES).expect("JSON")[key].take()).expect("of this type")
 }
 
-/// Starts a broker with the groups, and makes a home that knows it.
-async fn cluster() -> (Broker, tempfile::TempDir) {
-    let (broker, home) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    broker.connect().create_topic("orders", 1);
-    let to = format!("--bootstrap-server {}", broker.address);
-    let reset = call(&format!("kafka-consumer-groups {to} --topic orders --reset-offsets --to-earliest --execute"));
-    let output = GROUPS.iter().fold(reset, |call, group| call.argument("--group").argument(group)).output().await;
-    assert!(output.status.success(), "{output:?}");
-    std::fs::write(home.path().join("client.properties"), format!("bootstrap.servers={}\n", broker.address)).expect("written");
-    // A completion waits only briefly for a busy machine, and then uses the cache that this fills.
-    let fill = format!(
-        "ottla profile create production {to} && for kind in topics groups; do \
-         for try in $(seq 100); do ottla complete $kind 'x {to} ' | grep -q . && break; done; done"
-    );
-    assert!(shell("sh", home.path()).args(["-c", &fill]).output().await.expect("runs").status.success());
-    (broker, home)
+/// A broker with the topic `orders` and the groups of [`CASES`], and a home that knows it.
+struct User {
+    broker: Broker,
+    home: TempDir,
+}
+
+impl User {
+    async fn new() -> User {
+        let user = User { broker: Broker::start(), home: tempfile::tempdir().expect("a directory") };
+        user.broker.connect().create_topic("orders", 1);
+        let address = &user.broker.address;
+        let reset = call(&format!("kafka-consumer-groups --bootstrap-server {address} --topic orders --reset-offsets --to-earliest --execute"));
+        let output = golden::<Vec<String>>("groups").iter().fold(reset, |call, group| call.argument(&format!("--group={group}"))).output().await;
+        assert!(output.status.success(), "{output:?}");
+        for name in ["client.properties", "with blank.properties"] {
+            std::fs::write(user.home.path().join(name), format!("bootstrap.servers={address}\n")).expect("written");
+        }
+        std::fs::create_dir(user.home.path().join("folder")).expect("a directory");
+        let create = ["profile", "create", "production", "--bootstrap-server", &address.to_string()];
+        assert!(user.program("ottla").args(create).output().await.expect("runs").status.success());
+        user
+    }
+
+    fn program(&self, name: &str) -> Command {
+        let programs = executable("ottla").parent().expect("a directory").display().to_string();
+        let path = format!("{programs}:{}", std::env::var("PATH").unwrap_or_default());
+        let mut command = Command::new(name);
+        command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("LC_ALL", "C.UTF-8").current_dir(self.home.path());
+        command
+    }
+
+    /// Returns what a second Tab lists, with the broker as the cluster unless the line names another.
+    async fn listed(&self, line: &str) -> String {
+        let mut command = self.program("ottla");
+        command.args(["complete", "bash"]).env("OTTLA_COMPLETE_LINE", line).env("OTTLA_COMPLETE_TYPE", "63");
+        let output = command.env("KAFKA_BOOTSTRAP_SERVERS", self.broker.address.to_string()).output().await.expect("runs");
+        assert!(output.status.success() && output.stderr.is_empty(), "{line}: {output:?}");
+        let answer = String::from_utf8(output.stdout).expect("text");
+        answer.lines().filter(|line| !["names", "open"].contains(line)).collect::<Vec<_>>().join(" ")
+    }
+
+    async fn expect(&self, cases: &[(&str, &str)]) {
+        for (line, expected) in cases {
+            let mut listed = self.listed(line).await;
+            // On a busy machine the broker may miss the time limit.
+            for _ in 0..10 {
+                if listed.is_empty() && !expected.is_empty() {
+                    listed = self.listed(line).await;
+                }
+            }
+            assert_eq!(listed, *expected, "{line}");
+        }
+    }
+
+    fn has_run_a_name(&self) -> bool {
+        self.home.path().join("ran").exists()
+    }
+}
+
+#[tokio::test]
+async fn every_argument_has_its_completion() {
+    let output = call("ottla complete kinds").output().await;
+    let table = String::from_utf8(output.stdout).expect("text");
+    let rows: Vec<Vec<&str>> = table.lines().map(|row| row.split('\t').collect()).collect();
+    let commands: BTreeSet<&str> = rows.iter().map(|row| row[0]).collect();
+    assert!(["kafka-topics", "ottla serve", "ottla topics create", "ottla consume"].iter().all(|it| commands.contains(it)), "{commands:?}");
+    let undecided: Vec<String> = rows.iter().filter(|row| row[2] == "?").map(|row| row[..2].join(" ")).collect();
+    assert!(undecided.is_empty(), "say in crates/tools/src/names/kinds.rs what these take: {undecided:#?}");
+
+    // Each kind that needs nothing else on the line is tried with one of its flags.
+    let user = User::new().await;
+    let needs_more = ["Free", "Cluster", "Partitions", "Subjects", "Versions", "References", "Certified", "Entities", "Addresses"];
+    let tried = rows.iter().filter(|row| row[1].starts_with("--") && !needs_more.iter().any(|kind| row[2].starts_with(kind)));
+    user.expect(&[("ottla consume or", "orders")]).await;
+    for (kind, line) in tried.map(|row| (row[2], format!("{} {} ", row[0], row[1]))).collect::<BTreeMap<_, _>>() {
+        assert_ne!(user.listed(&line).await, "", "{line}: {kind}");
+    }
+}
+
+#[tokio::test]
+async fn flags_and_operands_get_the_names_that_they_take() {
+    let user = User::new().await;
+    let setup = [
+        "kafka-topics --create --topic payments --partitions 3",
+        "kafka-configs --alter --user alice --add-config producer_byte_rate=1",
+        "kafka-configs --alter --client shop --add-config producer_byte_rate=1",
+        "kafka-client-metrics --alter --name all --interval 60000",
+    ];
+    session(&user.broker, &setup).await;
+    user.expect(&[
+        ("kafka-topics --describe --topic ", "orders payments"),
+        ("/opt/bin/kafka-topics.sh --desc -topic __c", "__consumer_offsets"),
+        ("kafka-run-class kafka.tools.GetOffsetShell --topic p", "payments"),
+        ("kafka-log-dirs --topic-list orders,", "payments"),
+        ("kafka-log-dirs --broker-list ", "1"),
+        ("kafka-get-offsets --topic payments --partitions 1,", "0 2"),
+        ("kafka-get-offsets --topic-partitions orders:0,payments:", "0 1 2"),
+        ("kafka-consumer-groups --topic payments:0,", "0 1 2"),
+        ("kafka-share-groups --group ni", ""),
+        ("kafka-streams-groups --list --state N", "NotReady"),
+        ("kafka-acls --allow-principal ", "User:alice"),
+        ("kafka-client-metrics --name ", "all"),
+        ("kafka-metadata-quorum remove-controller -i ", "1"),
+        ("kafka-configs --entity-type users --entity-name alice --entity-type clients --entity-name ", "shop"),
+        ("kafka-configs --topic t --add-config cleanup.policy=[compact,d", "delete"),
+        ("kafka-configs --topic t --add-config cleanup.policy=[compact,delete],preal", "preallocate="),
+        ("kafka-configs --broker-logger 1 --add-config roo", "root="),
+        ("kafka-configs --broker-logger 1 --add-config root=D", "DEBUG"),
+        ("kafka-features upgrade --feature group.version=", "0 1"),
+        ("kafka-features disable --feature group", "group.version"),
+        ("kafka-console-producer --property parse.k", "parse.key="),
+        ("kafka-console-producer --command-property acks=a", "all"),
+        ("kafka-console-consumer --command-property ack", ""),
+        ("kafka-dump-log --files a.log,fo", "folder/"),
+        ("ottla serve --override auto.create.topics.enable=", "true false"),
+        ("ottla help topics cr", "create"),
+    ])
+    .await;
+    user.expect(&[
+        ("ottla topics d", "describe delete"),
+        ("ottla topic rm orders p", "payments"),
+        ("ottla topics create o", ""),
+        ("ottla topics create orders --p", "--partitions --profile"),
+        ("ottla topics --list --under-r", "--under-replicated-partitions"),
+        ("ottla consume payments -fp ", "0 1 2"),
+        ("ottla produce orders < cl", "files"),
+        ("ottla produce 2> log or", "orders"),
+        ("ottla lag --watch ni", "night shift"),
+        ("ottla groups delete -- --a", "--all-groups"),
+        ("ottla configs set to", "topic"),
+        ("ottla configs set topic ", "orders payments"),
+        ("ottla configs set topic orders retention.ms=1 cleanup.policy=compact,d", "delete"),
+        ("ottla configs unset ip-defaults ", "connection_creation_rate"),
+        ("ottla configs get user ", "alice"),
+        ("ottla acls allow ", "alice"),
+        ("ottla acls allow alice read,w", "write"),
+        ("ottla acls allow alice consume topic orders gr", "group"),
+        ("ottla acls allow alice consume topic orders group ni", "night shift"),
+        ("ottla acls list topic p", "payments"),
+    ])
+    .await;
+    assert!(!user.listed("ottla groups delete ").await.contains("--all-groups"), "the command would take this group for its flag");
+}
+
+#[tokio::test]
+async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
+    let user = User::new().await;
+    assert!(user.program("mkfifo").arg("pipe").status().await.expect("runs").success());
+    // This accepts connections and never answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let to_silent = format!("ottla consume -b {} ", silent.local_addr().expect("an address"));
+    user.expect(&[
+        ("ottla consume ", "orders"),
+        ("ottla consume -b ${UNSET:-$OTHER} ", ""),
+        ("ottla consume -b $UNSET ", ""),
+        ("ottla consume -b $(touch ran) ", ""),
+        ("ottla consume -b \"`touch ran`\" ", ""),
+        ("ottla consume --command-config <(touch ran) ", ""),
+        ("ottla consume --command-config pipe ", ""),
+        ("ottla consume --profile unknown ", ""),
+        ("KAFKA_PROFILE=unknown ottla consume ", ""),
+        (&to_silent, ""),
+        ("ottla consume missing -p ", ""),
+    ])
+    .await;
+    assert!(!user.has_run_a_name());
+    assert!(!session(&user.broker, &["kafka-topics --list"]).await.contains("missing"), "a completion has created a topic");
 }
 
 #[tokio::test]
 async fn tab_inserts_a_name_and_runs_nothing() {
-    let (broker, home) = cluster().await;
-    for name in installed(&["bash", "zsh"]) {
-        let start = if name == "zsh" { "autoload -U compinit; compinit -u -D" } else { "" };
-        // Each tool only notes its last argument. `BROKERS` is not exported.
+    let user = User::new().await;
+    // A completion waits only briefly for a busy machine, and then uses the cache that this fills.
+    user.expect(&[("ottla consume ", "orders"), ("ottla lag ni", "night shift"), ("ottla consume orders -p ", "0")]).await;
+    let cases = [golden::<Vec<(String, String)>>("released"), golden("cases")].concat();
+    for name in installed(&["bash"]) {
+        // Each program only notes its last argument. The variables are not exported.
         let setup = format!(
-            "{start}\neval \"$(ottla completion {name})\"\nBROKERS={}\n\
-             note() {{ for last; do :; done; printf '%s\\n' \"${{last#--group=}}\" >> {name}.got; }}\n\
-             for tool in topics configs consumer-groups console-consumer console-producer; do eval \"kafka-$tool() {{ note \\\"\\$@\\\"; }}\"; done\n\
-             ottla() {{ if [ $1 = complete ]; then command ottla \"$@\"; else note \"$@\"; fi; }}\n",
-            broker.address
+            "source <(ottla completion bash)\nBROKERS={}\nOPTIONS='--describe --profile production'\n\
+             note() {{ printf '%s\\n' \"${{@: -1}}\" >> got; }}\n\
+             for tool in topics topics.sh configs consumer-groups console-consumer console-producer; do\n\
+             eval \"kafka-$tool() {{ note \\\"\\$@\\\"; }}\"; done\n\
+             ottla() {{ if [ $1 = complete ]; then command ottla \"$@\"; else note \"$@\"; fi; }}\n\
+             alias kt='kafka-topics --profile production'; complete -F _ottla kt\n",
+            user.broker.address
         );
-        std::fs::write(home.path().join("setup"), setup).expect("written");
-        let keys: String = CASES.iter().map(|(typed, _)| format!("{typed}\t\n")).collect();
-        let mut command = shell(name, home.path());
-        command.args([if name == "zsh" { "-f" } else { "--norc" }, "+m", "-i"]);
-        let shown = on_terminal(command, 200, &format!(". ./setup\n{keys}exit\n")).await;
-        let got = std::fs::read_to_string(home.path().join(format!("{name}.got"))).unwrap_or_default();
-        assert_eq!(got.lines().collect::<Vec<_>>(), CASES.iter().map(|(_, expected)| *expected).collect::<Vec<_>>(), "{name}: {shown}");
-        assert!(!home.path().join("ran").exists(), "{name} ran a group's name");
+        std::fs::write(user.home.path().join("setup"), setup).expect("written");
+        let keys: String = cases.iter().map(|(typed, _)| format!("{typed}\t\n")).collect();
+        let mut command = user.program(name);
+        command.args(["--norc", "+m", "-i"]);
+        let shown = on_terminal(command, 200, &format!(". ./setup\n{keys}kt --topic o\t\nexit\n")).await;
+        let got = std::fs::read_to_string(user.home.path().join("got")).unwrap_or_default();
+        let expected: Vec<&str> = cases.iter().map(|(_, expected)| expected.as_str()).chain(["orders"]).collect();
+        assert_eq!(got.lines().collect::<Vec<_>>(), expected, "{shown}");
+        assert!(!user.has_run_a_name());
     }
-    for name in installed(&["fish"]) {
-        // This is how the documentation installs the script.
-        let install = "mkdir -p ~/.config/fish/conf.d; ottla completion fish > ~/.config/fish/conf.d/ottla.fish";
-        shell(name, home.path()).args(["-c", install]).output().await.expect("runs");
-        let script =
-            format!("set BROKERS {}; for typed in $argv; echo (complete -C $typed | string split -f 1 \\t)[1]; end", broker.address);
-        let output = shell(name, home.path()).args(["-c", &script]).args(CASES.iter().map(|(typed, _)| typed)).output().await;
-        let got = String::from_utf8(output.expect("runs").stdout).expect("text").replace("--group=", "");
-        let expected = CASES.iter().map(|(typed, expected)| if typed.ends_with(&format!(" {expected}")) { "" } else { *expected });
-        assert_eq!(got.lines().collect::<Vec<_>>(), expected.collect::<Vec<_>>());
-        assert!(!home.path().join("ran").exists(), "fish ran a group's name");
+}
+
+#[test]
+fn each_shell_has_its_own_quotes_and_variables() {
+    let variables = [("HOME", "/h"), ("B", "b:1"), ("TWO", "x y"), ("OTTLA_COMPLETE_VARIABLE_LIST", "p q\x1fr")];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let read = |line: &str| words_in_each_shell(line, &variables).iter().map(|words| words.join("|")).collect::<Vec<_>>();
+    assert_eq!(read(r#"$B "${B}x" '$B' $env:B ~/c ${NO:-d} $(a (b)) "#), ["b:1|b:1x|$B|b:1|/h/c|d|\0|"; 4]);
+    assert_eq!(read(r#"$TWO "${LIST[@]}""#), ["x|y|p q|r", "x y|p q|r", "x y|p q|r", "x y|p q|r"]);
+    assert_eq!(read(r"a\ b 'c\'' d'"), [r"a b|c\ d", r"a b|c\ d", "a b|c'|d", r"a\|b|c\' d"]);
+}
+
+proptest! {
+    #[test]
+    fn quoted_words_are_read_back(words in prop::collection::vec("[ -~äß]{0,8}", 1..6)) {
+        let line = words.iter().map(|word| inert::shell_word(word)).collect::<Vec<_>>().join(" ");
+        for read in &words_in_each_shell(&line, &BTreeMap::new())[..3] {
+            prop_assert_eq!(read, &words);
+        }
+    }
+
+    #[test]
+    fn any_line_is_split(line in r#"[ A$"'`\\(){}<>~:@\[\]&2ä\n-]{0,40}"#) {
+        let variables = [("A".to_owned(), line.clone())].into();
+        prop_assert!(words_in_each_shell(&line, &variables).iter().all(|words| !words.is_empty()));
     }
 }

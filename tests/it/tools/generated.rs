@@ -31,7 +31,7 @@ async fn completions_and_man_pages_are_fresh() {
 async fn a_script_is_printed_for_each_shell() {
     for shell in ["bash", "zsh", "fish", "powershell"] {
         let script = call(&format!("ottla completion {shell}")).transcript().await;
-        for expected in ["kafka-topics", "under-min-isr-partitions", "ottla complete"] {
+        for expected in ["kafka-topics", &format!("ottla complete {shell}")] {
             assert!(script.contains(expected), "{shell}: {expected}");
         }
     }

@@ -62,6 +62,19 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
     }
 }
 
+/// Returns the flag that a word stands for, and the value in the same word. Of several letters in one
+/// word, it is the last.
+pub fn meant<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
+    let mut word = word.to_owned();
+    for _ in command.get_arguments() {
+        let Some((long, rest)) = letters::spelt_out(command, &word).ok()? else { break };
+        word = rest.unwrap_or(long);
+    }
+    let body = word.trim_start_matches('-');
+    let (name, value) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value.to_owned())));
+    Some((exactly(command, name).or_else(|| abbreviated(command, name, |_| Vec::new()).ok())?, value))
+}
+
 /// Takes the word after a flag as its value. With `lenient`, a separate `=` may stand between them.
 fn next_value(args: &mut VecDeque<String>, lenient: bool) -> Option<String> {
     if lenient && args.len() > 1 {

@@ -12,6 +12,7 @@
 //! sources; KIP-421 for providers.
 
 mod bootstrap;
+pub(crate) mod choices;
 mod definitions;
 mod providers;
 mod rules;

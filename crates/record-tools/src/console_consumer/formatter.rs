@@ -121,7 +121,7 @@ const NAMES: [&str; 7] = [
 ];
 
 /// Returns the names of all formatters, for help texts.
-pub(crate) fn names() -> String {
+pub fn names() -> String {
     NAMES.join(", ")
 }
 

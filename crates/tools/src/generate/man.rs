@@ -5,8 +5,8 @@ use std::io::Write;
 use clap::Command;
 use clap_mangen::Man;
 
-use super::Program;
-use crate::{KAFKA_VERSION, examples};
+use crate::short::SHORT_COMMANDS;
+use crate::{KAFKA_VERSION, OwnCommand, TOOLS, examples};
 
 /// The sections at the end of every tool's page, as roff.
 const COMMON: &str = r#".SH "EXIT STATUS"
@@ -55,10 +55,14 @@ pub(super) fn tool_page(name: &str, command: Command) -> anyhow::Result<Vec<u8>>
     Ok(page)
 }
 
+/// Returns the name of the page for the words after `ottla`, such as `ottla-topics-create`.
+pub(super) fn name_of(words: &str) -> String {
+    format!("ottla-{}", words.replace(' ', "-"))
+}
+
 /// Returns the page of a command of `ottla` that is not one of Kafka's tools.
-pub(super) fn page(command: Command) -> anyhow::Result<Vec<u8>> {
-    let noun = command.get_name().to_owned();
-    let mut page = definitions(&format!("ottla-{noun}"), &format!("ottla {noun}"), command)?;
+pub(super) fn page(words: &str, command: Command) -> anyhow::Result<Vec<u8>> {
+    let mut page = definitions(&name_of(words), &format!("ottla {words}"), command)?;
     page.write_all(SEE_ALSO.as_bytes())?;
     Ok(page)
 }
@@ -83,11 +87,12 @@ fn definitions(name: &str, typed: &str, command: Command) -> anyhow::Result<Vec<
     // it.
     let page = page.replacen("\n.SH NAME\n", &format!("\n{NO_HYPHENS}.SH NAME\n"), 1);
     // In our help, the text after the options contains examples.
-    Ok(page.replace(".SH EXTRA\nExamples:\n", ".SH EXAMPLES\n").replace(".SH EXTRA\nExample:\n", ".SH EXAMPLES\n").into_bytes())
+    let page = page.replace(".SH EXTRA\nExamples:\n", ".SH EXAMPLES\n").replace(".SH EXTRA\nExample:\n", ".SH EXAMPLES\n");
+    Ok(page.replace(".SH EXTRA\nExamples, ", ".SH EXAMPLES\nExamples, ").into_bytes())
 }
 
 /// Returns the page of `ottla` itself.
-pub(super) fn overview(programs: &[Program]) -> anyhow::Result<Vec<u8>> {
+pub(super) fn overview(own: &[OwnCommand]) -> anyhow::Result<Vec<u8>> {
     let mut page = Vec::new();
     writeln!(page, ".TH OTTLA 1 \"\" \"Kafka {KAFKA_VERSION}\" \"Kafka tools\"")?;
     write!(page, "{NO_HYPHENS}")?;
@@ -96,10 +101,17 @@ pub(super) fn overview(programs: &[Program]) -> anyhow::Result<Vec<u8>> {
     writeln!(page, ".SH DESCRIPTION")?;
     writeln!(page, "Each command has a page of its own, and explains itself with \\fB\\-\\-help\\fR.")?;
     writeln!(page, "The tools also go by Kafka's names; \\fBottla links\\fR \\fIDIR\\fR makes links named so.")?;
-    writeln!(page, ".SH COMMANDS")?;
-    for program in programs {
-        let also = if program.name.is_empty() { String::new() } else { format!(" (\\fB{}\\fR(1))", program.name.replace('-', "\\-")) };
-        writeln!(page, ".TP\n{}\n{}{also}", program.noun.replace('-', "\\-"), program.about.replace('-', "\\-"))?;
+    let about = |command: &Command| command.get_about().map(ToString::to_string).unwrap_or_default();
+    let shorts = SHORT_COMMANDS.iter().map(|short| (short.name(), short.about.to_owned(), name_of(&short.name())));
+    let own = own.iter().map(|own| (own.command)()).map(|it| (it.get_name().to_owned(), about(&it), name_of(it.get_name())));
+    let tools = TOOLS.iter().map(|tool| (tool.noun().to_owned(), about(&(tool.command)()), tool.name.to_owned()));
+    let mut others: Vec<(String, String, String)> = tools.chain(own).collect();
+    others.sort();
+    for (heading, commands) in [("SHORT COMMANDS", shorts.collect()), ("COMMANDS", others)] {
+        writeln!(page, ".SH \"{heading}\"")?;
+        for (words, about, name) in commands {
+            writeln!(page, ".TP\n{}", format!("{words}\n{about} (\\fB{name}\\fR(1))").replace('-', "\\-"))?;
+        }
     }
     page.write_all(COMMON.as_bytes())?;
     page.write_all(SEE_ALSO.as_bytes())?;

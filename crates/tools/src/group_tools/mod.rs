@@ -68,7 +68,7 @@ impl Kind {
     }
 
     /// Returns the states that a group of this kind can have.
-    fn states(self) -> &'static [GroupState] {
+    pub(crate) fn states(self) -> &'static [GroupState] {
         use GroupState::{Assigning, CompletingRebalance, Dead, Empty, NotReady, PreparingRebalance, Reconciling, Stable};
         match self {
             Kind::Consumer => &[PreparingRebalance, CompletingRebalance, Stable, Dead, Empty, Assigning, Reconciling],

@@ -1,87 +1,206 @@
-//! Reads a command line that the user is still typing, as a shell would.
+//! Splits a command line that the user is still typing into words, as their shell would.
 //!
-//! Invariant: nothing is run. Quotes, backslashes, `~` and variables are resolved; a command
-//! substitution stays text.
+//! Invariant: nothing is run. Quotes, escapes, `~` and variables are resolved; what only the shell
+//! could resolve, such as `$(command)`, becomes [`UNKNOWN`].
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
+/// Stands for a part of a word that only the shell could resolve. No argument can contain it.
+pub(super) const UNKNOWN: char = '\0';
+/// The scripts export each variable that the line mentions under this prefix, because it may be
+/// private to the shell.
+const EXPORTED: &str = "OTTLA_COMPLETE_VARIABLE_";
+/// The scripts put this between the items of a variable that is a list.
+const BETWEEN_ITEMS: char = '\x1f';
+/// The variables of one line may add this many bytes to it. Further ones are unknown.
+const MOST_EXPANDED: usize = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shell {
+    Bash,
+    Zsh,
+    Fish,
+    PowerShell,
+}
+
+impl Shell {
+    pub(super) const ALL: [(&str, Shell); 4] =
+        [("bash", Shell::Bash), ("zsh", Shell::Zsh), ("fish", Shell::Fish), ("powershell", Shell::PowerShell)];
+
+    /// Returns whether the escape character has its meaning before `next`.
+    fn escapes(self, quote: Option<char>, next: char) -> bool {
+        match (quote, self) {
+            (None, _) | (Some('"'), Shell::PowerShell) => true,
+            (Some('"'), _) => "$`\"\\\n".contains(next),
+            (_, Shell::Fish) => "'\\".contains(next),
+            _ => false,
+        }
+    }
+}
+
+#[derive(Default)]
 pub(super) struct Line {
-    /// The words before the one at the cursor.
+    /// The words before the one at the cursor, without redirections.
     pub(super) words: Vec<String>,
     /// The word at the cursor, which may be empty.
-    last: String,
+    pub(super) last: String,
+    /// The quote that is still open at the cursor.
+    pub(super) quote: Option<char>,
+    pub(super) end: End,
+}
+
+/// What stands directly before the cursor.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum End {
+    #[default]
+    Text,
+    /// An escape character that still lacks the character after it.
+    Escape,
+    /// A variable, whose name more letters would change.
+    Variable,
+    /// The file after `<` or `>`.
+    Redirection,
 }
 
 impl Line {
-    pub(super) fn parse(text: &str, variables: &BTreeMap<String, String>) -> Line {
-        let mut words = Vec::new();
-        let (mut word, mut quote) = (None::<String>, None);
-        let mut letters = text.chars().peekable();
-        while let Some(letter) = letters.next() {
-            match letter {
-                _ if quote == Some(letter) => quote = None,
-                _ if quote == Some('\'') => word.get_or_insert_default().push(letter),
-                '\\' if letters.next_if_eq(&'\n').is_some() => {}
-                '\\' => {
-                    let escaped = letters.next_if(|next| quote.is_none() || "$`\"\\".contains(*next));
-                    word.get_or_insert_default().push(escaped.unwrap_or('\\'));
-                }
-                '$' => {
-                    let value = variables.get(&variable_name(&mut letters)).map_or("", String::as_str);
-                    // A variable may hold several options.
-                    let mut parts = value.split(|letter: char| quote.is_none() && letter.is_whitespace());
-                    word.get_or_insert_default().extend(parts.next());
-                    parts.filter(|part| !part.is_empty()).for_each(|part| words.extend(word.replace(part.to_owned())));
-                }
-                '"' | '\'' if quote.is_none() => {
-                    quote = Some(letter);
-                    word.get_or_insert_default();
-                }
-                '~' if word.is_none() && letters.peek() == Some(&'/') => word = variables.get("HOME").cloned(),
-                _ if quote.is_none() && letter.is_whitespace() => words.extend(word.take()),
-                _ => word.get_or_insert_default().push(letter),
+    pub(super) fn parse(text: &str, shell: Shell, variables: &BTreeMap<String, String>) -> Line {
+        let letters = text.chars().peekable();
+        let mut reader = Reader { shell, variables, letters, line: Line::default(), word: None, is_redirected: false, expanded: 0 };
+        while let Some(letter) = reader.letters.next() {
+            reader.line.end = End::Text;
+            reader.read(letter);
+        }
+        let end = if reader.is_redirected { End::Redirection } else { reader.line.end };
+        Line { last: reader.word.unwrap_or_default(), end, ..reader.line }
+    }
+}
+
+struct Reader<'a> {
+    shell: Shell,
+    variables: &'a BTreeMap<String, String>,
+    letters: Peekable<Chars<'a>>,
+    line: Line,
+    /// `None` between two words.
+    word: Option<String>,
+    /// Whether the current or next word is the file of a redirection.
+    is_redirected: bool,
+    expanded: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn read(&mut self, letter: char) {
+        let (shell, quote) = (self.shell, self.line.quote);
+        let escape = if shell == Shell::PowerShell { '`' } else { '\\' };
+        match letter {
+            _ if quote == Some(letter) => match self.letters.next_if(|next| shell == Shell::PowerShell && *next == letter) {
+                Some(doubled) => self.push(doubled),
+                None => self.line.quote = None,
+            },
+            _ if letter == escape => match self.letters.next_if(|next| shell.escapes(quote, *next)) {
+                Some('\n') => {}
+                Some(escaped) => self.push(escaped),
+                None if self.letters.peek().is_none() && shell.escapes(quote, escape) => self.line.end = End::Escape,
+                None => self.push(letter),
+            },
+            _ if quote == Some('\'') => self.push(letter),
+            '$' => self.expand(),
+            '`' if shell != Shell::Fish => {
+                self.letters.find(|next| *next == '`');
+                self.push(UNKNOWN);
             }
+            _ if quote.is_some() => self.push(letter),
+            '"' | '\'' => {
+                self.line.quote = Some(letter);
+                self.word.get_or_insert_default();
+            }
+            '(' => self.skip_to('(', ')'),
+            '<' | '>' if self.letters.peek() == Some(&'(') => {}
+            '<' | '>' => {
+                // A number before the sign names a stream, as in `2>`.
+                self.word.take_if(|word| word == "&" || word.bytes().all(|byte| byte.is_ascii_digit()));
+                self.end_word();
+                self.is_redirected = true;
+            }
+            '~' if self.word.is_none() && self.letters.peek() == Some(&'/') => self.insert(self.variable("HOME"), false),
+            ' ' | '\t' | '\n' => self.end_word(),
+            _ => self.push(letter),
         }
-        Line { words, last: word.unwrap_or_default() }
     }
 
-    /// Returns the part of a value that the user has typed so far.
-    pub(super) fn typed(&self) -> &str {
-        match self.last.split_once('=') {
-            Some((flag, value)) if flag.starts_with('-') => value,
-            _ => &self.last,
+    fn push(&mut self, letter: char) {
+        self.word.get_or_insert_default().push(letter);
+    }
+
+    fn end_word(&mut self) {
+        if let Some(word) = self.word.take()
+            && !std::mem::take(&mut self.is_redirected)
+        {
+            self.line.words.push(word);
         }
     }
 
-    /// Returns the last value of a flag.
-    pub(super) fn value(&self, flag: &str) -> Option<&str> {
-        let value = |(at, word): (usize, &'_ String)| match after_flag(word, flag)? {
-            "" => self.words.get(at + 1).map(String::as_str),
-            _ => after_flag(&self.words[at], flag).map(|rest| rest.trim_start_matches('=')),
-        };
-        self.words.iter().enumerate().rev().find_map(value).filter(|value| !value.is_empty())
+    /// Skips the rest of a part in brackets, whose value is unknown.
+    fn skip_to(&mut self, opening: char, closing: char) {
+        let mut depth = 1_usize;
+        while depth > 0
+            && let Some(letter) = self.letters.next()
+        {
+            depth = depth + usize::from(letter == opening) - usize::from(letter == closing);
+        }
+        self.push(UNKNOWN);
     }
 
-    pub(super) fn has(&self, flag: &str) -> bool {
-        self.words.iter().any(|word| after_flag(word, flag).is_some())
+    fn take_while(&mut self, belongs: fn(char) -> bool) -> String {
+        std::iter::from_fn(|| self.letters.next_if(|next| belongs(*next))).collect()
     }
-}
 
-/// Returns the rest of a word that is this flag, which is empty or begins with `=`.
-fn after_flag<'a>(word: &'a str, flag: &str) -> Option<&'a str> {
-    let rest = word.strip_prefix('-')?.trim_start_matches('-').strip_prefix(flag)?;
-    (rest.is_empty() || rest.starts_with('=')).then_some(rest)
-}
-
-/// Reads what follows a `$`: `NAME`, `{NAME}`, or PowerShell's `env:NAME`.
-fn variable_name(letters: &mut Peekable<Chars<'_>>) -> String {
-    let has_braces = letters.next_if_eq(&'{').is_some();
-    let mut name = String::new();
-    while let Some(letter) = letters.next_if(|next| next.is_ascii_alphanumeric() || *next == '_' || (*next == ':' && name == "env")) {
-        if letter == ':' { name.clear() } else { name.push(letter) }
+    fn variable(&self, name: &str) -> &'a str {
+        self.variables.get(&format!("{EXPORTED}{name}")).or_else(|| self.variables.get(name)).map_or("", String::as_str)
     }
-    letters.next_if(|next| has_braces && *next == '}');
-    name
+
+    /// Reads what follows a `$`: `NAME`, `{NAME}`, `{NAME[@]}`, `{NAME:-DEFAULT}`, or PowerShell's
+    /// `env:NAME`.
+    fn expand(&mut self) {
+        if self.letters.next_if_eq(&'(').is_some() {
+            return self.skip_to('(', ')');
+        }
+        let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+        let has_braces = self.letters.next_if_eq(&'{').is_some();
+        let name = self.take_while(is_of_name);
+        let mut value = self.variable(&name);
+        if name == "env" && self.letters.next_if_eq(&':').is_some() {
+            value = self.variables.get(&self.take_while(is_of_name)).map_or("", String::as_str);
+        }
+        let rest = if has_braces { self.take_while(|letter| !"}$`{".contains(letter)) } else { String::new() };
+        if has_braces && self.letters.next_if_eq(&'}').is_none() {
+            return self.skip_to('{', '}');
+        }
+        match rest.strip_prefix(":-") {
+            _ if name.is_empty() => return self.push(UNKNOWN),
+            Some(default) if value.is_empty() => value = default,
+            None if !["", "[@]"].contains(&rest.as_str()) => return self.push(UNKNOWN),
+            _ => {}
+        }
+        self.insert(value, self.shell == Shell::Bash && self.line.quote.is_none());
+        self.line.end = End::Variable;
+    }
+
+    /// Adds the value of a variable, which may hold several words. An empty one still begins a word,
+    /// so that the flag before it does not take the next flag as its value.
+    fn insert(&mut self, value: &str, splits_at_blanks: bool) {
+        self.expanded = self.expanded.saturating_add(value.len());
+        if self.expanded > MOST_EXPANDED {
+            return self.push(UNKNOWN);
+        }
+        let parts = value.split(|letter: char| letter == BETWEEN_ITEMS || (splits_at_blanks && letter.is_ascii_whitespace()));
+        self.word.get_or_insert_default();
+        for (at, part) in parts.filter(|part| !part.is_empty()).enumerate() {
+            if at > 0 {
+                self.end_word();
+            }
+            self.word.get_or_insert_default().push_str(part);
+        }
+    }
 }

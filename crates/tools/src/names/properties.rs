@@ -1,51 +1,66 @@
 //! Completes `NAME=VALUE`: first the name, and after the `=` the values, if there are only a few.
 
-use crate::configs;
+use super::answer::Offer;
+use super::kinds::Pairs;
 use crate::console_consumer::{deserializer, formatter};
 use crate::console_producer::READER_PROPERTIES;
-use crate::metadata::config::{ConfigType, Validator};
+use crate::metadata::config::{self, ConfigType, Definition, Validator, documentation};
+use crate::metadata::features::{FEATURES, METADATA_VERSION, MetadataVersion};
+use crate::{client, client_metrics, configs};
 
 const BOOLEANS: &[&str] = &["true", "false"];
 const DESERIALIZERS: [&str; 3] = ["key.deserializer", "value.deserializer", "headers.deserializer"];
+const LOG_LEVELS: &[&str] = &["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"];
 
-/// Returns the completions of a config of an entity of this type.
-pub(super) fn of_entity(type_: &str, typed: &str) -> Vec<String> {
-    complete(typed, configs::names_of(type_), |name| {
-        let Some(definition) = configs::definition_of(type_, name) else { return Vec::new() };
-        let values = match definition.validator {
-            Validator::OneOf(values) | Validator::OneOfIgnoreCase(values) => values,
-            Validator::SubsetOf(values) | Validator::NonEmptySubsetOf(values) => values,
-            Validator::ShareOffsetReset => &["earliest", "latest", "by_duration:"],
-            _ if definition.config_type == ConfigType::Boolean => BOOLEANS,
-            _ => &[],
-        };
-        owned(values)
-    })
+/// Returns the names of the properties. `entity_type` matters only for [`Pairs::Entity`].
+pub(super) fn names(pairs: Pairs, entity_type: &str) -> Vec<Offer> {
+    let names: Vec<&str> = match pairs {
+        Pairs::Entity => configs::names_of(entity_type),
+        Pairs::Node => config::broker().described().map(|definition| definition.name).collect(),
+        Pairs::Client(kind) => client::internal::properties(kind).into_iter().map(|(name, _)| name).collect(),
+        Pairs::Formatter => formatter::KEYS.into_iter().chain(DESERIALIZERS).collect(),
+        Pairs::Reader => READER_PROPERTIES.to_vec(),
+        Pairs::Features => FEATURES.iter().map(|feature| feature.name).chain([METADATA_VERSION]).collect(),
+        Pairs::Selectors => client_metrics::SELECTORS.to_vec(),
+        Pairs::Mechanisms => vec!["SCRAM-SHA-256", "SCRAM-SHA-512"],
+    };
+    let help = |name| documentation::of(name).filter(|_| matches!(pairs, Pairs::Entity | Pairs::Node)).unwrap_or_default();
+    names.into_iter().map(|name| Offer::of(name).described(help(name))).collect()
 }
 
-/// Returns the completions of a property of the consumers' formatter.
-pub(super) fn of_formatter(typed: &str) -> Vec<String> {
-    complete(typed, formatter::KEYS.into_iter().chain(DESERIALIZERS), |name| match name {
-        "timestamp.format" => owned(&["utc", "local", "ms"]),
-        _ if name.starts_with("print.") => owned(BOOLEANS),
-        _ if DESERIALIZERS.contains(&name) => deserializer::names().split(", ").map(str::to_owned).collect(),
-        _ => Vec::new(),
-    })
+/// Returns the values of a property, or none if it has too many.
+pub(super) fn values(pairs: Pairs, entity_type: &str, name: &str) -> Vec<String> {
+    let values = match pairs {
+        Pairs::Entity if entity_type == "broker-loggers" => LOG_LEVELS,
+        Pairs::Entity => of_config(configs::definition_of(entity_type, name)),
+        Pairs::Node => of_config(config::broker().get(name)),
+        Pairs::Client(kind) => client::internal::properties(kind).into_iter().find(|(known, _)| *known == name).unwrap_or_default().1,
+        Pairs::Formatter if name == "timestamp.format" => &["utc", "local", "ms"],
+        Pairs::Formatter if name.starts_with("print.") => BOOLEANS,
+        Pairs::Formatter if DESERIALIZERS.contains(&name) => return listed(&deserializer::names()),
+        Pairs::Reader if name.starts_with("parse.") || name == "ignore.error" => BOOLEANS,
+        Pairs::Features if name == METADATA_VERSION => return MetadataVersion::all().map(|(version, _)| version.0.to_string()).collect(),
+        Pairs::Features => {
+            let levels = FEATURES.iter().filter(|feature| feature.name == name).flat_map(|feature| feature.levels);
+            return levels.map(|(level, _)| level.to_string()).collect();
+        }
+        _ => &[],
+    };
+    values.iter().map(|value| (*value).to_owned()).collect()
 }
 
-/// Returns the completions of a property of the producer's line reader.
-pub(super) fn of_reader(typed: &str) -> Vec<String> {
-    let is_boolean = |name: &str| name.starts_with("parse.") || name == "ignore.error";
-    complete(typed, READER_PROPERTIES.iter().copied(), |name| if is_boolean(name) { owned(BOOLEANS) } else { Vec::new() })
-}
-
-fn complete(typed: &str, names: impl IntoIterator<Item = &'static str>, values: impl Fn(&str) -> Vec<String>) -> Vec<String> {
-    match typed.split_once('=') {
-        Some((name, _)) => values(name).iter().map(|value| format!("{name}={value}")).collect(),
-        None => names.into_iter().map(|name| format!("{name}=")).collect(),
+fn of_config(definition: Option<&Definition>) -> &'static [&'static str] {
+    let Some(definition) = definition else { return &[] };
+    match definition.validator {
+        Validator::OneOf(values) | Validator::OneOfIgnoreCase(values) => values,
+        Validator::SubsetOf(values) | Validator::NonEmptySubsetOf(values) => values,
+        Validator::ShareOffsetReset => &["earliest", "latest", "by_duration:"],
+        _ if definition.config_type == ConfigType::Boolean => BOOLEANS,
+        _ => &[],
     }
 }
 
-fn owned(values: &[&str]) -> Vec<String> {
-    values.iter().map(|value| (*value).to_owned()).collect()
+/// Returns the names in a list that was made for a help text.
+pub(super) fn listed(names: &str) -> Vec<String> {
+    names.split(", ").map(str::to_owned).collect()
 }

@@ -133,7 +133,7 @@ fn principal(sentence: &mut Sentence, flag: &str) -> Result<(), Usage> {
     Ok(())
 }
 
-fn resource_type(word: &str) -> Option<&'static str> {
+pub(crate) fn resource_type(word: &str) -> Option<&'static str> {
     RESOURCE_TYPES.into_iter().find(|type_| word.strip_suffix('s').unwrap_or(word) == *type_)
 }
 

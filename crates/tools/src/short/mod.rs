@@ -31,7 +31,8 @@ use crate::exit::{Exit, Usage};
 use crate::session::Session;
 use crate::{TOOLS, Tool, examples, help, tool, version};
 
-pub(crate) use definition::Short;
+pub(crate) use acls::{RESOURCE_TYPES, ROLES, resource_type};
+pub(crate) use definition::{Names, Short};
 pub(crate) use table::{SHORT_COMMANDS, of_noun};
 
 /// Runs the words after `ottla NOUN`. Returns `None` if no short command begins with this noun.

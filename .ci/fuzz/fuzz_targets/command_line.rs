@@ -1,0 +1,9 @@
+//! Half a command line, as completion reads it for each shell.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|text: &str| {
+    let variables = [("A".to_owned(), text.to_owned())].into();
+    let _ = ottla::tools::internal::words_in_each_shell(text, &variables);
+});

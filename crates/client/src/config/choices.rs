@@ -1,0 +1,23 @@
+//! Lists the properties that a user can set, for completions.
+
+use ottla_wire::internal::config_def::Validator;
+
+use super::ClientKind;
+use super::definitions::{DEFINITIONS, Definition, Effect, Type};
+
+/// Returns the properties that have an effect on this kind of client, each with its values if it
+/// has only a few.
+pub fn properties(kind: ClientKind) -> Vec<(&'static str, &'static [&'static str])> {
+    let counts = |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, Effect::Applied | Effect::OfSecurity);
+    DEFINITIONS.iter().filter(counts).map(|definition| (definition.name, values(definition))).collect()
+}
+
+fn values(definition: &Definition) -> &'static [&'static str] {
+    match (definition.validator, definition.name) {
+        (Validator::OneOf(values) | Validator::OneOfIgnoreCase(values), _) => values,
+        (_, "auto.offset.reset") => &["earliest", "latest", "none", "by_duration:"],
+        (_, "sasl.mechanism") => &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI", "AWS_MSK_IAM"],
+        _ if matches!(definition.ty, Type::Boolean) => &["true", "false"],
+        _ => &[],
+    }
+}

@@ -1,0 +1,126 @@
+//! What can stand at the cursor, and how each shell's script is told.
+//!
+//! An answer begins with a line that says its kind; then each offer has a line. Invariant: a name
+//! reaches the command line as text. This file quotes it for bash; the other shells quote it
+//! themselves. A name with a control character is never offered.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use super::cache::can_be_offered;
+use super::line::{End, Line, Shell};
+use crate::common::inert;
+
+/// The value of bash's `COMP_TYPE` when it only lists the offers, as after a second Tab.
+const BASH_LISTS: &str = "63";
+
+pub(super) struct Offer {
+    pub(super) text: String,
+    pub(super) help: String,
+    /// Whether the word goes on after the text, as after `retention.ms=`.
+    pub(super) is_open: bool,
+}
+
+impl Offer {
+    pub(super) fn of(text: impl Into<String>) -> Offer {
+        Offer { text: text.into(), help: String::new(), is_open: false }
+    }
+
+    pub(super) fn open(text: String) -> Offer {
+        Offer { is_open: true, ..Offer::of(text) }
+    }
+
+    pub(super) fn described(self, help: &str) -> Offer {
+        Offer { help: inert::line(help.lines().next().unwrap_or_default()).into_owned(), ..self }
+    }
+}
+
+pub(super) enum Offers {
+    /// The shell completes paths itself.
+    Files,
+    Folders,
+    Names(Vec<Offer>),
+}
+
+pub(super) struct Answer<'a> {
+    /// The end of the word at the cursor, which an offer replaces. The rest stays, such as the
+    /// earlier items of a list.
+    pub(super) typed: &'a str,
+    pub(super) offers: Offers,
+}
+
+impl Answer<'_> {
+    pub(super) fn write(self, out: &mut dyn Write, shell: Shell, line: &Line, variables: &BTreeMap<String, String>) -> io::Result<()> {
+        let typed = self.typed;
+        let kept = line.last.strip_suffix(typed).unwrap_or_default();
+        // Zsh finds the end of what stays by counting its last character from the cursor.
+        let separator = kept.chars().next_back().filter(|_| shell == Shell::Zsh);
+        let place = separator.map(|last| format!(" {} {last}", 1 + typed.matches(last).count())).unwrap_or_default();
+        let mut offers = match self.offers {
+            Offers::Files => return writeln!(out, "files{place}"),
+            Offers::Folders => return writeln!(out, "folders{place}"),
+            Offers::Names(offers) => offers,
+        };
+        // Internal topics would only be in the way until the user types their first character.
+        offers.retain(|offer| can_be_offered(&offer.text) && !(typed.is_empty() && offer.text.starts_with("__")));
+        // Zsh and fish choose among the offers by the user's own rules.
+        if matches!(shell, Shell::Bash | Shell::PowerShell) {
+            offers.retain(|offer| offer.text.starts_with(typed));
+        }
+        let is_described = offers.iter().any(|offer| !offer.help.is_empty());
+        let kind = match shell {
+            Shell::Bash if offers.iter().any(|offer| offer.is_open) => "open",
+            Shell::Zsh if is_described && offers.iter().all(|offer| offer.text.starts_with('-')) => "options",
+            Shell::Zsh if is_described => "described",
+            _ => "names",
+        };
+        writeln!(out, "{kind}{place}")?;
+        // Bash and PowerShell have their own idea of the word that they replace.
+        let word = variables.get("OTTLA_COMPLETE_WORD").map_or("", String::as_str);
+        let before_word = line.last.strip_suffix(&Line::parse(word, shell, variables).last).unwrap_or_default();
+        let only_lists = variables.get("OTTLA_COMPLETE_TYPE").is_some_and(|kind| kind == BASH_LISTS);
+        for Offer { text, help, is_open } in &offers {
+            match shell {
+                Shell::Bash if only_lists => writeln!(out, "{text}")?,
+                Shell::Bash => writeln!(out, "{}", for_bash(word, line, &text[typed.len()..]))?,
+                Shell::Zsh => {
+                    let mark = if *is_open { '+' } else { '.' };
+                    let escaped = |text: &str| if is_described { text.replace('\\', r"\\").replace(':', r"\:") } else { text.to_owned() };
+                    writeln!(out, "{mark}{}{}{help}", escaped(text), if help.is_empty() { "" } else { ":" })?;
+                }
+                Shell::Fish => writeln!(out, "{}{text}\t{help}", inert::line(kept))?,
+                Shell::PowerShell => {
+                    let whole = format!("{}{text}", inert::line(kept));
+                    writeln!(out, "{}\t{text}\t{help}", whole.strip_prefix(before_word).unwrap_or(&whole))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns what replaces bash's `word`: the word as the user typed it, and then `rest` in the
+/// quoting that holds at the cursor.
+fn for_bash(word: &str, line: &Line, rest: &str) -> String {
+    let mut text = word.strip_suffix('\\').filter(|_| line.end == End::Escape).unwrap_or(word).to_owned();
+    for letter in rest.chars() {
+        match (line.quote, letter) {
+            (Some(quote @ '\''), '\'') | (Some(quote @ '"'), '!') => text.extend([quote, '\\', letter, quote]),
+            (Some('"'), '\\' | '$' | '`' | '"') => text.extend(['\\', letter]),
+            (None, _) if letter.is_ascii() && !letter.is_ascii_alphanumeric() && !"_.,:=/@+-".contains(letter) => {
+                text.extend(['\\', letter]);
+            }
+            _ => text.push(letter),
+        }
+    }
+    // Bash takes a quote at either end of the text for the one that opens or closes the word.
+    if let Some(quote) = line.quote {
+        if text.ends_with(quote) {
+            text.push(quote);
+        }
+        if text.starts_with(quote) {
+            text.insert(0, quote);
+        }
+    }
+    text
+}

@@ -1,0 +1,90 @@
+//! Limits how long a completion waits for names, and remembers them for when the cluster is away.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{BufWriter, Write};
+use std::path::PathBuf;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use crate::common::clock::{Clock, SystemClock};
+use crate::common::inert;
+use crate::session::Session;
+
+/// The longest wait for a cluster whose recent names are known.
+const BRIEFLY: Duration = Duration::from_millis(500);
+/// The longest wait otherwise. TLS and a login to a distant cluster take about ten round trips.
+pub(super) const PATIENTLY: Duration = Duration::from_secs(2);
+/// Names that are younger than this are not requested again, so pressing the key twice causes only
+/// one request.
+const FRESH_MS: i64 = 10_000;
+const RECENT_MS: i64 = 300_000;
+/// A name of more bytes is not offered, because a shell would need seconds to quote it.
+const LONGEST: usize = 1000;
+
+/// Returns whether a name can stand on a line of an answer, and on the user's command line.
+pub(super) fn can_be_offered(name: &str) -> bool {
+    !name.is_empty() && name.len() <= LONGEST && !name.contains(inert::is_obeyed)
+}
+
+/// Returns the result of `work`, or `None` after `limit`. The work has a thread of its own, because
+/// nothing interrupts the lookup of a host or the reading of a file. It ends with the process.
+pub(super) fn within<T: Send + 'static>(limit: Duration, work: Box<dyn FnOnce() -> Option<T> + Send>) -> Option<T> {
+    let (sender, receiver) = mpsc::channel();
+    std::thread::Builder::new().spawn(move || sender.send(work()).is_ok()).ok()?;
+    receiver.recv_timeout(limit).ok().flatten()
+}
+
+/// Returns fresh names from the cache, or else those from `ask`, or else old ones. `question` says
+/// which names they are, and of which cluster.
+pub(super) fn names(session: &Session, question: &str, ask: Box<dyn FnOnce() -> Option<Vec<String>> + Send>) -> Vec<String> {
+    let cache = Cache::of(session, question);
+    let limit = match cache.as_ref().and_then(Cache::age_ms) {
+        Some(0..FRESH_MS) => None,
+        Some(FRESH_MS..RECENT_MS) => Some(BRIEFLY),
+        _ => Some(PATIENTLY),
+    };
+    let Some(mut names) = limit.and_then(|limit| within(limit, ask)) else {
+        return cache.as_ref().and_then(Cache::load).unwrap_or_default();
+    };
+    names.retain(|name| can_be_offered(name));
+    // Without the cache, completions only take longer.
+    let _ = cache.map(|cache| cache.store(&names));
+    names
+}
+
+/// A file with the names of one kind in one cluster.
+struct Cache {
+    path: PathBuf,
+}
+
+impl Cache {
+    fn of(session: &Session, question: &str) -> Option<Cache> {
+        let base = match session.variable("XDG_CACHE_HOME").filter(|dir| dir.starts_with('/')) {
+            Some(dir) => PathBuf::from(dir),
+            None => PathBuf::from(session.variable("HOME")?).join(".cache"),
+        };
+        let mut hasher = DefaultHasher::new();
+        question.hash(&mut hasher);
+        Some(Cache { path: base.join("ottla").join(format!("names-{:016x}", hasher.finish())) })
+    }
+
+    fn age_ms(&self) -> Option<i64> {
+        let modified = fs::metadata(&self.path).ok()?.modified().ok()?;
+        Some(SystemClock::new().now_ms() - modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis() as i64)
+    }
+
+    fn load(&self) -> Option<Vec<String>> {
+        Some(fs::read_to_string(&self.path).ok()?.lines().map(str::to_owned).collect())
+    }
+
+    /// Replaces the file. Only its owner may read it, because the names are private.
+    fn store(&self, names: &[String]) -> std::io::Result<()> {
+        let Some(dir) = self.path.parent() else { return Ok(()) };
+        fs::create_dir_all(dir)?;
+        let mut file = BufWriter::new(tempfile::NamedTempFile::new_in(dir)?);
+        names.iter().try_for_each(|name| writeln!(file, "{name}"))?;
+        file.into_inner()?.persist(&self.path)?;
+        Ok(())
+    }
+}

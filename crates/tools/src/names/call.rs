@@ -1,0 +1,188 @@
+//! Finds out which command a line calls, and which flags and operands it has so far.
+//!
+//! Unlike the parser of the commands, this one accepts half a line and skips what it does not know.
+
+use std::collections::BTreeMap;
+
+use clap::{Arg, Command};
+
+use super::cluster::Address;
+use super::kinds::{self, Kind};
+use super::sentences;
+use crate::session::Session;
+use crate::short::{self, Short};
+use crate::{OwnCommand, TOOLS, Tool, args, configs, run_class, schemas};
+
+/// The commands besides the short ones that use the local broker if nothing names a cluster.
+const WITH_LOCAL_BROKER: [&str; 2] = ["browse", "copy"];
+
+pub(super) struct Call {
+    /// The word after `ottla` for the tool or command that does the work.
+    pub(super) program: String,
+    pub(super) command: Command,
+    /// The ids and values of the flags. An operand that names a topic or an entity counts as its flag.
+    flags: Vec<(String, String)>,
+    pub(super) operands: Vec<String>,
+    /// The flag that takes the next word, and whether it must.
+    pub(super) pending: Option<(Arg, bool)>,
+    /// Whether `--` has ended the flags.
+    pub(super) has_only_operands: bool,
+    /// The short commands of which the next operand may choose one.
+    pub(super) verbs: Vec<&'static Short>,
+    /// The kind of the next operand, and whether it is a list.
+    pub(super) next_operand: Option<(Kind, bool)>,
+    has_local_broker: bool,
+    variables: BTreeMap<String, String>,
+}
+
+impl Call {
+    /// Reads the words after `ottla`. Returns `None` if they do not begin with a command.
+    pub(super) fn read(session: &Session, own: &[OwnCommand], words: &[String]) -> Option<Call> {
+        let (noun, words) = words.split_first()?;
+        let shorts = short::of_noun(noun);
+        let noun = shorts.first().map_or(noun.as_str(), |short| short.nouns[0]);
+        let tool = TOOLS.iter().find(|tool| tool.noun() == noun || tool.name == noun);
+        Some(match (tool, shorts.first()) {
+            (Some(tool), Some(_)) => Call::of_either_form(session, tool, shorts, words),
+            (Some(tool), None) => Call::of_tool(session, tool, words),
+            (None, Some(short)) => Call::walk(session, short.tool.noun(), short.command(), words).of_short(short),
+            (None, None) => {
+                let command = own.iter().map(|own| (own.command)()).find(|command| command.get_name() == noun)?;
+                Call { has_local_broker: WITH_LOCAL_BROKER.contains(&noun), ..Call::walk(session, noun, command, words) }.with_operands()
+            }
+        })
+    }
+
+    /// Reads the words after the name of one of Kafka's tools.
+    pub(super) fn of_tool(session: &Session, tool: &Tool, words: &[String]) -> Call {
+        let tool_of = |word: &String| run_class::CLASSES.iter().find(|(_, class, former)| class == word || former.contains(&word.as_str()));
+        let class =
+            words.iter().enumerate().filter(|_| tool.name == run_class::TOOL.name).find_map(|(at, word)| Some((at, tool_of(word)?.0)));
+        let meant = class.and_then(|(at, name)| Some((TOOLS.iter().find(|tool| tool.name == name)?, &words[at + 1..])));
+        let (tool, words) = meant.unwrap_or((tool, words));
+        Call::walk(session, tool.noun(), (tool.command)(), words).with_operands()
+    }
+
+    /// Reads the words after a noun such as `topics`, which is a tool and has short commands too.
+    fn of_either_form(session: &Session, tool: &Tool, shorts: Vec<&'static Short>, words: &[String]) -> Call {
+        let kafkas = Call::of_tool(session, tool, words);
+        let is_action = |arg: &Arg| arg.get_help_heading() == Some("Actions") && kafkas.has(arg.get_id().as_str());
+        if kafkas.command.get_arguments().any(is_action) {
+            return kafkas;
+        }
+        for short in shorts.iter().filter(|short| words.iter().any(|word| short.verbs.contains(&word.as_str()))) {
+            let mut call = Call::walk(session, short.tool.noun(), short.command(), words);
+            if call.operands.first().is_some_and(|verb| short.verbs.contains(&verb.as_str())) {
+                call.operands.remove(0);
+                return call.of_short(short);
+            }
+        }
+        // The line can still become either form, unless it has a flag of one letter.
+        let has_letter = words.iter().any(|word| word.len() == 2 && word.starts_with('-'));
+        let call = if has_letter { Call::walk(session, tool.noun(), shorts[0].command(), words) } else { kafkas };
+        Call { verbs: if call.operands.is_empty() { shorts } else { Vec::new() }, has_local_broker: true, ..call }
+    }
+
+    fn walk(session: &Session, program: &str, command: Command, words: &[String]) -> Call {
+        let (mut flags, mut operands) = (Vec::new(), Vec::new());
+        let (mut pending, mut has_only_operands) = (None::<(&Arg, bool)>, false);
+        for word in words {
+            let is_flag = word.starts_with('-') && !has_only_operands;
+            let (arg, value) = match pending.take() {
+                Some((arg, is_required)) if is_required || !is_flag => (arg, Some(word.clone())),
+                _ if is_flag => {
+                    has_only_operands = word == "--";
+                    let Some(meant) = args::meant(&command, word) else { continue };
+                    meant
+                }
+                // An empty word is most likely a variable that is not set.
+                _ => {
+                    operands.extend(Some(word.clone()).filter(|word| !word.is_empty()));
+                    continue;
+                }
+            };
+            let (takes_values, count) = (arg.get_action().takes_values(), arg.get_num_args().unwrap_or_default());
+            pending = match value {
+                Some(_) => (count.max_values() > 1).then_some((arg, false)),
+                None => takes_values.then_some((arg, count.min_values() > 0)),
+            };
+            if value.is_some() || !takes_values {
+                flags.push((arg.get_id().to_string(), value.unwrap_or_default()));
+            }
+        }
+        let pending = pending.map(|(arg, is_required)| (arg.clone(), is_required));
+        let (program, variables, verbs) = (program.to_owned(), session.variables().clone(), Vec::new());
+        Call {
+            program,
+            command,
+            flags,
+            operands,
+            pending,
+            has_only_operands,
+            verbs,
+            next_operand: None,
+            has_local_broker: false,
+            variables,
+        }
+    }
+
+    fn of_short(mut self, short: &Short) -> Call {
+        let next_operand = sentences::read(short, &self.operands, &mut self.flags);
+        Call { next_operand, has_local_broker: true, ..self }
+    }
+
+    /// Reads the operands of a command that is not a short one.
+    fn with_operands(mut self) -> Call {
+        let (count, action) = (self.operands.len(), self.operands.first().map(String::as_str));
+        let next = match (self.program.as_str(), action) {
+            ("schemas", Some(action)) => {
+                let operands = schemas::ACTIONS.iter().find(|known| known.name == action).map_or(&[][..], |action| action.operands);
+                self.flags.extend(self.operands.get(1).map(|subject| ("subject".to_owned(), subject.clone())));
+                operands.get(count - 1).and_then(|operand| kinds::of_value("schemas", operand.trim_matches(['[', ']'])))
+            }
+            ("profile", Some("list" | "create")) => None,
+            _ => {
+                if let Some(topic) = action.filter(|_| self.command.get_positionals().any(|arg| kinds::value_name(arg) == "TOPIC")) {
+                    self.flags.push(("topic".to_owned(), topic.to_owned()));
+                }
+                self.command.get_positionals().nth(count).and_then(|arg| kinds::of(&self.program, arg))
+            }
+        };
+        Call { next_operand: next.map(|kind| (kind, false)), ..self }
+    }
+
+    fn has(&self, id: &str) -> bool {
+        self.flags.iter().any(|(given, _)| given == id)
+    }
+
+    /// Returns the last value of a flag.
+    pub(super) fn value(&self, id: &str) -> Option<&str> {
+        self.flags.iter().rev().find(|(given, _)| given == id).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the type of the last entity in a line for `kafka-configs`, as `--entity-type` takes it.
+    pub(super) fn entity_type(&self) -> Option<&'static str> {
+        let type_of = |(id, value): &(String, String)| {
+            configs::TYPE_FLAGS.into_iter().find(|(flag, type_)| id == flag || (id == "entity-type" && value == type_))
+        };
+        self.flags.iter().rev().filter(|_| self.program == "configs").find_map(type_of).map(|(_, type_)| type_)
+    }
+
+    /// Returns the subject that a flag such as `value-subject` names, or else the topic's.
+    pub(super) fn subject(&self, flag: &str) -> Option<String> {
+        let of_topic = || Some(format!("{}-{}", self.value("topic")?, flag.strip_suffix("-subject")?));
+        self.value(flag).map(str::to_owned).or_else(of_topic)
+    }
+
+    /// Returns the address of the cluster that has the names for the cursor.
+    pub(super) fn address(&self) -> Address {
+        // What `ottla copy` writes may be in another cluster.
+        let is_written = self.program == "copy" && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
+        let of_target = |(id, value): &(String, String)| {
+            let id = id.strip_prefix("to-").filter(|id| ["profile", "bootstrap-server", "command-config"].contains(id))?;
+            Some((id.to_owned(), value.clone()))
+        };
+        let target: Vec<(String, String)> = self.flags.iter().filter(|_| is_written).filter_map(of_target).collect();
+        Address::new(if target.is_empty() { &self.flags } else { &target }, self.variables.clone(), self.has_local_broker)
+    }
+}

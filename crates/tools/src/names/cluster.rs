@@ -1,0 +1,199 @@
+//! Asks the cluster or the schema registry that a line addresses for names.
+//!
+//! Invariant: only requests that read are sent. If the line names an address or a login that cannot
+//! be resolved, nobody is asked, and least of all the default cluster.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use clap::ValueHint;
+use ottla_cli::schema_registry;
+use ottla_wire::internal::Collect;
+
+use super::cache::{self, PATIENTLY, within};
+use super::line::UNKNOWN;
+use crate::args::{self, FORMER_COMMAND_CONFIG, Options};
+use crate::client::ClientConfig;
+use crate::client::admin::{
+    AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource, ConfigResourceType, ListTransactionsFilter,
+};
+use crate::session::{Session, runtime};
+use crate::{connect, group_tools, schemas};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Names {
+    Topics,
+    TopicIds,
+    /// Those of one topic.
+    Partitions,
+    /// Those of one kind, or all.
+    Groups(Option<group_tools::Kind>),
+    Brokers,
+    /// Those of one broker.
+    Loggers,
+    Voters,
+    VoterDirectories,
+    Users,
+    Principals,
+    AclHosts,
+    /// The entities of this type that have a quota.
+    WithQuota(&'static str),
+    ClientMetrics,
+    TransactionalIds,
+}
+
+/// What a line says about where to connect, and as which user.
+pub(super) struct Address {
+    /// The flags by the names that most tools have for them, with their values.
+    flags: Vec<(&'static str, String)>,
+    variables: BTreeMap<String, String>,
+    has_local_broker: bool,
+}
+
+impl Address {
+    /// `flags` are the ids and values of all flags on the line.
+    pub(super) fn new(flags: &[(String, String)], variables: BTreeMap<String, String>, has_local_broker: bool) -> Address {
+        let common_name = |id: &str, value: &str| match id {
+            "broker-list" if value.contains(':') => Some("bootstrap-server"),
+            FORMER_COMMAND_CONFIG | "consumer.config" | "producer.config" => Some("command-config"),
+            "consumer-property" | "producer-property" | "producer-props" => Some("command-property"),
+            _ => {
+                let own = ["bootstrap-server", "bootstrap-controller", "command-config", "command-property", "profile"];
+                own.into_iter().chain(schema_registry::FLAGS).find(|name| *name == id)
+            }
+        };
+        let flags = flags.iter().filter_map(|(id, value)| Some((common_name(id, value)?, value.clone()))).collect();
+        Address { flags, variables, has_local_broker }
+    }
+
+    /// Returns a session that cannot ask the user, and the flags as a tool would read them.
+    fn read(self) -> Option<(Session, Options)> {
+        let command = args::command("complete", "").args(args::connection_args()).args(schema_registry::args());
+        let command =
+            args::with_general_args(command.args([args::bootstrap_controller(), args::value("command-property", "NAME=VALUE", "")]));
+        let mut words = Vec::new();
+        for (name, value) in &self.flags {
+            let arg = command.get_arguments().find(|arg| arg.get_id() == *name)?;
+            // Reading a pipe would take away what the command is to read.
+            let is_unreadable = arg.get_value_hint() == ValueHint::FilePath && !Path::new(value).is_file();
+            if value.is_empty() || value.contains(UNKNOWN) || is_unreadable {
+                return None;
+            }
+            words.push(format!("--{name}={value}"));
+        }
+        let options = Options::parse(command, &words, false).ok()?;
+        let mut session = Session::unheard(self.variables);
+        if self.has_local_broker {
+            session.default_to_local_broker();
+        }
+        session.choose(&options);
+        Some((session, options))
+    }
+
+    fn config(self) -> Option<ClientConfig> {
+        let (session, options) = self.read()?;
+        let file = options.last("command-config").map(connect::read_properties).transpose().ok()?;
+        let mut builder = connect::admin_builder(&session, &options, file.unwrap_or_default()).ok()?;
+        for (key, value) in options.values("command-property").iter().filter_map(|pair| pair.split_once('=')) {
+            builder = builder.property(key, value);
+        }
+        builder.build().ok()
+    }
+}
+
+/// Returns names in the cluster, or `None` if the line addresses none. `owner` is the topic of
+/// partitions, or the broker of loggers.
+pub(super) fn names(session: &Session, address: Address, names: Names, owner: &str) -> Option<Vec<String>> {
+    let config = within(PATIENTLY, Box::new(move || address.config()))?;
+    let question = format!("{} {names:?} {owner}", connect::describe_servers(&config));
+    let owner = owner.to_owned();
+    let ask = move || {
+        let runtime = runtime().ok()?;
+        let found = runtime.block_on(async { ask(&Admin::connect(&config).await.ok()?, names, owner).await });
+        runtime.shutdown_background();
+        found
+    };
+    Some(cache::names(session, &question, Box::new(ask)))
+}
+
+/// Returns the subjects of the registry, or the versions of one.
+pub(super) fn of_registry(session: &Session, address: Address, has_local_registry: bool, subject: Option<&str>) -> Vec<String> {
+    let find = move || {
+        let (mut session, options) = address.read()?;
+        match has_local_registry {
+            true => schemas::find_registry(&mut session, &options).ok().map(|(registry, _)| registry),
+            false => schema_registry::find(&mut session, &options, &BTreeMap::new()).ok()?,
+        }
+    };
+    let Some(registry) = within(PATIENTLY, Box::new(find)) else { return Vec::new() };
+    let question = format!("{} {subject:?}", registry.url());
+    let subject = subject.map(str::to_owned);
+    let ask = move || {
+        runtime().ok()?.block_on(async {
+            match subject {
+                Some(subject) => Some(registry.versions(&subject, false).await.ok()?.iter().map(i32::to_string).collect()),
+                None => registry.subjects(None, false).await.ok(),
+            }
+        })
+    };
+    cache::names(session, &question, Box::new(ask))
+}
+
+async fn ask(admin: &Admin, names: Names, owner: String) -> Option<Vec<String>> {
+    let found: Vec<String> = match names {
+        Names::Topics | Names::TopicIds => {
+            let topics = admin.list_topics().await.ok()?.into_iter();
+            topics.map(|topic| if matches!(names, Names::Topics) { topic.name } else { topic.topic_id.to_string() }).collect()
+        }
+        Names::Partitions => {
+            let topic = admin.describe_topics(&[owner]).await.into_values().next()?.ok()?;
+            topic.partitions.iter().map(|partition| partition.partition.to_string()).collect()
+        }
+        Names::Groups(kind) => {
+            let listed = admin.list_groups(&kind.map(group_tools::Kind::filter).unwrap_or_default()).await.ok()?;
+            listed.groups.into_iter().map(|group| group.group_id).collect()
+        }
+        Names::Brokers => admin.describe_cluster(false).await.ok()?.brokers.iter().map(|broker| broker.id.to_string()).collect(),
+        Names::Loggers => {
+            let broker = [ConfigResource::new(ConfigResourceType::BrokerLogger, owner)];
+            let loggers = admin.describe_configs(&broker, None, false, false).await.into_values().next()?.ok()?;
+            loggers.into_iter().map(|logger| logger.name).collect()
+        }
+        Names::Voters | Names::VoterDirectories => {
+            let voters = admin.describe_metadata_quorum().await.ok()?.voters.into_iter();
+            let is_id = matches!(names, Names::Voters);
+            voters.map(|voter| if is_id { voter.replica_id.to_string() } else { voter.replica_directory_id.to_string() }).collect()
+        }
+        // A user may have the right to only some of these requests.
+        Names::Users | Names::Principals | Names::AclHosts => {
+            let acls = admin.describe_acls(&AclBindingFilter::ANY).await.unwrap_or_default().into_iter().map(|acl| acl.entry);
+            if matches!(names, Names::AclHosts) {
+                return Some(acls.map(|entry| entry.host).collect_set().into_iter().collect());
+            }
+            let mut users = with_quota(admin, "user").await.unwrap_or_default();
+            users.extend(admin.describe_user_scram_credentials(&[]).await.unwrap_or_default().into_keys());
+            let principals = users.iter().map(|user| format!("User:{user}")).chain(acls.map(|entry| entry.principal));
+            match names {
+                Names::Users => {
+                    principals.filter_map(|name| Some(name.strip_prefix("User:").filter(|user| *user != "*")?.to_owned())).collect()
+                }
+                _ => principals.collect(),
+            }
+        }
+        Names::WithQuota(type_) => with_quota(admin, type_).await?,
+        Names::ClientMetrics => {
+            admin.list_config_resources(ConfigResourceType::ClientMetrics).await.ok()?.into_iter().map(|resource| resource.name).collect()
+        }
+        Names::TransactionalIds => {
+            let by_broker = admin.list_transactions(&ListTransactionsFilter::default()).await.ok()?;
+            by_broker.into_values().flatten().flatten().map(|listed| listed.transactional_id).collect()
+        }
+    };
+    Some(found.into_iter().collect_set().into_iter().collect())
+}
+
+async fn with_quota(admin: &Admin, type_: &str) -> Option<Vec<String>> {
+    let components = vec![(type_.to_owned(), ClientQuotaMatch::Any)];
+    let quotas = admin.describe_client_quotas(&ClientQuotaFilter { components, strict: false }).await.ok()?;
+    Some(quotas.into_keys().filter_map(|mut entity| entity.remove(type_).flatten()).collect())
+}

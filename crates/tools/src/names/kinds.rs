@@ -1,0 +1,246 @@
+//! Says what kind of value each flag and operand takes.
+//!
+//! Invariant: every argument is decided here, if only as [`Kind::Free`]. Most are decided by the
+//! name of their value, so a new flag that takes a `TOPIC` needs no entry. A test fails for an
+//! argument that [`of`] does not know.
+
+use clap::{Arg, ValueHint};
+
+use super::cluster::Names;
+use crate::client::ClientKind;
+use crate::group_tools;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    /// A number, a pattern or a new name, which only the user knows.
+    Free,
+    Files,
+    Folders,
+    /// The values that the argument's definition lists.
+    Choices,
+    Words(&'static [&'static str]),
+    Cluster(Names),
+    /// The partitions of the line's topic.
+    Partitions,
+    /// `TOPIC` or `TOPIC:0,1`.
+    TopicsWithPartitions,
+    Profiles,
+    /// The values of this property in the profiles.
+    Addresses(&'static str),
+    Subjects,
+    /// The versions of the subject that this flag names, or else of the operand's.
+    Versions(&'static str),
+    VersionsOrFiles,
+    /// `NAME=SUBJECT`.
+    References,
+    /// The users of the directory that `ottla certificates` has made.
+    CertifiedUsers,
+    EntityTypes,
+    /// The types of entities as the short commands take them.
+    EntityFlags,
+    /// The entities of the line's type.
+    Entities,
+    /// The names of the configs of the line's entity, which is a topic if the line names none.
+    ConfigNames,
+    /// `NAME=VALUE`.
+    Pairs(Pairs),
+    States(group_tools::Kind),
+    Operations,
+    /// What a short command allows or denies, and to whom.
+    OperationsAndRoles,
+    AclUsers {
+        or_resource_types: bool,
+    },
+    Releases,
+    Formatters,
+    Deserializers,
+    OffsetSpecs,
+    SchemaActions,
+    Classes,
+}
+
+/// Whose properties a `NAME=VALUE` sets.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Pairs {
+    Entity,
+    Node,
+    Client(ClientKind),
+    Formatter,
+    Reader,
+    Features,
+    Selectors,
+    Mechanisms,
+}
+
+/// The names of values that are always the user's own number or text.
+const FREE_VALUES: &str = "BASE64 BYTES DAYS DURATION EXPR EXPRESSION FILTER HMAC KEY MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT \
+    RECORDS/S REGEX SECONDS TEMPLATE TEXT TIME";
+
+/// Further arguments of that kind.
+const FREE_ARGUMENTS: &str = "before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
+    key-message key-schema-id listen listeners max-messages message-send-max-retries metrics nodes num-cluster-nodes num-headers \
+    num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment replication-factor \
+    schema-registry-user select shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id warmup-records \
+    where words";
+
+const RESETS: &[&str] = &["earliest", "latest"];
+
+/// Returns whether the argument takes several values with commas between them.
+pub(super) fn is_list(program: &str, arg: &Arg) -> bool {
+    value_name(arg).ends_with(",...") || arg.get_value_delimiter().is_some() || (program == "cluster" && arg.get_id() == "id")
+}
+
+pub(super) fn value_name(arg: &Arg) -> &str {
+    arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str())
+}
+
+/// Returns the kind of an argument's values. `program` is the word after `ottla`, such as `topics`.
+pub(super) fn of(program: &str, arg: &Arg) -> Option<Kind> {
+    if !arg.get_possible_values().is_empty() {
+        return Some(Kind::Choices);
+    }
+    match arg.get_value_hint() {
+        ValueHint::FilePath | ValueHint::AnyPath => return Some(Kind::Files),
+        ValueHint::DirPath => return Some(Kind::Folders),
+        _ => {}
+    }
+    let (name, value) = (arg.get_long().unwrap_or(arg.get_id().as_str()), value_name(arg).trim_end_matches(",..."));
+    let is_free = FREE_ARGUMENTS.split(' ').any(|free| free == name);
+    of_program(program, name, value)
+        .or_else(|| of_name(program, name))
+        .or(is_free.then_some(Kind::Free))
+        .or_else(|| of_value(program, value))
+}
+
+/// Decides the arguments whose name means something else in other programs.
+fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
+    Some(match (program, name) {
+        ("certificates", "user" | "revoke") => Kind::CertifiedUsers,
+        ("certificates", "host") | ("topics", "partitions") | ("schemas", "id") | ("server-stop", "node-id") => Kind::Free,
+        ("schema-registry", "override") => Kind::Free,
+        ("client-metrics", "name") => Kind::Cluster(Names::ClientMetrics),
+        ("cluster", "id") => Kind::Cluster(Names::Brokers),
+        ("consumer-groups" | "share-groups" | "streams-groups", "topic" | "input-topic") => Kind::TopicsWithPartitions,
+        ("get-offsets", "time") => Kind::OffsetSpecs,
+        ("metadata-shell", "command") => Kind::Words(&["cat", "find", "ls", "tree"]),
+        ("profile", "name") => Kind::Profiles,
+        ("run-class", "class") => Kind::Classes,
+        (_, "broker-list") if value == "ID" => Kind::Cluster(Names::Brokers),
+        _ => return None,
+    })
+}
+
+fn of_name(program: &str, name: &str) -> Option<Kind> {
+    Some(match name {
+        "bootstrap-server" | "to-bootstrap-server" | "broker-list" => Kind::Addresses("bootstrap.servers"),
+        "bootstrap-controller" => Kind::Addresses("bootstrap.controllers"),
+        "schema-registry" => Kind::Addresses("schema.registry.url"),
+        "profile" | "to-profile" => Kind::Profiles,
+
+        "broker" | "broker-id" | "broker-logger" | "can-stop" | "node-id" | "remove-broker" | "to-brokers" => Kind::Cluster(Names::Brokers),
+        "controller-id" => Kind::Cluster(Names::Voters),
+        "controller-directory-id" => Kind::Cluster(Names::VoterDirectories),
+        "application-id" => Kind::Cluster(Names::Groups(None)),
+        "client" => Kind::Cluster(Names::WithQuota("client-id")),
+        "ip" => Kind::Cluster(Names::WithQuota("ip")),
+        "allow-host" | "deny-host" | "host" => Kind::Cluster(Names::AclHosts),
+        "client-metrics" => Kind::Cluster(Names::ClientMetrics),
+        "topic-id" => Kind::Cluster(Names::TopicIds),
+        "transactional-id" => Kind::Cluster(Names::TransactionalIds),
+        "partition" | "partitions" => Kind::Partitions,
+        "topic-partitions" => Kind::TopicsWithPartitions,
+        "entity-type" => Kind::EntityTypes,
+        "entity-name" => Kind::Entities,
+
+        "delete-config" => Kind::ConfigNames,
+        "config" | "add-config" | "append-config" | "subtract-config" => Kind::Pairs(Pairs::Entity),
+        "override" => Kind::Pairs(Pairs::Node),
+        "command-property" | "consumer-property" | "producer-property" | "producer-props" => Kind::Pairs(Pairs::Client(client(program))),
+        "reader-property" => Kind::Pairs(Pairs::Reader),
+        "property" if client(program) == ClientKind::Producer => Kind::Pairs(Pairs::Reader),
+        "formatter-property" | "property" => Kind::Pairs(Pairs::Formatter),
+        "feature" => Kind::Pairs(Pairs::Features),
+        "match" => Kind::Pairs(Pairs::Selectors),
+        "add-scram" => Kind::Pairs(Pairs::Mechanisms),
+
+        "schemas-action" => Kind::SchemaActions,
+        "reference" => Kind::References,
+        "key-schema-version" => Kind::Versions("key-subject"),
+        "value-schema-version" => Kind::Versions("value-subject"),
+
+        "state" => Kind::States(groups(program).unwrap_or(group_tools::Kind::Consumer)),
+        "operation" => Kind::Operations,
+        "formatter" => Kind::Formatters,
+        "key-deserializer" | "value-deserializer" => Kind::Deserializers,
+        "acknowledgement-mode" => Kind::Words(&["auto", "sync", "async"]),
+        "acks" => Kind::Words(&["-1", "0", "1"]),
+        "assignment-strategy" => Kind::Words(&["range", "roundrobin", "sticky", "cooperative-sticky"]),
+        "compression-codec" => Kind::Words(&["none", "gzip", "snappy", "lz4", "zstd"]),
+        "election-type" => Kind::Words(&["preferred", "unclean"]),
+        "group-protocol" | "type" => Kind::Words(&["classic", "consumer"]),
+        "group-remote-assignor" => Kind::Words(&["uniform", "range"]),
+        "group-type" => Kind::Words(&["classic", "consumer", "share", "streams"]),
+        "isolation-level" => Kind::Words(&["read_committed", "read_uncommitted"]),
+        "key-decoder-class" | "value-decoder-class" => Kind::Words(&["StringDecoder", "IntegerDecoder", "LongDecoder", "DefaultDecoder"]),
+        "offset" | "offset-reset-strategy" => Kind::Words(RESETS),
+        "process-role" => Kind::Words(&["broker", "controller"]),
+        "producer-acks" => Kind::Words(&["all", "1"]),
+        "protocol" => Kind::Words(&["consumer", "connect", "share", "streams"]),
+        "request-required-acks" => Kind::Words(&["all", "1", "0"]),
+        "reset-policy" => Kind::Words(&["earliest", "latest", "none"]),
+        "resource-pattern-type" => Kind::Words(&["literal", "prefixed", "any", "match"]),
+        "with" => Kind::Words(&["schema-registry", "all"]),
+        _ => return None,
+    })
+}
+
+/// Returns the kind for the name of a value in a usage line, such as `TOPIC`.
+pub(super) fn of_value(program: &str, value: &str) -> Option<Kind> {
+    Some(match value {
+        "TOPIC" | "NEW_TOPIC" => Kind::Cluster(Names::Topics),
+        "GROUP" => Kind::Cluster(Names::Groups(groups(program))),
+        "USER" => Kind::Cluster(Names::Users),
+        "PRINCIPAL" => Kind::Cluster(Names::Principals),
+        "SUBJECT" => Kind::Subjects,
+        "VERSION" => Kind::Versions("subject"),
+        "VERSION|FILE" => Kind::VersionsOrFiles,
+        "FILE" => Kind::Files,
+        "DIR" => Kind::Folders,
+        "RELEASE" => Kind::Releases,
+        "BOOLEAN" => Kind::Words(&["true", "false"]),
+        _ if FREE_VALUES.split(' ').any(|free| free == value) => Kind::Free,
+        _ => return None,
+    })
+}
+
+/// Returns the kind of groups that a program works with, or `None` if it works with all.
+pub(super) fn groups(program: &str) -> Option<group_tools::Kind> {
+    match program {
+        "acls" | "configs" => None,
+        "streams-groups" => Some(group_tools::Kind::Streams),
+        _ if program.contains("share") => Some(group_tools::Kind::Share),
+        _ => Some(group_tools::Kind::Consumer),
+    }
+}
+
+fn client(program: &str) -> ClientKind {
+    match program {
+        _ if program.contains("produce") => ClientKind::Producer,
+        _ if program.contains("consume") && program != "consumer-groups" => ClientKind::Consumer,
+        _ => ClientKind::Admin,
+    }
+}
+
+/// Returns the names that the entities of a type have. The type is as `--entity-type` takes it.
+pub(super) fn of_entities(type_: &str) -> Option<Names> {
+    Some(match type_ {
+        "topics" => Names::Topics,
+        "brokers" | "broker-loggers" => Names::Brokers,
+        "groups" => Names::Groups(None),
+        "users" => Names::Users,
+        "clients" => Names::WithQuota("client-id"),
+        "ips" => Names::WithQuota("ip"),
+        "client-metrics" => Names::ClientMetrics,
+        _ => return None,
+    })
+}

@@ -1,0 +1,167 @@
+//! Finds the values of each [`Kind`] for a command line.
+
+use std::fs;
+use std::path::Path;
+
+use clap::Arg;
+use ottla_cli::profile::{self, Profiles};
+use ottla_wire::internal::Collect;
+
+use super::answer::{Answer, Offer, Offers};
+use super::call::Call;
+use super::cluster::{self, Names};
+use super::kinds::{self, Kind, Pairs};
+use super::properties;
+use crate::console_consumer::{deserializer, formatter};
+use crate::metadata::features::MetadataVersion;
+use crate::session::Session;
+use crate::{acls, configs, get_offsets, run_class, schemas, short};
+
+/// Returns the answer for a value that is a list, of which only the last item is completed.
+pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Answer<'a>> {
+    // A value in brackets has commas of its own, as in `cleanup.policy=[compact,delete]`.
+    let end = value.rfind("=[").filter(|at| !value[*at..].contains(']')).unwrap_or(value.len());
+    let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
+    let mut answer = match kind {
+        // A shell would take the whole list for one path.
+        Kind::Files if !earlier.is_empty() => Answer { typed: item, offers: Offers::Names(paths(item, &[""])) },
+        _ => of_kind(session, call, kind, arg, item)?,
+    };
+    if let Offers::Names(offers) = &mut answer.offers
+        && answer.typed == item
+    {
+        let listed = earlier.split_terminator(',').filter_map(|item| item.split('=').next()).collect_set();
+        offers.retain(|offer| !listed.contains(offer.text.trim_end_matches('=')));
+    }
+    Some(answer)
+}
+
+/// Returns the answer for a value of which `typed` is the beginning, or `None` if it needs a cluster
+/// and the line addresses none.
+pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, mut typed: &'a str) -> Option<Answer<'a>> {
+    let of_cluster = |names: Names, owner: &str| cluster::names(session, call.address(), names, owner);
+    let of_registry = |subject: Option<&str>| cluster::of_registry(session, call.address(), call.program == "schemas", subject);
+    let versions = |flag: &str| call.subject(flag).map(|subject| of_registry(Some(&subject))).unwrap_or_default();
+    let answer = |typed: &'a str, offers: Vec<Offer>| Some(Answer { typed, offers: Offers::Names(offers) });
+    let names: Vec<String> = match kind {
+        Kind::Free => Vec::new(),
+        Kind::Files => return Some(Answer { typed, offers: Offers::Files }),
+        Kind::VersionsOrFiles if typed.contains('/') => return Some(Answer { typed, offers: Offers::Files }),
+        Kind::VersionsOrFiles => {
+            return answer(typed, versions("subject").into_iter().map(Offer::of).chain(paths(typed, SCHEMA_FILES)).collect());
+        }
+        Kind::Folders => return Some(Answer { typed, offers: Offers::Folders }),
+        Kind::Choices => {
+            let choices = arg?.get_possible_values();
+            choices.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name().to_owned()).collect()
+        }
+        Kind::Words(words) => owned(words.iter().copied()),
+        Kind::Cluster(names) => of_cluster(names, "")?,
+        Kind::Partitions => of_cluster(Names::Partitions, call.value("topic")?)?,
+        Kind::TopicsWithPartitions => match typed.split_once(':') {
+            Some((topic, partitions)) => {
+                typed = partitions.rsplit(',').next().unwrap_or_default();
+                of_cluster(Names::Partitions, topic)?
+            }
+            None => of_cluster(Names::Topics, "")?,
+        },
+        Kind::Profiles => profile::names(session),
+        Kind::Addresses(property) => addresses(session, property),
+        Kind::Subjects => of_registry(None),
+        Kind::Versions(flag) => versions(flag),
+        Kind::References => {
+            typed = typed.split_once('=')?.1;
+            of_registry(None)
+        }
+        Kind::CertifiedUsers => {
+            let users = fs::read_dir(Path::new(call.operands.first()?).join("users")).ok()?;
+            users.flatten().filter_map(|user| user.file_name().into_string().ok()).collect()
+        }
+        Kind::EntityTypes => distinct(owned(configs::TYPE_FLAGS.map(|(_, type_)| type_))),
+        Kind::EntityFlags => owned(configs::TYPE_FLAGS.map(|(flag, _)| flag)),
+        Kind::Entities => of_cluster(kinds::of_entities(call.entity_type()?)?, "")?,
+        Kind::ConfigNames => return answer(typed, names_of(session, call, Pairs::Entity)),
+        Kind::Pairs(pairs) => match typed.split_once('=') {
+            Some((name, value)) => {
+                typed = value.rsplit(['[', ',']).next().unwrap_or(value);
+                let offer = |text: String| if value.starts_with('[') || text.ends_with(':') { Offer::open(text) } else { Offer::of(text) };
+                let values = properties::values(pairs, call.entity_type().unwrap_or("topics"), name);
+                return answer(typed, values.into_iter().map(offer).collect());
+            }
+            // `kafka-features disable` takes a feature without a level.
+            None if matches!(pairs, Pairs::Features) && call.operands.iter().any(|word| word == "disable") => {
+                return answer(typed, names_of(session, call, pairs));
+            }
+            None => {
+                let with_sign = |name: Offer| Offer { text: format!("{}=", name.text), is_open: true, ..name };
+                return answer(typed, names_of(session, call, pairs).into_iter().map(with_sign).collect());
+            }
+        },
+        Kind::States(groups) => owned(groups.states().iter().map(|state| state.name())),
+        Kind::Operations => acls::operation_names(),
+        Kind::OperationsAndRoles => {
+            acls::operation_names().iter().map(|name| name.to_lowercase()).chain(owned(short::ROLES.map(|(role, _)| role))).collect()
+        }
+        Kind::AclUsers { .. } if typed.contains(':') => of_cluster(Names::Principals, "")?,
+        Kind::AclUsers { or_resource_types } => {
+            let types = owned(short::RESOURCE_TYPES.into_iter().filter(|_| or_resource_types));
+            [of_cluster(Names::Users, "").unwrap_or_default(), types].concat()
+        }
+        Kind::Releases => owned(MetadataVersion::all().map(|(_, name)| name)),
+        Kind::Formatters => properties::listed(&formatter::names()),
+        Kind::Deserializers => properties::listed(&deserializer::names()),
+        Kind::OffsetSpecs => owned(get_offsets::WORDS.iter().map(|(word, ..)| *word)),
+        Kind::SchemaActions => owned(schemas::ACTIONS.iter().map(|action| action.name)),
+        Kind::Classes => owned(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
+    };
+    answer(typed, names.into_iter().map(Offer::of).collect())
+}
+
+fn names_of(session: &Session, call: &Call, pairs: Pairs) -> Vec<Offer> {
+    match call.entity_type().unwrap_or("topics") {
+        "broker-loggers" => {
+            let broker = call.value("broker-logger").or(call.value("entity-name"));
+            let loggers = broker.and_then(|broker| cluster::names(session, call.address(), Names::Loggers, broker));
+            loggers.unwrap_or_default().into_iter().map(Offer::of).collect()
+        }
+        type_ => properties::names(pairs, type_),
+    }
+}
+
+/// Returns the addresses that the profiles have under this property, except those with a login.
+fn addresses(session: &Session, property: &str) -> Vec<String> {
+    let profiles = Profiles::load(session).unwrap_or_default().profiles;
+    let lists = profiles.values().filter_map(|entry| entry.properties.get(property)).filter(|list| !list.contains('@'));
+    let local = match property {
+        "bootstrap.servers" => Some("localhost:9092"),
+        "schema.registry.url" => Some("http://localhost:8081"),
+        _ => None,
+    };
+    distinct(owned(lists.flat_map(|list| list.split(',')).map(str::trim).chain(local)))
+}
+
+pub(super) const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
+
+/// Returns the folders, and the files with one of these endings, in the folder that `typed` names.
+pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Offer> {
+    let folder = &typed[..typed.rfind('/').map_or(0, |slash| slash + 1)];
+    let entries = fs::read_dir(Path::new(".").join(folder)).into_iter().flatten().flatten();
+    let offered = entries.filter_map(|entry| {
+        let name = entry.file_name().into_string().ok().filter(|name| !name.starts_with('.'))?;
+        if entry.path().is_dir() {
+            return Some(Offer::open(format!("{folder}{name}/")));
+        }
+        endings.iter().any(|ending| name.ends_with(ending)).then(|| Offer::of(format!("{folder}{name}")))
+    });
+    offered.collect()
+}
+
+fn owned<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    names.into_iter().map(str::to_owned).collect()
+}
+
+fn distinct(mut names: Vec<String>) -> Vec<String> {
+    names.sort();
+    names.dedup();
+    names
+}
