@@ -148,10 +148,10 @@ class Suite:
 
     @made_once
     def system_packages(self) -> None:
-        """Installs kcat and libfaketime, if this is root on Debian."""
+        """Installs kcat, libfaketime, zsh and fish, if this is root on Debian."""
         if shutil.which("apt-get") and not os.geteuid():
             sh("apt-get", "update", "-q")
-            sh("apt-get", "install", "-y", "-q", "kcat", "faketime")
+            sh("apt-get", "install", "-y", "-q", "kcat", "faketime", "zsh", "fish")
 
     @made_once
     def need_java(self) -> None:

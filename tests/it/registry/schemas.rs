@@ -87,6 +87,7 @@ fn schemas_are_registered_listed_shown_and_compared() {
     let complete =
         |line: &str| String::from_utf8(user.ottla().args(["complete", "schemas-operands", line]).output().unwrap().stdout).unwrap();
     assert_eq!([complete("ottla schemas show "), complete("ottla schemas check t")], ["orders-value\n", "two.avsc\n"]);
+    assert_eq!(complete("ottla schemas show orders-value "), "1\n2\n");
 }
 
 #[test]

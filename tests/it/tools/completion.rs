@@ -45,8 +45,10 @@ impl User {
         let user = User { broker: Broker::start(), home: tempfile::tempdir().expect("a directory") };
         user.broker.connect().create_topic("orders", 1);
         let address = &user.broker.address;
-        let reset = call(&format!("kafka-consumer-groups --bootstrap-server {address} --topic orders --reset-offsets --to-earliest --execute"));
-        let output = golden::<Vec<String>>("groups").iter().fold(reset, |call, group| call.argument(&format!("--group={group}"))).output().await;
+        let reset =
+            call(&format!("kafka-consumer-groups --bootstrap-server {address} --topic orders --reset-offsets --to-earliest --execute"));
+        let output =
+            golden::<Vec<String>>("groups").iter().fold(reset, |call, group| call.argument(&format!("--group={group}"))).output().await;
         assert!(output.status.success(), "{output:?}");
         for name in ["client.properties", "with blank.properties"] {
             std::fs::write(user.home.path().join(name), format!("bootstrap.servers={address}\n")).expect("written");
@@ -179,12 +181,32 @@ async fn flags_and_operands_get_the_names_that_they_take() {
 }
 
 #[tokio::test]
+async fn browse_and_copy_get_the_names_of_the_cluster_that_they_belong_to() {
+    let (user, other) = (User::new().await, Broker::start());
+    other.connect().create_topic("archive", 1);
+    let to = format!("--to-bootstrap-server {}", other.address);
+    user.expect(&[
+        ("ottla browse ", "orders"),
+        ("ottla copy --from-group ni", "night shift"),
+        ("ottla copy orders --to-profile ", "production"),
+        ("ottla copy orders --group x --config cleanup.policy=c", "compact"),
+        (&format!("ottla copy {to} "), "orders"),
+        (&format!("ottla copy {to} orders "), "archive"),
+        (&format!("ottla copy {to} --from-file f "), "archive"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
     let user = User::new().await;
     assert!(user.program("mkfifo").arg("pipe").status().await.expect("runs").success());
     // This accepts connections and never answers.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let to_silent = format!("ottla consume -b {} ", silent.local_addr().expect("an address"));
+    // This comes first, because later the cache would answer without a login.
+    let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=a -X 'sasl.password.command=touch ran'";
+    user.expect(&[(&format!("ottla consume {login} "), "")]).await;
     user.expect(&[
         ("ottla consume ", "orders"),
         ("ottla consume -b ${UNSET:-$OTHER} ", ""),
@@ -199,7 +221,7 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
         ("ottla consume missing -p ", ""),
     ])
     .await;
-    assert!(!user.has_run_a_name());
+    assert!(!user.has_run_a_name(), "a completion has run a command of the line");
     assert!(!session(&user.broker, &["kafka-topics --list"]).await.contains("missing"), "a completion has created a topic");
 }
 

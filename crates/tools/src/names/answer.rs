@@ -67,6 +67,10 @@ impl Answer<'_> {
         if matches!(shell, Shell::Bash | Shell::PowerShell) {
             offers.retain(|offer| offer.text.starts_with(typed));
         }
+        // Fish would insert the tilde without quotes, where it stands for a home directory.
+        if shell == Shell::Fish && kept.is_empty() && !typed.starts_with('~') {
+            offers.retain(|offer| !offer.text.starts_with('~'));
+        }
         let is_described = offers.iter().any(|offer| !offer.help.is_empty());
         let kind = match shell {
             Shell::Bash if offers.iter().any(|offer| offer.is_open) => "open",
@@ -103,6 +107,10 @@ impl Answer<'_> {
 /// quoting that holds at the cursor.
 fn for_bash(word: &str, line: &Line, rest: &str) -> String {
     let mut text = word.strip_suffix('\\').filter(|_| line.end == End::Escape).unwrap_or(word).to_owned();
+    if line.quote == Some('"') {
+        // Bash would take a typed `!` and the text after it for a command from its history.
+        text = text.replace('!', r#""\!""#);
+    }
     for letter in rest.chars() {
         match (line.quote, letter) {
             (Some(quote @ '\''), '\'') | (Some(quote @ '"'), '!') => text.extend([quote, '\\', letter, quote]),

@@ -73,21 +73,23 @@ pub(super) enum Pairs {
 }
 
 /// The names of values that are always the user's own number or text.
-const FREE_VALUES: &str = "BASE64 BYTES DAYS DURATION EXPR EXPRESSION FILTER HMAC KEY MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT \
-    RECORDS/S REGEX SECONDS TEMPLATE TEXT TIME";
+const FREE_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS/S REGEX SECONDS TEMPLATE TEXT TIME";
 
 /// Further arguments of that kind.
 const FREE_ARGUMENTS: &str = "before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
-    key-message key-schema-id listen listeners max-messages message-send-max-retries metrics nodes num-cluster-nodes num-headers \
-    num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment replication-factor \
-    schema-registry-user select shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id warmup-records \
-    where words";
-
-const RESETS: &[&str] = &["earliest", "latest"];
+    key-message key-schema-id listen listeners max-messages message-send-max-retries messages metrics nodes num-cluster-nodes \
+    num-headers num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment \
+    replication-factor schema-registry-user shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id \
+    warmup-records words";
 
 /// Returns whether the argument takes several values with commas between them.
 pub(super) fn is_list(program: &str, arg: &Arg) -> bool {
-    value_name(arg).ends_with(",...") || arg.get_value_delimiter().is_some() || (program == "cluster" && arg.get_id() == "id")
+    let takes_more_than_in_kafka = match arg.get_id().as_str() {
+        "id" => program == "cluster",
+        "topic" | "partition" => program.ends_with("console-consumer"),
+        _ => false,
+    };
+    value_name(arg).ends_with(",...") || arg.get_value_delimiter().is_some() || takes_more_than_in_kafka
 }
 
 pub(super) fn value_name(arg: &Arg) -> &str {
@@ -171,7 +173,7 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
         "state" => Kind::States(groups(program).unwrap_or(group_tools::Kind::Consumer)),
         "operation" => Kind::Operations,
         "formatter" => Kind::Formatters,
-        "key-deserializer" | "value-deserializer" => Kind::Deserializers,
+        "key-deserializer" | "value-deserializer" | "headers-deserializer" => Kind::Deserializers,
         "acknowledgement-mode" => Kind::Words(&["auto", "sync", "async"]),
         "acks" => Kind::Words(&["-1", "0", "1"]),
         "assignment-strategy" => Kind::Words(&["range", "roundrobin", "sticky", "cooperative-sticky"]),
@@ -182,7 +184,8 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
         "group-type" => Kind::Words(&["classic", "consumer", "share", "streams"]),
         "isolation-level" => Kind::Words(&["read_committed", "read_uncommitted"]),
         "key-decoder-class" | "value-decoder-class" => Kind::Words(&["StringDecoder", "IntegerDecoder", "LongDecoder", "DefaultDecoder"]),
-        "offset" | "offset-reset-strategy" => Kind::Words(RESETS),
+        "line-reader" => Kind::Words(&["org.apache.kafka.tools.LineMessageReader"]),
+        "offset" | "offset-reset-strategy" => Kind::Words(&["earliest", "latest"]),
         "process-role" => Kind::Words(&["broker", "controller"]),
         "producer-acks" => Kind::Words(&["all", "1"]),
         "protocol" => Kind::Words(&["consumer", "connect", "share", "streams"]),

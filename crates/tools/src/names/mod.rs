@@ -43,7 +43,12 @@ pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) 
             let variables = session.variables().clone();
             let line = Line::parse(text, shell, &variables);
             let nothing = Answer { typed: &line.last, offers: Offers::Names(Vec::new()) };
-            answer(session, own, &line).unwrap_or(nothing).write(&mut session.out, shell, &line, &variables)?;
+            let mut answer = answer(session, own, &line).unwrap_or(nothing);
+            // PowerShell finds no paths after `--flag=`.
+            if shell == Shell::PowerShell && answer.typed != line.last && !matches!(answer.offers, Offers::Names(_)) {
+                answer.offers = Offers::Names(offers::paths(answer.typed, &[""]));
+            }
+            answer.write(&mut session.out, shell, &line, &variables)?;
             Ok(Exit::SUCCESS)
         }
         (["kinds"], ..) => print_kinds(session, own),
