@@ -149,6 +149,7 @@ async fn flags_and_operands_get_the_names_that_they_take() {
         ("kafka-console-producer --property parse.k", "parse.key="),
         ("kafka-console-producer --command-property acks=a", "all"),
         ("kafka-console-consumer --command-property ack", ""),
+        ("kafka-console-consumer --key-deserializer lo", "long"),
         ("kafka-dump-log --files a.log,fo", "folder/"),
         ("ottla serve --override auto.create.topics.enable=", "true false"),
         ("ottla help topics cr", "create"),

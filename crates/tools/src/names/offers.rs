@@ -109,7 +109,8 @@ pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Optio
         }
         Kind::Releases => owned(MetadataVersion::all().map(|(_, name)| name)),
         Kind::Formatters => properties::listed(&formatter::names()),
-        Kind::Deserializers => properties::listed(&deserializer::names()),
+        Kind::Deserializers if typed.starts_with(char::is_uppercase) => properties::listed(&deserializer::names()),
+        Kind::Deserializers => properties::listed(&deserializer::names().replace("Deserializer", "").to_lowercase()),
         Kind::OffsetSpecs => owned(get_offsets::WORDS.iter().map(|(word, ..)| *word)),
         Kind::SchemaActions => owned(schemas::ACTIONS.iter().map(|action| action.name)),
         Kind::Classes => owned(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
