@@ -122,6 +122,19 @@ async fn the_producer_takes_no_schema_of_another_context() {
 }
 
 #[tokio::test]
+async fn a_search_decodes_for_itself_however_records_are_printed() {
+    let (broker, registry) = start();
+    orders(&broker, &registry).await;
+    let url = format!("--topic t {ALL} --schema-registry {}", registry.url);
+    let read = |rest: &str| done(tool(&broker, &format!("console-consumer {url} {rest}")));
+    assert_eq!(read("--key b --all-partitions").await, "{\"id\":2,\"note\":null}\n");
+    assert_eq!(read("--where .id==9007199254740993 --select [$key,.id-1]").await, "[\"a\",9007199254740992]\n");
+    assert!(read("--where .id==2 --value-deserializer hex").await.ends_with("0400\n"));
+    let confluents = done(tool(&broker, &format!("avro-console-consumer {url} --where .note==\"x\""))).await;
+    assert_eq!(confluents, "{\"id\":9007199254740993,\"note\":{\"string\":\"x\"}}\n");
+}
+
+#[tokio::test]
 async fn local_files_need_no_registry() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");

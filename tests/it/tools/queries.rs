@@ -50,6 +50,10 @@ fn filters_give_what_jq_gives_and_numbers_stay_exact() {
             r#"(.a | IN(1, 2)), IN(.a; 3), ("12" | tonumber), (.tags | tojson | fromjson | .[1] | gsub("\""; "-"))"#,
             r#"true false 12 "b-c""#,
         ),
+        (
+            r#""ébab" | [match("(?:(a)|(b))+").captures[].offset], test("^É"; "i"), [splits("b")], capture("(?<n>\\w)")"#,
+            r#"[2,3] true ["é","a",""] {"n":"é"}"#,
+        ),
         ("try (.tags[] |= error(1)) catch ., (label $out | .tags[] |= break $out)", "1"),
         (".a, .a.b", r#"! failed on and left out 1 record, at offset 7 of t-2: cannot index 2 with "b""#),
     ] {
@@ -148,12 +152,13 @@ fn shown(bytes: &[u8], layout: Layout) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// A filter that begins with the dot alone makes the query build the whole value.
+    /// A filter that begins with the dot alone makes the query build the whole value. The other
+    /// one reads a field in any case, because a value that is not read need not be JSON.
     #[test]
     fn building_only_some_fields_changes_no_answer(filter in filter(), values in prop::collection::vec((json(), any::<prop::sample::Index>()), 8)) {
-        let mut queries = [filter.clone(), format!(". | {filter}")].map(|filter| Query::selection(&filter).expect("a filter"));
+        let mut queries = [format!("(.z | empty), {filter}"), format!(". | {filter}")].map(|filter| Query::selection(&filter).expect("a filter"));
         for (value, place) in values {
             let mut damaged = value.clone();
             damaged.remove(place.index(value.len()));

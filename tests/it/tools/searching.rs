@@ -68,7 +68,7 @@ async fn a_group_loses_no_record_to_a_search() {
     }
     refused(at(&broker, "kafka-console-share-consumer --topic t --where .>1"), "would use up the deliveries").await;
     assert_eq!(done(member(" --where .>1 --command-property enable.auto.commit=false")).await, "2\n3\n");
-    refused(member(" --yes --where").argument("def f: f + 1; . > 1 and f"), "offset 1 of t-0").await;
+    refused(member(" --yes").argument("--where=def f: f + 1; . > 1 and f"), "offset 1 of t-0").await;
     assert_eq!(done(member("")).await, "2\n3\n", "the record at which a filter was stopped is not committed");
 }
 

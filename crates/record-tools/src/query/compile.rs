@@ -5,8 +5,9 @@ use jaq_core::load::parse::{BinaryOp, Def, Expect, Term};
 use jaq_core::load::{self, Arena, File, Loader};
 use jaq_core::{Bind, Compiler, Filter, Native};
 
-use super::library::{self, Metered};
+use super::library;
 use super::meter::DEPTH;
+use super::metered::Metered;
 use super::reach::{Reach, all_terms};
 use crate::args::listed;
 use crate::suggest;

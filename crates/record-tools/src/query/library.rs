@@ -1,16 +1,15 @@
 //! The functions that a filter can call: jaq's, without those that reach beyond the record, and a
 //! few of jq's that jaq lacks.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use jaq_core::data::HasLut;
 use jaq_core::load::parse::Def;
 use jaq_core::native::{self, Filter, Fun, bome, unary, v};
-use jaq_core::{DataT, Error, Lut, RunPtr, ValR, ValT};
+use jaq_core::{Error, RunPtr, ValR, ValT};
 use jaq_json::Val;
 
 use super::json;
-use super::meter::{self, Excess};
+use super::meter;
+use super::metered::Metered;
+use super::patterns::{self, Wanted};
 use super::value::{Value, size};
 
 /// These would read the environment, write to the log, or end the process.
@@ -26,49 +25,32 @@ def @tsv:
   | join("\t");
 "#;
 
-/// Tells jaq the types of values and of the context.
-pub(super) struct Metered;
-
-impl DataT for Metered {
-    type V<'a> = Value;
-    type Data<'a> = Context<'a>;
-}
-
-#[derive(Clone)]
-pub(super) struct Context<'a> {
-    pub(super) terms: &'a Lut<Metered>,
-    pub(super) is_interrupted: &'a AtomicBool,
-}
-
-impl<'a> HasLut<'a, Metered> for Context<'a> {
-    /// jaq calls this for each term that it evaluates, so no loop or recursion gets past it.
-    fn lut(&self) -> &'a Lut<Metered> {
-        if self.is_interrupted.load(Ordering::Relaxed) {
-            meter::stop(Excess::Interrupted);
-        }
-        meter::term();
-        self.terms
-    }
-}
-
 pub(super) fn definitions() -> Vec<Def> {
     let own = jaq_core::load::parse(DEFINITIONS, |parser| parser.defs()).expect("the definitions above are valid");
     let all = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
-    all.filter(|definition| !LEFT_OUT.contains(&definition.name)).collect()
+    // A definition would hide the function of the same name.
+    all.filter(|definition| !LEFT_OUT.contains(&definition.name) && (definition.name, definition.args.len()) != ("test", 2)).collect()
 }
 
 pub(super) fn functions() -> Vec<Fun<Metered>> {
-    // jaq-json has these only for its own type of value.
-    let own: [Filter<RunPtr<Metered>>; 6] = [
+    // jaq-json has the first six only for its own type of value.
+    let own: [Filter<RunPtr<Metered>>; 10] = [
         ("tojson", v(0), |call| bome(Ok(call.1.to_json()))),
         ("fromjson", v(0), |call| bome(from_json(call.1))),
         ("length", v(0), |call| bome(length(call.1))),
         ("has", v(1), |call| unary(call, has)),
         ("contains", v(1), |call| unary(call, |whole, part| Ok(contains(&whole.0, &part.0).into()))),
         ("indices", v(1), |call| unary(call, indices)),
+        ("test", v(2), |call| bome(patterns::apply(call, Wanted::Test))),
+        ("matches", v(2), |call| bome(patterns::apply(call, Wanted::Matches))),
+        ("split_", v(2), |call| bome(patterns::apply(call, Wanted::Rest))),
+        ("split_matches", v(2), |call| bome(patterns::apply(call, Wanted::Both))),
     ];
-    let all = jaq_core::funs::<Metered>().chain(jaq_std::funs::<Metered>()).chain(own.map(native::run::<Metered>));
-    all.filter(|(name, ..)| !LEFT_OUT.contains(name)).collect()
+    let all = jaq_core::funs::<Metered>().chain(jaq_std::funs::<Metered>());
+    let mut functions: Vec<Fun<Metered>> =
+        all.filter(|(name, ..)| !LEFT_OUT.contains(name) && own.iter().all(|replacement| replacement.0 != *name)).collect();
+    functions.extend(own.map(native::run::<Metered>));
+    functions
 }
 
 fn from_json(text: Value) -> ValR<Value> {

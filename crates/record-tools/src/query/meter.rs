@@ -87,8 +87,8 @@ pub(super) fn build(bytes: usize) {
     METER.with(|meter| spend(&meter.bytes, bytes, Excess::Memory));
 }
 
-/// Checks the length of a string that a filter builds. jaq needs many times that length to match a
-/// regular expression, and counts nothing meanwhile.
+/// Checks the length of a string that a filter builds. One step may take many times that length in
+/// time and memory.
 pub(super) fn string(length: usize) {
     if length > METER.with(|meter| meter.longest_string.get()) {
         stop(Excess::Memory);

@@ -10,6 +10,8 @@ mod compile;
 mod json;
 mod library;
 mod meter;
+mod metered;
+mod patterns;
 mod reach;
 mod tally;
 mod value;
@@ -24,8 +26,8 @@ use jaq_json::{Num, Val};
 
 use compile::Compiled;
 use json::Unreadable;
-use library::{Context, Metered};
 pub use meter::Excess;
+use metered::{Context, Metered};
 use tally::Tally;
 use value::Value;
 

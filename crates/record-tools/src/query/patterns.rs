@@ -1,0 +1,120 @@
+//! The functions behind `test`, `match`, `capture`, `split` and `sub`.
+//!
+//! They replace jaq's, which compile the expression again for each record, know no Unicode, and
+//! panic if a later group has matched before an earlier one, as `(?:(a)|(b))+` does in `ba`.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use jaq_core::{Cv, Error, ValR, ValT};
+use jaq_std::ValT as _;
+use regex::{Captures, Regex, RegexBuilder};
+
+use super::meter;
+use super::metered::Metered;
+use super::value::Value;
+
+/// How many compiled expressions are kept.
+const KEPT: usize = 32;
+/// Compiling an expression counts like reading so many bytes.
+const COMPILING: usize = 128 << 10;
+
+thread_local! {
+    /// Each expression with its flags.
+    static COMPILED: RefCell<Vec<(String, Rc<Regex>)>> = const { RefCell::new(Vec::new()) };
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// Whether there is a match.
+    Test,
+    /// An array with an array of groups for each match.
+    Matches,
+    /// An array of the texts around the matches.
+    Rest,
+    /// Both in turn.
+    Both,
+}
+
+/// Applies an expression and its flags, which are the arguments of the call, to the input.
+pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: Wanted) -> ValR<Value> {
+    let (flags, expression) = (context.pop_var(), context.pop_var());
+    let (flags, text) = (text_of(&flags)?, text_of(&input)?);
+    let regex = compiled(&text_of(&expression)?, &flags)?;
+    let skips_empty = flags.contains('n');
+    if wanted == Wanted::Test {
+        return Ok(regex.find_iter(&text).any(|found| !(skips_empty && found.is_empty())).into());
+    }
+    let matches = regex.captures_iter(&text).filter(|captures| !(skips_empty && captures[0].is_empty()));
+    let (mut parts, mut done, mut characters) = (Vec::new(), 0, 0);
+    for captures in matches.take(if flags.contains('g') { usize::MAX } else { 1 }) {
+        let Some(whole) = captures.get(0) else { continue };
+        meter::read(0);
+        let before = &text[done..whole.start()];
+        characters += before.chars().count();
+        if wanted != Wanted::Matches {
+            parts.push(Value::from(before.to_owned()));
+        }
+        if wanted != Wanted::Rest {
+            parts.push(groups(&regex, &captures, &text, whole.start(), characters)?);
+        }
+        characters += whole.as_str().chars().count();
+        done = whole.end();
+    }
+    if wanted != Wanted::Matches {
+        parts.push(Value::from(text[done..].to_owned()));
+    }
+    Ok(parts.into_iter().collect())
+}
+
+fn text_of(value: &Value) -> ValR<Cow<'_, str>, Value> {
+    value.try_as_utf8_bytes().map(String::from_utf8_lossy)
+}
+
+/// Describes the groups of a match that begins at this byte and this character.
+fn groups(regex: &Regex, captures: &Captures<'_>, text: &str, byte: usize, character: usize) -> ValR<Value> {
+    let string = |text: &str| Value::from(text.to_owned());
+    let mut groups = Vec::new();
+    for (group, name) in captures.iter().zip(regex.capture_names()) {
+        let Some(group) = group else { continue };
+        let mut members = vec![
+            (string("offset"), Value::from(character + text[byte..group.start()].chars().count())),
+            (string("length"), Value::from(group.as_str().chars().count())),
+            (string("string"), string(group.as_str())),
+        ];
+        members.extend(name.map(|name| (string("name"), string(name))));
+        groups.push(Value::from_map(members)?);
+    }
+    Ok(groups.into_iter().collect())
+}
+
+fn compiled(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
+    let name = format!("{flags}/{expression}");
+    if let Some(regex) = COMPILED.with_borrow(|kept| kept.iter().find(|(known, _)| *known == name).map(|(_, regex)| Rc::clone(regex))) {
+        return Ok(regex);
+    }
+    if let Some(flag) = flags.chars().find(|flag| !"gnimslpx".contains(*flag)) {
+        return Err(Error::str(format_args!("a regular expression has no flag {flag}")));
+    }
+    meter::read(COMPILING);
+    let mut builder = RegexBuilder::new(expression);
+    builder.case_insensitive(flags.contains('i')).swap_greed(flags.contains('l')).ignore_whitespace(flags.contains('x'));
+    builder.multi_line(flags.contains(['m', 'p'])).dot_matches_new_line(flags.contains(['s', 'p']));
+    let regex = match builder.build() {
+        Ok(regex) => Rc::new(regex),
+        Err(error) => {
+            // The lines before the last one draw the place.
+            let error = error.to_string();
+            let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            return Err(Error::str(format_args!("invalid regular expression: {reason}")));
+        }
+    };
+    COMPILED.with_borrow_mut(|kept| {
+        if kept.len() == KEPT {
+            kept.clear();
+        }
+        kept.push((name, Rc::clone(&regex)));
+    });
+    Ok(regex)
+}
