@@ -154,11 +154,11 @@ fn shown(bytes: &[u8], layout: Layout) -> String {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// A filter that begins with the dot alone makes the query build the whole value. The other
-    /// one reads a field in any case, because a value that is not read need not be JSON.
+    /// A filter that begins with the dot alone makes the query build the whole value. Both
+    /// read a field in any case, because a value that is not read need not be JSON.
     #[test]
     fn building_only_some_fields_changes_no_answer(filter in filter(), values in prop::collection::vec((json(), any::<prop::sample::Index>()), 8)) {
-        let mut queries = [format!("(.z | empty), {filter}"), format!(". | {filter}")].map(|filter| Query::selection(&filter).expect("a filter"));
+        let mut queries = [format!("(.z | empty), {filter}"), format!(". | (.z | empty), {filter}")].map(|filter| Query::selection(&filter).expect("a filter"));
         for (value, place) in values {
             let mut damaged = value.clone();
             damaged.remove(place.index(value.len()));

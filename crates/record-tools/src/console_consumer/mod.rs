@@ -23,7 +23,7 @@ pub(crate) mod printing;
 pub(crate) mod progress;
 mod ranges;
 pub(crate) mod reading;
-pub mod schemas;
+pub(crate) mod schemas;
 pub(crate) mod search;
 pub(crate) mod stop;
 mod tail;

@@ -22,7 +22,7 @@ const DESERIALIZERS: [&str; 3] = [
 ];
 
 /// Returns the flags that this file reads.
-pub fn args() -> Vec<clap::Arg> {
+pub(crate) fn args() -> Vec<clap::Arg> {
     let decode = value("decode", "WHEN", "Whether to print records with a schema id as JSON [default: auto]")
         .value_parser(["auto", "always", "never"])
         .long_help(
@@ -33,17 +33,10 @@ pub fn args() -> Vec<clap::Arg> {
 }
 
 /// What decodes records for each purpose. `None` means that records stay as they are.
-#[derive(Default)]
-pub struct Decodings {
-    pub printed: Option<Box<Decoding>>,
+pub(super) struct Decodings {
+    pub(super) printed: Option<Box<Decoding>>,
     /// Gives the JSON that a query should see, in which every number is a number.
-    pub searched: Option<Box<Decoding>>,
-}
-
-/// Returns the decodings for a tool that has the flags of [`args`], and shows and searches both keys
-/// and values.
-pub fn decodings(session: &mut Session, options: &Options) -> anyhow::Result<Decodings> {
-    Settings::take(&mut Properties::new(), None, false)?.decodings(session, options, &mut Formatter::Json, [true; 2], [true; 2])
+    pub(super) searched: Option<Box<Decoding>>,
 }
 
 /// The formatter's properties that are about schemas.
