@@ -61,6 +61,7 @@ mod feature_levels;
 mod group_tools;
 mod json_file;
 mod moves;
+mod screen;
 mod tool;
 mod topic_partitions;
 mod units;

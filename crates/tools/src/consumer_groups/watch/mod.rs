@@ -6,13 +6,13 @@
 //! broker is back.
 
 mod rates;
-mod screen;
 mod view;
 
 use std::io::Write;
 use std::time::Duration;
 
-use screen::{Event, Screen};
+use crossterm::event::KeyCode;
+use crossterm::{cursor, queue, terminal};
 use view::View;
 
 use super::describe;
@@ -24,8 +24,10 @@ use crate::exit::{Exit, Usage, one_line};
 use crate::group_tools::{Kind, chosen_ids, explain};
 use crate::output::{Format, print_json};
 use crate::protocol::error_code::ErrorCode;
+use crate::screen::{Event, Screen};
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::terminal::own_bytes;
 use crate::time::utc_text;
 
 /// The time after which a tick without an answer is reported. The client tries again for longer
@@ -55,8 +57,10 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
                 biased;
                 exit = signals.next() => return Ok(exit),
                 event = event(&mut screen) => match event {
-                    Event::Quit => return Ok(Exit::SUCCESS),
-                    Event::Resized => draw(session, &view, interval)?,
+                    Event::Key(key) if matches!(key.code, KeyCode::Char('q' | 'Q')) => return Ok(Exit::SUCCESS),
+                    Event::Key(_) | Event::Pasted(_) => {}
+                    Event::Spoiled => draw(session, screen.as_ref(), &view, interval)?,
+                    Event::Ended(exit) => return Ok(exit),
                 },
                 collected = &mut next_tick => break collected,
                 () = &mut patience, if !is_late => {
@@ -64,7 +68,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
                     let problem = format!("no answer for {} s; still trying", PATIENCE.as_secs());
                     if screen.is_some() {
                         view.problem = Some(problem);
-                        draw(session, &view, interval)?;
+                        draw(session, screen.as_ref(), &view, interval)?;
                     } else {
                         session.warn(problem);
                     }
@@ -85,9 +89,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
         }
         if live {
             if screen.is_none() {
-                screen = Some(Screen::open(&mut session.out)?);
+                screen = Some(Screen::open()?);
             }
-            draw(session, &view, interval)?;
+            draw(session, screen.as_ref(), &view, interval)?;
         } else if session.format() == Format::Json {
             print_json(session, &view.tick())?;
         } else {
@@ -105,9 +109,23 @@ async fn event(screen: &mut Option<Screen>) -> Event {
     }
 }
 
-fn draw(session: &mut Session, view: &View, interval: Duration) -> std::io::Result<()> {
+/// Draws as many lines as fit on the screen. If there are more, the last row shows how many.
+fn draw(session: &mut Session, screen: Option<&Screen>, view: &View, interval: Duration) -> std::io::Result<()> {
+    let Some(screen) = screen.filter(|screen| screen.is_shown()) else { return Ok(()) };
     let lines = view.screen(interval, session.width(), session.color());
-    Screen::draw(&mut session.out, &lines)
+    let rows = usize::from(screen.size().1).max(2);
+    let shown = if lines.len() > rows { rows - 1 } else { lines.len() };
+    let rest = (lines.len() > shown).then(|| format!("… {} more lines", lines.len() - shown));
+    for row in 0..rows {
+        // Every row is cleared and drawn, even the empty ones, because a resize may leave any text
+        // there.
+        let mut codes = Vec::new();
+        queue!(codes, cursor::MoveTo(0, row as u16), terminal::Clear(terminal::ClearType::CurrentLine))?;
+        session.out.write_all(&own_bytes(&codes))?;
+        let line = if row < shown { lines.get(row) } else { rest.as_ref().filter(|_| row == shown) };
+        session.out.write_all(line.map_or("", String::as_str).as_bytes())?;
+    }
+    session.out.flush()
 }
 
 fn interval(options: &Options) -> Result<Duration, Usage> {
