@@ -3,6 +3,7 @@
 
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
 use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
+pub use crate::consumer::peek::{Peek, Peeked, peek};
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 
 /// Makes one attempt to connect to a node, at any address that its name has.

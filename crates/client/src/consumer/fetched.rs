@@ -104,6 +104,16 @@ impl Fetched {
         end
     }
 
+    /// Returns the size of the batches that were opened so far.
+    pub(super) fn bytes_read(&self) -> usize {
+        self.at
+    }
+
+    /// Returns the size of the first batch, or 0 if it is not whole.
+    pub(super) fn first_batch_bytes(&self) -> usize {
+        extent(&self.bytes).map_or(0, |(size, _)| size)
+    }
+
     /// Returns what is wrong with the first batch.
     pub(super) fn first_error(&self) -> BatchError {
         let needed = self.bytes.len();

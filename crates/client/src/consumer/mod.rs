@@ -26,6 +26,7 @@ mod group;
 mod hook;
 mod membership;
 mod offsets;
+pub(crate) mod peek;
 mod places;
 mod positions;
 mod protocol;

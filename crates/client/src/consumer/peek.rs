@@ -1,0 +1,125 @@
+//! Fetches once from given offsets, without a session, positions or reading ahead. It is for a tool
+//! that jumps around in a topic, and decides by itself how much it reads of each partition.
+
+use super::ConsumerRecord;
+use super::fetched::{Fetched, Reading};
+use crate::admin::IsolationLevel;
+use crate::cluster::Cluster;
+use crate::common::topic_partition::TopicPartition;
+use crate::error::{ApiError, ClientError};
+use crate::group::classic::BoxFuture;
+use crate::pool::Use;
+use crate::protocol::batch::BatchError;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::protocol::records::Records;
+
+/// The last version of Fetch that has a topic's name instead of its id.
+const LAST_BY_NAME: i16 = 12;
+/// A broker with the records on its disk answers at once. One with tiered storage needs the time.
+const MAX_WAIT_MS: i32 = 2000;
+
+/// What to read of a partition. The offset must be before the partition's end.
+#[derive(Clone, Copy, Debug)]
+pub struct Peek {
+    pub partition: i32,
+    pub offset: i64,
+    pub max_bytes: usize,
+}
+
+/// The batches of one partition. There is at least one.
+pub struct Peeked(Fetched);
+
+impl Peeked {
+    pub fn partition(&self) -> i32 {
+        self.0.partition.partition
+    }
+
+    /// Returns the next record. The first batch is whole, so it may begin before the wanted offset.
+    pub fn next_record(&mut self) -> Result<Option<ConsumerRecord>, BatchError> {
+        self.0.next()
+    }
+
+    /// Moves past the batch that cannot be read. Returns the offset after it, if that is known.
+    pub fn skip_batch(&mut self) -> Option<i64> {
+        self.0.skip_batch()
+    }
+
+    /// Returns the offset after the records that were returned, and after the last record the end of
+    /// the last batch.
+    pub fn position(&self) -> i64 {
+        self.0.position().0
+    }
+
+    /// Returns the size of the batches that were opened so far.
+    pub fn bytes_read(&self) -> usize {
+        self.0.bytes_read()
+    }
+
+    pub fn first_batch_bytes(&self) -> usize {
+        self.0.first_batch_bytes()
+    }
+}
+
+/// Fetches from the leader of the first partition, and leaves out the partitions of other brokers and
+/// those whose next batch does not fit. Only the first batch may exceed the limits. There is one
+/// attempt, which returns at least one partition or an error.
+pub fn peek<'a>(
+    cluster: &'a Cluster,
+    topic: &'a str,
+    wanted: &'a [Peek],
+    max_bytes: usize,
+    isolation_level: IsolationLevel,
+) -> BoxFuture<'a, Result<Vec<Peeked>, ClientError>> {
+    Box::pin(async move {
+        let cluster = cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
+        let peeked = fetch(&cluster, topic, wanted, max_bytes, Reading { isolation_level, check_crcs: true }).await;
+        if peeked.is_err() {
+            cluster.expire_topic(topic);
+        }
+        peeked
+    })
+}
+
+async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize, reading: Reading) -> Result<Vec<Peeked>, ClientError> {
+    let partitions: Vec<TopicPartition> = wanted.iter().map(|peek| TopicPartition::new(topic, peek.partition)).collect();
+    let leaders = cluster.leaders(&partitions).await;
+    let Some(first) = leaders.first() else { return Ok(Vec::new()) };
+    let (broker, _) = first.clone()?;
+    let limit = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
+    let mut partitions = Vec::new();
+    for (peek, leader) in wanted.iter().zip(leaders) {
+        let Some((_, current_leader_epoch)) = leader.ok().filter(|(leader, _)| *leader == broker) else { continue };
+        let (partition, fetch_offset, partition_max_bytes) = (peek.partition, peek.offset, limit(peek.max_bytes));
+        partitions.push(FetchPartition { partition, current_leader_epoch, fetch_offset, partition_max_bytes, ..Default::default() });
+    }
+    let request = FetchRequest {
+        max_wait_ms: MAX_WAIT_MS,
+        min_bytes: 1,
+        max_bytes: limit(max_bytes),
+        isolation_level: reading.isolation_level as i8,
+        topics: vec![FetchTopic { topic: topic.to_owned(), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    let connection = cluster.connection(broker, Use::Fetch).await?;
+    let version = connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?;
+    let response = connection.start_at(&request, version, cluster.request_timeout(), true)?.answer().await?;
+    ApiError::check(response.error_code, None)?;
+    let mut peeked = Vec::new();
+    for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+        ApiError::check(data.error_code, None)?;
+        let Some(peek) = wanted.iter().find(|peek| peek.partition == data.partition_index) else { continue };
+        let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+        let aborted = data.aborted_transactions.unwrap_or_default();
+        let fetched = Fetched::new(TopicPartition::new(topic, peek.partition), 0, 0, bytes, aborted, reading);
+        if fetched.end().is_some_and(|end| end > peek.offset) {
+            peeked.push(Peeked(fetched));
+        }
+    }
+    if peeked.is_empty() {
+        let message = format!("broker {broker} has sent no records for offset {} of partition {}", wanted[0].offset, wanted[0].partition);
+        return Err(ApiError::new(ErrorCode::OffsetNotAvailable, Some(message)).into());
+    }
+    Ok(peeked)
+}
