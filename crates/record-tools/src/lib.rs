@@ -20,6 +20,7 @@ pub mod verifiable;
 mod coordinator_records;
 mod json_tokens;
 mod latencies;
+pub mod lens;
 mod metrics;
 mod payload;
 pub mod query;
