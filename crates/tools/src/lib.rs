@@ -44,6 +44,7 @@ mod topics;
 mod transactions;
 
 // The commands that only `ottla` has.
+mod browse;
 mod certificates;
 mod check;
 mod environment;
@@ -229,6 +230,7 @@ pub mod internal {
 }
 
 const BUILT_IN: &[BuiltIn] = &[
+    BuiltIn { command: browse::command, run: |session, words, _| browse::run(session, words) },
     BuiltIn { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
     BuiltIn { command: check::command, run: |session, words, it| check::run(session, words, it.check_start) },
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },

@@ -128,7 +128,7 @@ pub(super) async fn end_offsets(
 /// Reads the offsets of groups, for the partitions of each member and for those that no member has.
 /// With `kafkas_way` they are sorted as in Kafka's tool, and this fails in the same cases as that
 /// tool.
-pub(super) async fn offsets(admin: &Admin, groups: &[ConsumerGroupDescription], kafkas_way: bool) -> anyhow::Result<Vec<GroupOffsets>> {
+pub(crate) async fn offsets(admin: &Admin, groups: &[ConsumerGroupDescription], kafkas_way: bool) -> anyhow::Result<Vec<GroupOffsets>> {
     let mut all = Vec::new();
     let mut partitions = BTreeSet::new();
     for group in groups {

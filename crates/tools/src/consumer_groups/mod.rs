@@ -16,8 +16,11 @@ mod watch;
 
 use std::io::Write;
 
+pub(crate) use describe::offsets as group_offsets;
 use options::Action;
+pub(crate) use rows::GroupOffsets;
 use serde_json::json;
+pub(crate) use watch::{History, Meter, eta_text};
 
 use super::args::Options;
 use super::exit::{Exit, Usage};

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use crossterm::event::KeyCode;
 use crossterm::{cursor, queue, terminal};
+pub(crate) use rates::{History, Meter};
 use view::View;
+pub(crate) use view::eta_text;
 
 use super::describe;
 use super::rows::GroupOffsets;

@@ -7,6 +7,8 @@ use serde::Serialize;
 
 use crate::common::topic_partition::TopicPartition;
 use crate::consumer_groups::rows::{GroupOffsets, PartitionOffsets};
+use crate::group_tools::lag::lag_tone;
+use crate::output::Tone;
 
 /// The number of ticks over which rates are averaged, so that one slow answer does not distort
 /// them.
@@ -25,11 +27,11 @@ pub(super) fn offsets(group: &GroupOffsets, kind: fn(&PartitionOffsets) -> Optio
 
 /// Measures how fast offsets advance.
 #[derive(Debug, Default)]
-pub(super) struct Meter(VecDeque<(u64, Offsets)>);
+pub(crate) struct Meter(VecDeque<(u64, Offsets)>);
 
 impl Meter {
     /// Adds the offsets of one moment. `at_ms` is in milliseconds of the monotonic clock.
-    pub(super) fn add(&mut self, at_ms: u64, offsets: Offsets) {
+    pub(crate) fn add(&mut self, at_ms: u64, offsets: Offsets) {
         self.0.push_back((at_ms, offsets));
         while self.0.len() > WINDOW + 1 {
             self.0.pop_front();
@@ -37,7 +39,7 @@ impl Meter {
     }
 
     /// Returns the rate in records per second, or `None` until a partition has two offsets.
-    pub(super) fn per_second(&self) -> Option<f64> {
+    pub(crate) fn per_second(&self) -> Option<f64> {
         let ((start_ms, before), (end_ms, now)) = (self.0.front()?, self.0.back()?);
         let seconds = end_ms.saturating_sub(*start_ms) as f64 / 1000.0;
         // A new partition does not count from offset 0, because its first commit may be at any
@@ -50,18 +52,26 @@ impl Meter {
 /// The rates of a group over the last ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Rates {
+pub(crate) struct Rates {
     /// Records per second that the group reads, or `None` until there are two ticks.
-    pub(super) consumed_per_second: Option<f64>,
+    pub(crate) consumed_per_second: Option<f64>,
     /// Records per second that are written to the group's partitions.
-    pub(super) produced_per_second: Option<f64>,
+    pub(crate) produced_per_second: Option<f64>,
     /// The time until the lag is gone at the current rates, or `None` if the lag does not shrink.
-    pub(super) seconds_to_catch_up: Option<f64>,
+    pub(crate) seconds_to_catch_up: Option<f64>,
+}
+
+impl Rates {
+    /// Returns the tone of a group's lag, which is bad if the lag does not shrink.
+    pub(crate) fn tone(&self, lag: Option<i64>) -> Tone {
+        let is_stuck = self.seconds_to_catch_up.is_none() && self.consumed_per_second.is_some();
+        if is_stuck && lag.is_some_and(|lag| lag != 0) { Tone::Bad } else { lag_tone(lag) }
+    }
 }
 
 /// The last ticks of one group.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(crate) struct History {
     consumed: Meter,
     produced: Meter,
     /// The newest lag is the last.
@@ -69,7 +79,7 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn add(&mut self, at_ms: u64, group: &GroupOffsets) {
+    pub(crate) fn add(&mut self, at_ms: u64, group: &GroupOffsets) {
         self.consumed.add(at_ms, offsets(group, |row| row.current_offset));
         self.produced.add(at_ms, offsets(group, |row| row.log_end_offset));
         self.lags.push_back((at_ms, group.total_lag));
@@ -78,7 +88,7 @@ impl History {
         }
     }
 
-    pub(super) fn rates(&self) -> Rates {
+    pub(crate) fn rates(&self) -> Rates {
         Rates {
             consumed_per_second: self.consumed.per_second(),
             produced_per_second: self.produced.per_second(),
@@ -99,7 +109,7 @@ impl History {
     }
 
     /// Draws the lags as a small graph, with a blank for each unknown lag.
-    pub(super) fn graph(&self) -> String {
+    pub(crate) fn graph(&self) -> String {
         const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
         let most = self.lags.iter().filter_map(|&(_, lag)| lag).max().unwrap_or(0).max(1);
         let level = |lag: i64| LEVELS[((lag as f64 / most as f64) * 7.0).round() as usize % 8];

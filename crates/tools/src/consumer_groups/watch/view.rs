@@ -125,17 +125,10 @@ impl View {
         ]);
         for group in shown {
             let rates = self.rates(group);
-            let growing = rates.seconds_to_catch_up.is_none() && rates.consumed_per_second.is_some();
-            let tone = match group.total_lag {
-                None => Tone::Quiet,
-                Some(0) => Tone::Good,
-                Some(_) if growing => Tone::Bad,
-                Some(_) => Tone::Warning,
-            };
             table.row([
                 TableCell::from(&group.group),
                 group.state.as_str().into(),
-                TableCell::toned(group.lag_text(), tone),
+                TableCell::toned(group.lag_text(), rates.tone(group.total_lag)),
                 rate_text(rates.consumed_per_second).into(),
                 rate_text(rates.produced_per_second).into(),
                 eta_text(rates.seconds_to_catch_up).into(),
@@ -171,7 +164,7 @@ fn rate_text(rate: Option<f64>) -> String {
 
 /// Formats the time until a group has caught up: `2h 5m`, `40s`, or a dash if the lag does not
 /// shrink.
-fn eta_text(seconds: Option<f64>) -> String {
+pub(crate) fn eta_text(seconds: Option<f64>) -> String {
     let Some(seconds) = seconds else { return MISSING.to_owned() };
     let seconds = seconds.ceil() as u64;
     match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60, seconds % 60) {

@@ -1,0 +1,249 @@
+//! Passes keys to the view on the screen, and draws what surrounds it: the title, a line for trouble,
+//! the status, and the hints or the prompt.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use crossterm::event::{KeyCode, KeyEvent};
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+use unicode_width::UnicodeWidthStr;
+
+use super::canvas::{Canvas, QUIET, SELECTED, STRONG, line, style};
+use super::groups::Groups;
+use super::job::Context;
+use super::keys::{HELP, Hints, Key, Question, Request};
+use super::prompt::Prompt;
+use super::records::Records;
+use super::topics::{self, Topics};
+use crate::output::{Cut, TableCell, Tone, cut, printable, wrapped};
+
+/// Terminals drop or cut a larger text for their clipboard.
+const MOST_COPIED: usize = 64 << 10;
+
+/// What a key asks of the terminal.
+pub(super) enum Effect {
+    None,
+    Quit,
+    Redraw,
+    Send(String),
+}
+
+pub(super) struct App {
+    context: Context,
+    /// The name of the profile, or else the addresses.
+    cluster: String,
+    topics: Topics,
+    groups: Groups,
+    is_on_groups: bool,
+    /// Covers the topics or the groups.
+    records: Option<Records>,
+    prompt: Option<Prompt>,
+    shows_help: bool,
+    /// Takes the place of the status until the next key.
+    message: Option<TableCell>,
+}
+
+impl App {
+    pub(super) fn new(context: Context, cluster: String, topic: Option<String>) -> App {
+        let records = topic.map(|topic| Records::new(&context, topic, None));
+        let (topics, groups) = (Topics::new(&context), Groups::new(&context));
+        App { context, cluster, topics, groups, is_on_groups: false, records, prompt: None, shows_help: false, message: None }
+    }
+
+    pub(super) fn is_exporting(&self) -> bool {
+        self.records.as_ref().is_some_and(Records::is_exporting)
+    }
+
+    /// Takes what the jobs have reported.
+    pub(super) fn update(&mut self) {
+        self.topics.update();
+        self.groups.update();
+        if let Some(message) = self.records.as_mut().and_then(|records| records.update(&self.context)) {
+            self.message = Some(message);
+        }
+    }
+
+    pub(super) fn paste(&mut self, text: &str) {
+        self.prompt.iter_mut().for_each(|prompt| prompt.insert(text));
+        self.filter();
+    }
+
+    pub(super) fn key(&mut self, event: KeyEvent) -> Effect {
+        self.message = None;
+        if let Some(prompt) = self.prompt.take() {
+            return self.key_in_prompt(prompt, event);
+        }
+        match Key::of(event) {
+            Some(Key::Redraw) => return Effect::Redraw,
+            _ if self.shows_help => self.shows_help = false,
+            Some(Key::Letter('?')) => self.shows_help = true,
+            Some(Key::Letter('q') | Key::Tab) if self.is_exporting() => {
+                return self.grant(Request::Say("An export is running; Esc cancels it"));
+            }
+            Some(Key::Letter('q')) => return Effect::Quit,
+            Some(Key::Tab) => (self.records, self.is_on_groups) = (None, !self.is_on_groups),
+            Some(key) => return self.key_in_view(key),
+            None => {}
+        }
+        Effect::None
+    }
+
+    fn key_in_view(&mut self, key: Key) -> Effect {
+        let request = match &mut self.records {
+            Some(records) => records.key(&self.context, key),
+            None if self.is_on_groups => self.groups.key(key),
+            None => self.topics.key(key),
+        };
+        self.grant(request)
+    }
+
+    fn key_in_prompt(&mut self, mut prompt: Prompt, event: KeyEvent) -> Effect {
+        match (event.code, &mut self.records) {
+            (KeyCode::Esc, _) => return Effect::None,
+            (KeyCode::Enter, None) => return self.key_in_view(Key::Open),
+            (KeyCode::Enter, Some(records)) => match records.answer(&self.context, prompt.question, &prompt.text) {
+                Ok(request) => return self.grant(request),
+                Err(mistake) => prompt.mistake = Some(mistake),
+            },
+            _ if prompt.edit(event) => {}
+            _ => {
+                if let (Question::Filter, Some(key @ Key::Move(_))) = (prompt.question, Key::of(event)) {
+                    self.key_in_view(key);
+                }
+            }
+        }
+        self.prompt = Some(prompt);
+        self.filter();
+        Effect::None
+    }
+
+    /// Applies a filter while it is typed.
+    fn filter(&mut self) {
+        let Some(Prompt { question: Question::Filter, text, .. }) = &self.prompt else { return };
+        match self.is_on_groups {
+            true if self.groups.catalog.filter != *text => self.groups.filter(text),
+            false if self.topics.catalog.filter != *text => self.topics.filter(text),
+            _ => {}
+        }
+    }
+
+    fn grant(&mut self, request: Request) -> Effect {
+        match request {
+            Request::Nothing => {}
+            Request::Leave => self.records = None,
+            Request::Say(text) => self.message = Some(text.into()),
+            Request::Ask(question, text) => self.prompt = Some(Prompt::new(question, text)),
+            Request::Records(topic, at) => self.records = Some(Records::new(&self.context, topic, at)),
+            Request::Copy(text) if text.len() > MOST_COPIED => self.message = Some("The value is too large to copy; e exports it".into()),
+            Request::Copy(text) => {
+                self.message = Some("Sent the value to the terminal's clipboard".into());
+                return Effect::Send(format!("\x1b]52;c;{}\x07", STANDARD.encode(&text)));
+            }
+        }
+        Effect::None
+    }
+
+    /// Draws a frame, and tells the jobs which rows it has. `lost` says which broker is gone.
+    pub(super) fn draw(&mut self, canvas: &mut Canvas, lost: Option<String>) {
+        let whole = canvas.area();
+        let (width, height) = (usize::from(whole.width), usize::from(whole.height));
+        let trouble = match &self.records {
+            Some(records) => records.trouble(),
+            None if self.is_on_groups => self.groups.job.trouble.as_ref(),
+            None => self.topics.job.trouble.as_ref(),
+        };
+        let mistake = self.prompt.as_ref().and_then(|prompt| prompt.mistake.as_ref());
+        let failure = self.message.as_ref().filter(|message| message.tone == Tone::Bad).map(|message| &message.text);
+        let troubles = [lost.as_ref().or(trouble), mistake.or(failure)];
+        let mut troubles: Vec<String> = troubles.into_iter().flatten().flat_map(|text| wrapped(&printable(text), width)).collect();
+        troubles.truncate(height / 4);
+        let body = Rect { y: 1, height: height.saturating_sub(3 + troubles.len()) as u16, ..whole };
+        match &mut self.records {
+            _ if self.shows_help => draw_help(canvas, body),
+            Some(records) => records.draw(canvas, body),
+            None if self.is_on_groups => self.groups.draw(canvas, body),
+            None => self.topics.draw(canvas, body),
+        }
+        self.topics.request(self.records.is_none() && !self.is_on_groups);
+        self.groups.request(self.records.is_none() && self.is_on_groups);
+
+        self.draw_title(canvas, line(whole, 0));
+        for (number, text) in troubles.iter().enumerate() {
+            canvas.put_cut(line(whole, usize::from(body.bottom()) + number), text, style(Tone::Bad).patch(STRONG));
+        }
+        let (status, hints) = self.status_and_hints();
+        if height > 2 {
+            canvas.put_cut(line(whole, height - 2), &status.text, style(status.tone));
+        }
+        let last = line(whole, (height - 1).max(1));
+        match &self.prompt {
+            Some(prompt) => prompt.draw(canvas, last),
+            None => draw_hints(canvas, last, hints),
+        }
+    }
+
+    fn status_and_hints(&self) -> (TableCell, Hints) {
+        let (status, hints): (String, Hints) = match &self.records {
+            _ if self.shows_help => {
+                ("ottla browse joins no group, commits nothing and changes nothing.".to_owned(), &[("Any key", "back")])
+            }
+            Some(records) => (records.status(), records.hints()),
+            None if self.is_on_groups => (self.groups.status(), self.groups.hints()),
+            None => (self.topics.status(), topics::HINTS),
+        };
+        let status = match &self.prompt {
+            Some(prompt) => TableCell::toned(prompt.question.texts().1, Tone::Quiet),
+            None => self.message.clone().filter(|message| message.tone != Tone::Bad).unwrap_or_else(|| status.into()),
+        };
+        (status, hints)
+    }
+
+    fn draw_title(&self, canvas: &mut Canvas, line: Rect) {
+        let cluster = cut(&printable(&self.cluster), (usize::from(line.width) / 3).max(16), Cut::Middle);
+        let mut rest = canvas.put(line, &format!(" {cluster} "), SELECTED.patch(STRONG));
+        let group = self.groups.opened().filter(|_| self.is_on_groups).map(str::to_owned);
+        let path: Vec<String> = group.into_iter().chain(self.records.iter().flat_map(Records::path)).collect();
+        for (name, is_current) in [("  Topics", !self.is_on_groups), ("  Groups", self.is_on_groups)] {
+            if is_current || path.is_empty() {
+                rest = canvas.put(rest, name, if is_current && path.is_empty() { STRONG } else { QUIET });
+            }
+        }
+        let path = printable(&path.join(" › "));
+        if !path.is_empty() {
+            rest = canvas.put(rest, " › ", QUIET);
+            canvas.put(rest, &cut(&path, rest.width.into(), Cut::Front), STRONG);
+        }
+    }
+}
+
+/// Draws the hints that fit. Those for the help and for quitting always do.
+fn draw_hints(canvas: &mut Canvas, line: Rect, hints: Hints) {
+    let mut rest = line;
+    for (keys, meaning) in [("q", " quit"), ("?", " help ")] {
+        rest = canvas.put_right(rest, meaning, QUIET);
+        rest = canvas.put_right(Rect { width: (rest.width + 1).min(line.width), ..rest }, keys, STRONG);
+    }
+    for (keys, meaning) in hints {
+        if keys.width() + meaning.width() + 2 > usize::from(rest.width) {
+            break;
+        }
+        rest = canvas.put(rest, keys, STRONG);
+        rest = canvas.put(rest, &format!(" {meaning}  "), QUIET);
+    }
+}
+
+fn draw_help(canvas: &mut Canvas, area: Rect) {
+    let width = (area.width / 2).min(44);
+    for (column, sections) in (0..).zip(HELP) {
+        let (area, mut row) = (Rect { x: column * width, width, ..area }, 1);
+        for (title, keys) in sections {
+            canvas.put(line(area, row), title, STRONG);
+            for (number, (keys, meaning)) in keys.iter().enumerate() {
+                let keys = if column == 0 { format!("  {keys:11}") } else { format!("  {keys:5}") };
+                let rest = canvas.put(line(area, row + 1 + number), &keys, STRONG);
+                canvas.put_cut(rest, meaning, Style::new());
+            }
+            row += keys.len() + 2;
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Draws text and tables into a frame, and turns the difference between two frames into codes.
+//!
+//! Invariant: all text passes [`Canvas::put`], which escapes what a terminal would obey and stays
+//! within the frame. The only colours are the terminal's own, and none is a background.
+
+use std::io;
+
+use crossterm::{queue, terminal};
+use ratatui::backend::{Backend, CrosstermBackend};
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::{Color, Modifier, Style};
+use unicode_width::UnicodeWidthStr;
+
+use crate::common::inert;
+use crate::output::{Cut, GAP, MISSING, TableCell, Tone, cut, printable};
+
+pub(super) const STRONG: Style = Style::new().add_modifier(Modifier::BOLD);
+pub(super) const QUIET: Style = Style::new().add_modifier(Modifier::DIM);
+pub(super) const SELECTED: Style = Style::new().add_modifier(Modifier::REVERSED);
+
+pub(super) fn style(tone: Tone) -> Style {
+    match tone {
+        Tone::Normal => Style::new(),
+        Tone::Good => Style::new().fg(Color::Green),
+        Tone::Warning => Style::new().fg(Color::Yellow),
+        Tone::Bad => Style::new().fg(Color::Red),
+        Tone::Quiet => QUIET,
+        Tone::Strong => STRONG,
+    }
+}
+
+/// Returns one row of an area, which is empty if the area has no such row.
+pub(super) fn line(area: Rect, row: usize) -> Rect {
+    if row < usize::from(area.height) { Rect { y: area.y + row as u16, height: 1, ..area } } else { Rect::ZERO }
+}
+
+/// Formats a count with commas between the thousands.
+pub(super) fn count(number: i64) -> String {
+    indicatif::HumanCount(number.max(0).unsigned_abs()).to_string()
+}
+
+/// Returns `1 record` or `1,200 records`.
+pub(super) fn counted(number: i64, noun: &str) -> String {
+    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+}
+
+/// Formats records a second, with a fraction only if they are few.
+pub(super) fn rate(per_second: Option<f64>) -> TableCell {
+    match per_second {
+        None => TableCell::toned(MISSING, Tone::Quiet),
+        Some(rate) if rate <= 0.0 => TableCell::toned("0", Tone::Quiet),
+        Some(rate) if rate < 10.0 => format!("{rate:.1}").into(),
+        Some(rate) => count(rate.round() as i64).into(),
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Column {
+    heading: &'static str,
+    /// `None` for numbers, which stand to the right and are never cut.
+    cut: Option<Cut>,
+    /// The width that keeps the column still while its figures arrive and change.
+    least: usize,
+    is_optional: bool,
+}
+
+impl Column {
+    pub(super) const fn text(heading: &'static str, cut: Cut, least: usize) -> Column {
+        Column { heading, cut: Some(cut), least, is_optional: false }
+    }
+
+    pub(super) const fn number(heading: &'static str, least: usize) -> Column {
+        Column { heading, cut: None, least, is_optional: false }
+    }
+
+    /// Lets a narrow table leave the column out. The last such column goes first.
+    pub(super) const fn optional(self) -> Column {
+        Column { is_optional: true, ..self }
+    }
+}
+
+/// Returns the index and the width of each column that is shown.
+fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usize, usize)> {
+    /// Optional columns are left out before a text gets narrower than this.
+    const READABLE: usize = 22;
+    let natural = |(at, column): (usize, &Column)| {
+        let widest = rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0);
+        (at, widest.max(column.heading.width()).max(column.least).min(room))
+    };
+    let mut shown: Vec<(usize, usize)> = columns.iter().enumerate().map(natural).collect();
+    let needed = |shown: &[(usize, usize)], of_text: usize| -> usize {
+        shown.iter().map(|&(at, width)| GAP + if columns[at].cut.is_some() { width.min(of_text) } else { width }).sum()
+    };
+    while needed(&shown, READABLE) > room + GAP
+        && let Some(last) = shown.iter().rposition(|&(at, _)| columns[at].is_optional)
+    {
+        shown.remove(last);
+    }
+    let of_text = (4..=room).rev().find(|&of_text| needed(&shown, of_text) <= room + GAP).unwrap_or(4);
+    shown.into_iter().map(|(at, width)| (at, if columns[at].cut.is_some() { width.min(of_text) } else { width })).collect()
+}
+
+/// One frame.
+pub(super) struct Canvas {
+    buffer: Buffer,
+    has_color: bool,
+}
+
+impl Canvas {
+    pub(super) fn new((columns, rows): (u16, u16), has_color: bool) -> Canvas {
+        // A terminal may report any size, and each cell takes memory.
+        Canvas { buffer: Buffer::empty(Rect::new(0, 0, columns.min(1000), rows.min(300))), has_color }
+    }
+
+    pub(super) fn area(&self) -> Rect {
+        self.buffer.area
+    }
+
+    /// Writes as much of the text as fits on a line, and returns the rest of the line.
+    pub(super) fn put(&mut self, line: Rect, text: &str, style: Style) -> Rect {
+        let line = line.intersection(self.buffer.area);
+        if line.is_empty() {
+            return Rect::ZERO;
+        }
+        let style = if self.has_color { style } else { Style { fg: None, ..style } };
+        let (x, _) = self.buffer.set_stringn(line.x, line.y, &*inert::escaped(text, &[]), line.width.into(), style);
+        Rect { x, width: line.right() - x, ..line }
+    }
+
+    /// Does the same as [`Canvas::put`], and ends a text that is too long with an ellipsis.
+    pub(super) fn put_cut(&mut self, line: Rect, text: &str, style: Style) -> Rect {
+        self.put(line, &cut(&printable(text), line.width.into(), Cut::End), style)
+    }
+
+    /// Writes at the end of a line, and returns the part of the line before the text.
+    pub(super) fn put_right(&mut self, line: Rect, text: &str, style: Style) -> Rect {
+        let width = line.width.saturating_sub(u16::try_from(text.width()).unwrap_or(u16::MAX));
+        self.put(Rect { x: line.x + width, width: line.width - width, ..line }, text, style);
+        Rect { width: width.saturating_sub(1), ..line }
+    }
+
+    /// Gives a style to the text that a line already begins with, and returns the rest of the line.
+    pub(super) fn tint(&mut self, line: Rect, text: &str, style: Style) -> Rect {
+        let width = usize::from(line.width).min(text.width()) as u16;
+        self.buffer.set_style(Rect { width, ..line }, if self.has_color { style } else { Style { fg: None, ..style } });
+        Rect { x: line.x + width, width: line.width - width, ..line }
+    }
+
+    /// Draws the headings, and the rows below them. Returns the area of the last column.
+    pub(super) fn table(&mut self, area: Rect, columns: &[Column], mut rows: Vec<Vec<TableCell>>, selected: usize) -> Rect {
+        for cell in rows.iter_mut().flatten() {
+            cell.text = printable(&cell.text);
+        }
+        let shown = layout(columns, &rows, area.width.into());
+        let headings: Vec<TableCell> = columns.iter().map(|column| TableCell::toned(column.heading, Tone::Strong)).collect();
+        for (number, row) in std::iter::once(&headings).chain(&rows).enumerate() {
+            let whole = line(area, number);
+            let is_selected = number == selected + 1;
+            let mut rest = whole;
+            for &(at, width) in &shown {
+                let (text, style) = (&row[at].text, if is_selected { SELECTED } else { style(row[at].tone) });
+                let place = Rect { width: rest.width.min(width as u16), ..rest };
+                match columns[at].cut {
+                    Some(part) => self.put(place, &cut(text, place.width.into(), part), style),
+                    // A number that is cut would read as another one.
+                    None if text.width() > usize::from(place.width) => self.put_right(place, "…", style),
+                    None => self.put_right(place, text, style),
+                };
+                let used = rest.width.min((width + GAP) as u16);
+                rest = Rect { x: rest.x + used, width: rest.width - used, ..rest };
+            }
+            if is_selected {
+                self.buffer.set_style(whole, SELECTED);
+            }
+        }
+        let before: usize = shown.iter().rev().skip(1).map(|(_, width)| width + GAP).sum();
+        let before = before.min(area.width.into()) as u16;
+        Rect { x: area.x + before, width: area.width - before, ..area }
+    }
+
+    /// Writes a sentence where an empty table has its rows.
+    pub(super) fn remark(&mut self, area: Rect, text: &str) {
+        self.put_cut(line(area, 2), text, QUIET);
+    }
+
+    /// Returns the codes that turn the frame before into this one. Without one they clear the screen.
+    pub(super) fn codes(&self, before: Option<&Canvas>) -> io::Result<Vec<u8>> {
+        let mut codes = Vec::new();
+        let changed = match before.filter(|before| before.area() == self.area()) {
+            Some(before) => before.buffer.diff(&self.buffer),
+            None => {
+                queue!(codes, terminal::Clear(terminal::ClearType::All))?;
+                Buffer::empty(self.area()).diff(&self.buffer)
+            }
+        };
+        if !changed.is_empty() {
+            CrosstermBackend::new(&mut codes).draw(changed.into_iter())?;
+        }
+        Ok(codes)
+    }
+}

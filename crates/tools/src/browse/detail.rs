@@ -1,0 +1,266 @@
+//! Shows one record: its place and time, its headers, its key and its value.
+
+use std::fmt::Write;
+
+use bytes::Bytes;
+use indicatif::HumanBytes;
+use ottla_record_tools::readable::{self, Kind, Layout};
+use ratatui::layout::Rect;
+use ratatui::style::{Color, Style};
+use unicode_width::UnicodeWidthChar;
+
+use super::canvas::{Canvas, QUIET, STRONG, count, line};
+use super::job::{Context, Job};
+use super::keys::Step;
+use super::reading::pages;
+use super::reading::row::{Part, Row};
+use crate::common::inert;
+use crate::time::TimeFormat;
+
+/// A larger key or value is shown as it is written. Indented JSON can be many times as large.
+const MOST_FORMATTED: usize = 1 << 20;
+/// The most bytes on one row. Only characters without a width get there.
+const ROW_BYTES: usize = 4096;
+
+pub(super) fn style_of(kind: Kind) -> Style {
+    match kind.color() {
+        Some(number) => Style::new().fg(Color::Indexed(number)),
+        None if kind == Kind::Name => STRONG,
+        None => Style::new(),
+    }
+}
+
+/// Text with the places at which its style changes.
+#[derive(Default)]
+struct Styled {
+    text: String,
+    kinds: Vec<(usize, Kind)>,
+}
+
+impl Styled {
+    fn push(&mut self, kind: Kind, text: &str) {
+        if self.kinds.last().is_none_or(|(_, last)| *last != kind) {
+            self.kinds.push((self.text.len(), kind));
+        }
+        self.text.push_str(if kind == Kind::Tab { "    " } else { text });
+    }
+
+    fn push_bytes(&mut self, bytes: &[u8], layout: Layout) {
+        readable::pieces(bytes, layout, &mut |kind, text| self.push(kind, text));
+    }
+
+    fn into_body(self, width: usize) -> Body {
+        Body::Text { starts: row_starts(&self.text, width), text: self.text.into(), kinds: self.kinds }
+    }
+}
+
+/// Returns where each row of a wrapped text begins.
+fn row_starts(text: &str, width: usize) -> Vec<usize> {
+    let (mut starts, mut start, mut used) = (vec![0], 0, 0);
+    for (at, character) in text.char_indices() {
+        let needed = match character {
+            ' '..='~' => 1,
+            '\n' => 0,
+            // It makes the symbol before it wide.
+            '\u{fe0f}' => 1,
+            _ if inert::is_obeyed(character) => inert::escaped(character.encode_utf8(&mut [0; 4]), &[]).len(),
+            _ => character.width().unwrap_or(0),
+        };
+        if (used > 0 && used + needed > width) || at - start > ROW_BYTES {
+            (start, used) = (at, 0);
+            starts.push(start);
+        }
+        used += needed;
+        if character == '\n' && at + 1 < text.len() {
+            (start, used) = (at + 1, 0);
+            starts.push(start);
+        }
+    }
+    starts
+}
+
+/// Rows that are only formatted when they are drawn.
+enum Body {
+    Title(&'static str, String),
+    Text { text: Bytes, kinds: Vec<(usize, Kind)>, starts: Vec<usize> },
+    Dump { bytes: Bytes, per_row: usize },
+}
+
+impl Body {
+    fn of(bytes: &Bytes, is_hex: bool, width: usize) -> Body {
+        match readable::as_text(bytes).filter(|_| !is_hex) {
+            None => {
+                Body::Dump { bytes: bytes.clone(), per_row: [16_usize, 8].into_iter().find(|count| 12 + 4 * count <= width).unwrap_or(4) }
+            }
+            Some(text) if text.len() > MOST_FORMATTED => {
+                Body::Text { starts: row_starts(text, width), text: bytes.clone(), kinds: vec![(0, Kind::Plain)] }
+            }
+            Some(_) => {
+                let mut styled = Styled::default();
+                styled.push_bytes(bytes, Layout::Indented);
+                styled.into_body(width)
+            }
+        }
+    }
+
+    fn rows(&self) -> usize {
+        match self {
+            Body::Title(..) => 2,
+            Body::Text { starts, .. } => starts.len(),
+            Body::Dump { bytes, per_row } => bytes.len().div_ceil(*per_row),
+        }
+    }
+
+    fn draw(&self, row: usize, canvas: &mut Canvas, mut line: Rect) {
+        match self {
+            Body::Title(..) if row == 0 => {}
+            Body::Title(title, about) => {
+                line = canvas.put(line, title, STRONG);
+                canvas.put_cut(line, &format!("  {about}"), QUIET);
+            }
+            Body::Text { text, kinds, starts } => {
+                let (start, end) = (starts[row], starts.get(row + 1).copied().unwrap_or(text.len()));
+                let first = kinds.partition_point(|(at, _)| *at <= start).saturating_sub(1);
+                for (index, &(at, kind)) in kinds.iter().enumerate().skip(first).take_while(|(_, (at, _))| *at < end) {
+                    let until = kinds.get(index + 1).map_or(end, |(next, _)| end.min(*next));
+                    line = canvas.put(line, String::from_utf8_lossy(&text[at.max(start)..until]).trim_end_matches('\n'), style_of(kind));
+                }
+            }
+            Body::Dump { bytes, per_row } => {
+                let bytes = bytes.chunks(*per_row).nth(row).unwrap_or_default();
+                let mut digits = String::new();
+                for (at, byte) in bytes.iter().enumerate() {
+                    let _ = write!(digits, "{}{byte:02x} ", if at == 8 { " " } else { "" });
+                }
+                let letters: String = bytes.iter().map(|&byte| if matches!(byte, b' '..=b'~') { char::from(byte) } else { '.' }).collect();
+                line = canvas.put(line, &format!("{:08x}  ", row * per_row), QUIET);
+                line = canvas.put(line, &format!("{digits:width$}", width = 3 * per_row + 2), style_of(Kind::Hex));
+                canvas.put(line, &letters, Style::new());
+            }
+        }
+    }
+}
+
+pub(super) struct Detail {
+    pub(super) row: Row,
+    /// Reads what the row lacks.
+    pub(super) job: Option<Job<Option<Row>>>,
+    is_deleted: bool,
+    is_hex: bool,
+    /// The bodies, and the width for which they are wrapped.
+    laid_out: Option<(usize, Vec<Body>)>,
+    top: usize,
+    /// The number of rows on the screen and in all, in the last frame.
+    height: usize,
+    rows: usize,
+}
+
+impl Detail {
+    pub(super) fn new(row: Row, is_hex: bool) -> Detail {
+        Detail { row, job: None, is_deleted: false, is_hex, laid_out: None, top: 0, height: 0, rows: 0 }
+    }
+
+    pub(super) fn is_hex(&self) -> bool {
+        self.is_hex
+    }
+
+    pub(super) fn toggle_hex(&mut self) {
+        (self.is_hex, self.laid_out, self.top) = (!self.is_hex, None, 0);
+    }
+
+    /// Reads the whole record if the row has only its beginning.
+    pub(super) fn complete(&mut self, context: &Context, topic: &str) {
+        if let Some(whole) = self.job.as_mut().and_then(Job::take) {
+            (self.job, self.laid_out, self.is_deleted) = (None, None, whole.is_none());
+            if let Some(whole) = whole {
+                self.row = whole;
+            }
+        } else if self.row.is_cut && self.job.is_none() && !self.is_deleted {
+            let (topic, Row { partition, offset, .. }) = (topic.to_owned(), &self.row);
+            let (partition, offset) = (*partition, *offset);
+            self.job = Some(context.start(move |context, reporter| Box::pin(pages::record(context, topic, partition, offset, reporter))));
+        }
+    }
+
+    pub(super) fn step(&mut self, step: Step) {
+        self.top = match step {
+            Step::Rows(rows) => self.top.saturating_add_signed(rows),
+            Step::HalfPages(halves) => self.top.saturating_add_signed(halves * self.height.max(2) as isize / 2),
+            Step::First => 0,
+            Step::Last => self.rows,
+        };
+    }
+
+    pub(super) fn status(&self) -> String {
+        match self.rows {
+            _ if self.is_deleted => "The record has been deleted, so this is only its beginning".to_owned(),
+            _ if self.row.is_cut => "Reading the whole record…".to_owned(),
+            rows if rows <= self.height => String::new(),
+            rows => format!("Lines {} to {} of {}", count(self.top as i64 + 1), count((self.top + self.height) as i64), count(rows as i64)),
+        }
+    }
+
+    pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
+        let width = usize::from(area.width).max(1);
+        let bodies = self.laid_out.take().filter(|(wrapped_at, _)| *wrapped_at == width).map_or_else(|| self.bodies(width), |it| it.1);
+        (self.height, self.rows) = (area.height.into(), bodies.iter().map(Body::rows).sum());
+        self.top = self.top.min(self.rows.saturating_sub(self.height));
+        let mut first = 0;
+        for body in &bodies {
+            for row in self.top.max(first)..(self.top + self.height).min(first + body.rows()) {
+                body.draw(row - first, canvas, line(area, row - self.top));
+            }
+            first += body.rows();
+        }
+        self.laid_out = Some((width, bodies));
+    }
+
+    fn bodies(&self, width: usize) -> Vec<Body> {
+        let row = &self.row;
+        let mut facts = Styled::default();
+        let mut fact = |name: &str, text: &str| {
+            facts.push(Kind::Name, &format!("{name:<11}"));
+            facts.push(Kind::Plain, &format!("{text}\n"));
+        };
+        fact("Partition", &row.partition.to_string());
+        fact("Offset", &row.offset.to_string());
+        if row.timestamp >= 0 {
+            fact("Time", &format!("{}  {}, {}", TimeFormat::Utc.text(row.timestamp), row.timestamp_type.name(), row.timestamp));
+            let local = TimeFormat::Local.text(row.timestamp);
+            if !local.ends_with("+00:00") {
+                fact("Local time", &local);
+            }
+        }
+        if let Some(problem) = &row.problem {
+            fact("Not decoded", &format!(" {}", inert::line(problem)));
+        }
+        let mut bodies = vec![facts.into_body(width)];
+        if !row.headers.is_empty() {
+            bodies.push(Body::Title("Headers", if row.is_cut { String::new() } else { row.headers.len().to_string() }));
+            let mut headers = Styled::default();
+            for header in &row.headers {
+                readable::pieces(&header.key, Layout::OneLine, &mut |_, text| headers.push(Kind::Name, text));
+                headers.push(Kind::Plain, ": ");
+                match &header.value {
+                    Some(value) => headers.push_bytes(value, Layout::OneLine),
+                    None => headers.push(Kind::Literal, "null"),
+                }
+                headers.push(Kind::Plain, "\n");
+            }
+            bodies.push(headers.into_body(width));
+        }
+        for (title, part, absent) in [("Key", &row.key, "null"), ("Value", &row.value, "null, which deletes the key in a compacted topic")]
+        {
+            bodies.push(Body::Title(title, part.as_ref().map_or_else(|| absent.to_owned(), |part| self.about(part))));
+            let bytes = part.as_ref().map(|part| if self.is_hex { &part.bytes } else { part.shown() });
+            bodies.extend(bytes.filter(|bytes| !bytes.is_empty()).map(|bytes| Body::of(bytes, self.is_hex, width)));
+        }
+        bodies
+    }
+
+    fn about(&self, part: &Part) -> String {
+        let schema = part.decoded.as_ref().filter(|_| !self.is_hex).map(|(_, id)| format!(", decoded by schema {id}"));
+        let cut = if part.bytes.len() < part.size_bytes { ", of which this is the beginning" } else { "" };
+        format!("{}{}{cut}", HumanBytes(part.size_bytes as u64), schema.unwrap_or_default())
+    }
+}

@@ -1,0 +1,283 @@
+//! Shows the consumer groups with their lag, and one group's partitions or members.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use ratatui::layout::Rect;
+use tokio::sync::watch;
+
+use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate, style};
+use super::job::{Context, Job, TICK, Wanted, want};
+use super::keys::{Hints, Key, Question, Request};
+use super::list::{Catalog, Selection};
+use super::reading::groups::{self, Report};
+use crate::client::admin::MemberDescription;
+use crate::consumer_groups::{GroupOffsets, History, eta_text};
+use crate::group_tools::lag::{Lag, lag_tone};
+use crate::output::{Cut, MISSING, TableCell, Tone, or_missing};
+
+const GROUPS: [Column; 8] = [
+    Column::text("GROUP", Cut::Middle, 30),
+    Column::text("STATE", Cut::End, 6).optional(),
+    Column::number("LAG", 9),
+    Column::text("LAG SO FAR", Cut::Front, 0).optional(),
+    Column::number("READ/S", 7).optional(),
+    Column::number("ETA", 7).optional(),
+    Column::number("MEMBERS", 0).optional(),
+    Column::number("WRITTEN/S", 0).optional(),
+];
+
+const PARTITIONS: [Column; 7] = [
+    Column::text("TOPIC", Cut::Middle, 0),
+    Column::number("PART", 0),
+    Column::number("OFFSET", 0).optional(),
+    Column::number("END", 0).optional(),
+    Column::number("LAG", 9),
+    Column::text("", Cut::End, BAR).optional(),
+    Column::text("MEMBER", Cut::Front, 0).optional(),
+];
+
+const MEMBERS: [Column; 5] = [
+    Column::text("MEMBER", Cut::Front, 0),
+    Column::text("CLIENT", Cut::Middle, 0).optional(),
+    Column::text("HOST", Cut::End, 0).optional(),
+    Column::number("PARTS", 0),
+    Column::number("LAG", 9),
+];
+
+/// The width of the bar for the partition with the largest lag.
+const BAR: usize = 8;
+/// A group's chart is forgotten after the group has been off the screen for this long.
+const FORGET_AFTER: Duration = Duration::from_secs(60);
+
+struct Group {
+    members: Vec<MemberDescription>,
+    offsets: GroupOffsets,
+    history: History,
+    charted: Instant,
+}
+
+/// The group that the user has opened.
+struct Opened {
+    name: String,
+    shows_members: bool,
+    selection: Selection,
+}
+
+pub(super) struct Groups {
+    pub(super) catalog: Catalog,
+    known: HashMap<String, Group>,
+    is_by_lag: bool,
+    opened: Option<Opened>,
+    began: Instant,
+    wanted: watch::Sender<Wanted>,
+    pub(super) job: Job<Report>,
+}
+
+impl Groups {
+    pub(super) fn new(context: &Context) -> Groups {
+        let (wanted, wants) = watch::channel(None);
+        let job = context.start(|context, reporter| Box::pin(groups::watch(context, wants, reporter)));
+        Groups { catalog: Catalog::default(), known: HashMap::new(), is_by_lag: false, opened: None, began: Instant::now(), wanted, job }
+    }
+
+    pub(super) fn update(&mut self) {
+        while let Some(report) = self.job.take() {
+            match report {
+                Report::Names(names) => self.arrange(Some(names)),
+                Report::Groups(groups) => self.learn(groups),
+            }
+        }
+    }
+
+    fn learn(&mut self, groups: Vec<(Vec<MemberDescription>, GroupOffsets)>) {
+        let now = Instant::now();
+        self.known.retain(|_, group| now - group.charted < FORGET_AFTER);
+        for (members, offsets) in groups {
+            let before = self.known.remove(&offsets.group);
+            // Scrolling makes looks frequent, which must not speed up the chart.
+            let charted = before.as_ref().map(|group| group.charted).filter(|at| now - *at < TICK * 3 / 4);
+            let mut history = before.map(|group| group.history).unwrap_or_default();
+            if charted.is_none() {
+                history.add((now - self.began).as_millis() as u64, &offsets);
+            }
+            self.known.insert(offsets.group.clone(), Group { members, offsets, history, charted: charted.unwrap_or(now) });
+        }
+        if self.is_by_lag {
+            self.arrange(None);
+        }
+    }
+
+    /// Tells the job what the last frame has shown. The list goes on behind an opened group, so that
+    /// its charts have no gaps.
+    pub(super) fn request(&mut self, is_shown: bool) {
+        let mut names = if is_shown { self.catalog.needed(self.is_by_lag) } else { Vec::new() };
+        if let Some(opened) = self.opened.as_ref().filter(|opened| !names.contains(&opened.name)) {
+            names.push(opened.name.clone());
+        }
+        want(&self.wanted, is_shown.then_some(names));
+    }
+
+    fn arrange(&mut self, names: Option<Vec<String>>) {
+        let (known, is_by_lag) = (&self.known, self.is_by_lag);
+        self.catalog.arrange(names, &|name| known.get(name).filter(|_| is_by_lag)?.offsets.total_lag);
+    }
+
+    pub(super) fn filter(&mut self, filter: &str) {
+        self.catalog.set_filter(filter);
+        self.arrange(None);
+    }
+
+    pub(super) fn opened(&self) -> Option<&str> {
+        self.opened.as_ref().map(|opened| opened.name.as_str())
+    }
+
+    pub(super) fn key(&mut self, key: Key) -> Request {
+        let Some(opened) = &mut self.opened else { return self.key_in_list(key) };
+        let group = self.known.get(&opened.name);
+        match key {
+            Key::Move(step) => {
+                let rows = group.map_or(0, |group| if opened.shows_members { group.members.len() } else { group.offsets.partitions.len() });
+                opened.selection.step(step, rows);
+            }
+            Key::Letter('m') => (opened.shows_members, opened.selection.at) = (!opened.shows_members, 0),
+            Key::Open if !opened.shows_members => {
+                let row = group.and_then(|group| group.offsets.partitions.get(opened.selection.at));
+                if let Some((row, (topic, partition))) = row.and_then(|row| Some((row, row.topic.clone().zip(row.partition)?))) {
+                    return Request::Records(topic, Some((partition, row.current_offset.unwrap_or(0))));
+                }
+            }
+            Key::Back => self.opened = None,
+            _ => {}
+        }
+        Request::Nothing
+    }
+
+    fn key_in_list(&mut self, key: Key) -> Request {
+        match key {
+            Key::Move(step) => self.catalog.step(step),
+            Key::Open => {
+                let open = |name: &str| Opened { name: name.to_owned(), shows_members: false, selection: Selection::default() };
+                self.opened = self.catalog.selected().map(open);
+            }
+            Key::Back if !self.catalog.filter.is_empty() => {
+                self.catalog.filter.clear();
+                self.arrange(None);
+            }
+            Key::Letter('/') => return Request::Ask(Question::Filter, self.catalog.filter.clone()),
+            Key::Letter('s') => {
+                (self.is_by_lag, self.catalog.selection.at) = (!self.is_by_lag, 0);
+                self.arrange(None);
+            }
+            _ => {}
+        }
+        Request::Nothing
+    }
+
+    pub(super) fn hints(&self) -> Hints {
+        match &self.opened {
+            None => &[("Enter", "partitions"), ("/", "filter"), ("s", "sort"), ("Tab", "topics")],
+            Some(Opened { shows_members: false, .. }) => &[("Enter", "records at the offset"), ("m", "members"), ("Esc", "back")],
+            Some(_) => &[("m", "partitions"), ("Esc", "back")],
+        }
+    }
+
+    pub(super) fn status(&self) -> String {
+        let Some(opened) = &self.opened else { return self.catalog.summary("group") + if self.is_by_lag { ", by lag" } else { "" } };
+        let Some(Group { members, offsets, .. }) = self.known.get(&opened.name) else { return "Describing the group…".to_owned() };
+        let partitions = offsets.partitions.iter().filter(|row| row.partition.is_some()).count();
+        format!("{}, {}, {}", offsets.state, counted(members.len() as i64, "member"), counted(partitions as i64, "partition"))
+    }
+
+    pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
+        if let Some(opened) = &mut self.opened {
+            return self.known.get(&opened.name).map_or((), |group| group.draw(opened, canvas, area));
+        }
+        let names = self.catalog.visible(usize::from(area.height).saturating_sub(1));
+        let chart = (usize::from(area.width) / 6).clamp(10, 30);
+        let row = |name: &String| {
+            let mut row = vec![TableCell::from(name)];
+            row.extend(self.known.get(name).map(|group| group.figures(chart)).unwrap_or_default());
+            row.resize(GROUPS.len(), TableCell::default());
+            row
+        };
+        canvas.table(area, &GROUPS, names.iter().map(row).collect(), self.catalog.selection.on_screen());
+        if let Some(why) = self.catalog.emptiness("consumer group") {
+            canvas.remark(area, &why);
+        }
+    }
+}
+
+fn lag_text(lag: Lag) -> String {
+    lag.total.map_or_else(|| MISSING.to_owned(), |total| count(total) + if lag.is_partial { "+" } else { "" })
+}
+
+impl Group {
+    fn lag(&self) -> TableCell {
+        let (total, is_partial) = (self.offsets.total_lag, self.offsets.lag_is_partial);
+        TableCell::toned(lag_text(Lag { total, is_partial }), self.history.rates().tone(total))
+    }
+
+    /// Returns the cells after the name. The chart has the newest `width` lags.
+    fn figures(&self, width: usize) -> Vec<TableCell> {
+        let (rates, lag) = (self.history.rates(), self.lag());
+        let graph: Vec<char> = self.history.graph().chars().collect();
+        let graph: String = graph[graph.len().saturating_sub(width)..].iter().collect();
+        let eta = rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0);
+        vec![
+            TableCell::toned(&self.offsets.state, if self.members.is_empty() { Tone::Quiet } else { Tone::Normal }),
+            lag.clone(),
+            TableCell::toned(format!("{graph:width$}"), lag.tone),
+            rate(rates.consumed_per_second),
+            TableCell::toned(eta_text(eta), if eta.is_none() { Tone::Quiet } else { Tone::Normal }),
+            self.members.len().into(),
+            rate(rates.produced_per_second),
+        ]
+    }
+
+    fn draw(&self, opened: &mut Opened, canvas: &mut Canvas, area: Rect) {
+        let (rates, lag) = (self.history.rates(), self.lag());
+        let mut rest = line(area, 0);
+        for (label, cell) in [
+            ("lag ", lag.clone()),
+            ("   read/s ", rate(rates.consumed_per_second)),
+            ("   written/s ", rate(rates.produced_per_second)),
+            ("   caught up in ", eta_text(rates.seconds_to_catch_up).into()),
+        ] {
+            rest = canvas.put(rest, label, QUIET);
+            rest = canvas.put_cut(rest, &cell.text, style(cell.tone));
+        }
+        canvas.put(line(area, 1), &self.history.graph(), style(lag.tone));
+        let above = area.height.min(3);
+        let area = Rect { y: area.y + above, height: area.height - above, ..area };
+        let (partitions, height) = (&self.offsets.partitions, usize::from(area.height).saturating_sub(1));
+        if opened.shows_members {
+            let row = |member: &MemberDescription| -> Vec<TableCell> {
+                let own = partitions.iter().filter(|row| row.consumer_id.as_ref() == Some(&member.member_id));
+                let lag = Lag::sum(own.map(|row| row.lag));
+                let lag = TableCell::toned(lag_text(lag), lag_tone(lag.total));
+                vec![(&member.member_id).into(), (&member.client_id).into(), (&member.host).into(), member.assignment.len().into(), lag]
+            };
+            let rows = self.members[opened.selection.visible(self.members.len(), height)].iter().map(row).collect();
+            canvas.table(area, &MEMBERS, rows, opened.selection.on_screen());
+            if self.members.is_empty() {
+                canvas.remark(area, "The group has no members.");
+            }
+            return;
+        }
+        let most = partitions.iter().filter_map(|row| row.lag).max().unwrap_or(0).max(1);
+        let rows = partitions[opened.selection.visible(partitions.len(), height)].iter().map(|row| -> Vec<TableCell> {
+            let bar = (row.lag.unwrap_or(0).max(0) as f64 / most as f64 * BAR as f64).ceil() as usize;
+            vec![
+                or_missing(&row.topic).into(),
+                or_missing(&row.partition).into(),
+                or_missing(&row.current_offset).into(),
+                or_missing(&row.log_end_offset).into(),
+                TableCell::toned(row.lag.filter(|lag| *lag > 0).map_or_else(|| or_missing(&row.lag), count), lag_tone(row.lag)),
+                TableCell::toned("▪".repeat(bar), lag_tone(row.lag)),
+                or_missing(&row.consumer_id).into(),
+            ]
+        });
+        canvas.table(area, &PARTITIONS, rows.collect(), opened.selection.on_screen());
+    }
+}

@@ -1,0 +1,133 @@
+//! Runs all work that waits for the network or reads records, each job on a thread of its own.
+//!
+//! Invariant: the screen only takes what a job has already reported, so no key waits for a job.
+//! Dropping a job cancels it, and discards what it has not delivered.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ottla_serdes::internal::Registry;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, oneshot, watch};
+
+use crate::client::admin::{Admin, IsolationLevel};
+
+/// The pause between two looks at figures that change, and before another attempt after an error.
+pub(super) const TICK: Duration = Duration::from_secs(2);
+
+type Work = Pin<Box<dyn Future<Output = ()>>>;
+
+/// What all jobs share.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) admin: Admin,
+    pub(super) registry: Option<Registry>,
+    pub(super) isolation: IsolationLevel,
+    /// The runtime that has the connections. The screen's thread drives it.
+    pub(super) runtime: Handle,
+    /// Notified when a job has reported something.
+    pub(super) news: Arc<Notify>,
+}
+
+impl Context {
+    pub(super) fn start<T: Send + 'static>(&self, work: impl FnOnce(Context, Reporter<T>) -> Work + Send + 'static) -> Job<T> {
+        let (sender, reports) = mpsc::channel();
+        let (context, reporter) = (self.clone(), Reporter { sender, news: Arc::clone(&self.news) });
+        let (cancel, cancelled) = oneshot::channel();
+        let trouble = self.spawn(Box::new(move || work(context, reporter)), cancelled).err();
+        Job { reports, _cancel: cancel, trouble: trouble.map(|error| format!("cannot start a thread: {error}")) }
+    }
+
+    fn spawn(&self, work: Box<dyn FnOnce() -> Work + Send>, cancelled: oneshot::Receiver<()>) -> std::io::Result<()> {
+        let runtime = self.runtime.clone();
+        let until_cancelled = move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    _ = cancelled => {}
+                    () = work() => {}
+                }
+            });
+        };
+        std::thread::Builder::new().name("browse".to_owned()).spawn(until_cancelled).map(drop)
+    }
+}
+
+/// The screen's end of a job.
+pub(super) struct Job<T> {
+    reports: mpsc::Receiver<Result<T, String>>,
+    _cancel: oneshot::Sender<()>,
+    /// Why the job is not advancing, until it reports something again.
+    pub(super) trouble: Option<String>,
+}
+
+impl<T> Job<T> {
+    /// Returns the next report, without waiting.
+    pub(super) fn take(&mut self) -> Option<T> {
+        loop {
+            match self.reports.try_recv().ok()? {
+                Ok(report) => {
+                    self.trouble = None;
+                    return Some(report);
+                }
+                Err(trouble) => self.trouble = Some(trouble),
+            }
+        }
+    }
+}
+
+/// The job's own end.
+pub(super) struct Reporter<T> {
+    sender: mpsc::Sender<Result<T, String>>,
+    news: Arc<Notify>,
+}
+
+impl<T> Reporter<T> {
+    pub(super) fn report(&self, report: T) {
+        self.send(Ok(report));
+    }
+
+    pub(super) fn complain(&self, trouble: &str) {
+        self.send(Err(format!("{trouble}; trying again")));
+    }
+
+    /// Reports an error after which the job ends.
+    pub(super) fn give_up(&self, why: &str) {
+        self.send(Err(why.to_owned()));
+    }
+
+    /// Reports an error, and waits until it is time for another attempt.
+    pub(super) async fn suffer(&self, trouble: String) {
+        self.complain(&trouble);
+        tokio::time::sleep(TICK).await;
+    }
+
+    fn send(&self, report: Result<T, String>) {
+        // The job has been cancelled if nobody listens, and ends at its next wait.
+        let _ = self.sender.send(report);
+        self.news.notify_one();
+    }
+}
+
+/// The names whose figures a list needs, or `None` while the list is hidden.
+pub(super) type Wanted = Option<Vec<String>>;
+
+/// Tells a list's job what the list needs. The job only wakes up if that has changed.
+pub(super) fn want(sender: &watch::Sender<Wanted>, wanted: Wanted) {
+    if *sender.borrow() != wanted {
+        sender.send_replace(wanted);
+    }
+}
+
+/// Waits until the list needs other names or `pause` is over, and for as long as the list is hidden.
+pub(super) async fn next_wanted(wanted: &mut watch::Receiver<Wanted>, pause: Duration) -> Vec<String> {
+    /// Keeps a key that is held down from sending requests for each row that passes.
+    const SETTLE: Duration = Duration::from_millis(30);
+    if !pause.is_zero() && tokio::time::timeout(pause, wanted.changed()).await.is_ok() {
+        tokio::time::sleep(SETTLE).await;
+    }
+    let names = wanted.wait_for(Option::is_some).await.ok().and_then(|names| names.clone());
+    names.unwrap_or_default()
+}

@@ -1,0 +1,140 @@
+//! The meaning of keys, what a view asks for in return, and the text of the help.
+
+use bytes::Bytes;
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Rows(isize),
+    HalfPages(isize),
+    First,
+    Last,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Key {
+    Move(Step),
+    Open,
+    Back,
+    Tab,
+    Redraw,
+    Letter(char),
+}
+
+impl Key {
+    pub(super) fn of(event: KeyEvent) -> Option<Key> {
+        if event.modifiers.contains(KeyModifiers::CONTROL) {
+            return match event.code {
+                KeyCode::Char('n') => Some(Key::Move(Step::Rows(1))),
+                KeyCode::Char('p') => Some(Key::Move(Step::Rows(-1))),
+                KeyCode::Char('d') => Some(Key::Move(Step::HalfPages(1))),
+                KeyCode::Char('u') => Some(Key::Move(Step::HalfPages(-1))),
+                KeyCode::Char('f') => Some(Key::Move(Step::HalfPages(2))),
+                KeyCode::Char('b') => Some(Key::Move(Step::HalfPages(-2))),
+                KeyCode::Char('l') => Some(Key::Redraw),
+                _ => None,
+            };
+        }
+        Some(match event.code {
+            KeyCode::Down | KeyCode::Char('j') => Key::Move(Step::Rows(1)),
+            KeyCode::Up | KeyCode::Char('k') => Key::Move(Step::Rows(-1)),
+            KeyCode::PageDown | KeyCode::Char(' ') => Key::Move(Step::HalfPages(2)),
+            KeyCode::PageUp | KeyCode::Char('b') => Key::Move(Step::HalfPages(-2)),
+            KeyCode::Home | KeyCode::Char('g') => Key::Move(Step::First),
+            KeyCode::End | KeyCode::Char('G') => Key::Move(Step::Last),
+            KeyCode::Enter | KeyCode::Right | KeyCode::Char('l') => Key::Open,
+            KeyCode::Esc | KeyCode::Left | KeyCode::Backspace | KeyCode::Char('h') => Key::Back,
+            KeyCode::Tab | KeyCode::BackTab => Key::Tab,
+            KeyCode::F(1) => Key::Letter('?'),
+            KeyCode::Char(letter) => Key::Letter(letter),
+            _ => return None,
+        })
+    }
+}
+
+/// What the user is asked to type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Question {
+    Filter,
+    Text,
+    Condition,
+    Time,
+    Offset,
+    Partition,
+    File,
+    Replace,
+}
+
+impl Question {
+    /// Returns the label before the input, and what the line above it explains.
+    pub(super) fn texts(self) -> (&'static str, &'static str) {
+        match self {
+            Question::Filter => ("Filter", "Words in the name. Enter opens the selected row, Esc returns to the list"),
+            Question::Text => ("Search", "Text in a key, value or header. Case matters if you type a capital"),
+            Question::Condition => ("Where", "A condition in jq's language, such as .amount > 100"),
+            Question::Time => ("Time", "Such as -15m, 08:30, 2026-01-31 or 2026-01-31T08:30+02:00. The default is UTC"),
+            Question::Offset => ("Offset", "OFFSET in the partition of the selected record, or PARTITION:OFFSET"),
+            Question::Partition => ("Partition", "The number of a partition, or nothing for all"),
+            Question::File => ("Export to", "Writes JSON lines that 'ottla console-producer --input json' reads back"),
+            Question::Replace => ("Replace it? [y/N]", "A file of this name exists"),
+        }
+    }
+}
+
+/// What a view needs from the application after a key.
+pub(super) enum Request {
+    Nothing,
+    Leave,
+    /// Shows a sentence until the next key.
+    Say(&'static str),
+    /// Asks a question, with the text that the input begins with.
+    Ask(Question, String),
+    /// Shows the records of a topic, perhaps from an offset of a partition.
+    Records(String, Option<(i32, i64)>),
+    Copy(Bytes),
+}
+
+/// Pairs of keys and what they do.
+pub(super) type Hints = &'static [(&'static str, &'static str)];
+
+/// The help, as two columns of titles with their keys. It fits on 80x24.
+pub(super) const HELP: [&[(&str, Hints)]; 2] = [
+    &[
+        (
+            "Everywhere",
+            &[
+                ("↑ ↓  k j", "move"),
+                ("PgUp PgDn", "a page (also b, Space)"),
+                ("Ctrl-U -D", "half a page"),
+                ("Home End", "first, last (also g G)"),
+                ("Enter → l", "open"),
+                ("Esc ← h", "cancel, or go back"),
+                ("Tab", "topics or groups"),
+                ("Ctrl-L", "draw the screen again"),
+                ("q", "quit"),
+            ],
+        ),
+        ("Topics and groups", &[("/", "filter as you type"), ("s", "sort by the next column")]),
+        ("One group", &[("m", "members or partitions"), ("Enter", "records at its offset")]),
+    ],
+    &[
+        (
+            "Records",
+            &[
+                ("/", "search for text"),
+                ("w", "search by a jq condition"),
+                ("f", "follow new records"),
+                ("g G", "newest, oldest"),
+                ("t", "jump to a time"),
+                ("o", "jump to an offset"),
+                ("p", "one partition, or all"),
+                ("e", "export as JSON lines"),
+                ("y", "copy the value"),
+            ],
+        ),
+        (
+            "One record",
+            &[("J K", "older, newer (also n N)"), ("x", "hex dump or text"), ("e", "export this record"), ("y", "copy the value")],
+        ),
+    ],
+];

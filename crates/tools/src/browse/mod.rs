@@ -1,0 +1,192 @@
+//! `ottla browse` shows topics, records and groups on the whole terminal, and is run by keys.
+//!
+//! `app` passes keys to the views `topics`, `records` (with `window` and `detail`) and `groups`,
+//! which draw on a `canvas`. What they show comes from the jobs in `reading`, which `job` runs on
+//! other threads. A frame is only drawn after a key or a job's report.
+//!
+//! Invariant: the only client is an admin client that sends requests which read. So the browser
+//! cannot join a group, commit an offset or create a topic.
+
+mod app;
+mod canvas;
+mod detail;
+mod groups;
+mod job;
+mod keys;
+mod list;
+mod prompt;
+mod reading;
+mod records;
+mod topics;
+mod window;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Arg, Command, ValueHint};
+use ottla_cli::schema_registry;
+use ottla_serdes::internal::Registry;
+
+use crate::args::{self, Options, connection_args, value};
+use crate::client::ClientConfig;
+use crate::client::admin::{Admin, IsolationLevel};
+use crate::client::cluster::AutoCreate;
+use crate::exit::{Exit, Failure, Usage, one_line};
+use crate::protocol::error_code::ErrorCode;
+use crate::screen::{Event, Screen};
+use crate::session::{Session, runtime};
+use crate::signals::{HUNG_UP, Signals};
+use crate::{connect, suggest};
+use app::{App, Effect};
+use canvas::Canvas;
+use job::Context;
+
+/// How long a call may take before the screen reports it, unless `--timeout` says otherwise.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// The general flags that mean nothing on a screen.
+const REFUSED: [&str; 2] = ["output", "yes"];
+
+pub(super) fn command() -> Command {
+    let command = args::command("browse", "Look through topics, records and groups by keyboard")
+        .args([
+            Arg::new("topic").value_name("TOPIC").value_hint(ValueHint::Other).help("Begin with the records of this topic"),
+            value("isolation-level", "LEVEL", "read_committed hides aborted and open transactions [default: read_uncommitted]")
+                .value_parser(["read_committed", "read_uncommitted"]),
+        ])
+        .args(connection_args())
+        .args(schema_registry::args())
+        .arg(args::wait_limit("The most time to wait for a broker, and for each call [default: 10000]").help_heading("Connection"))
+        .after_help(
+            "It joins no group and changes nothing. Press ? for the keys.\n\n\
+             Examples:\n  \
+             ottla browse\n  \
+             ottla browse orders --profile prod",
+        );
+    REFUSED.into_iter().fold(args::with_general_args(command), |command, name| command.mut_arg(name, |arg| arg.hide(true)))
+}
+
+pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
+    let words = args::utf8(words.iter().cloned())?;
+    session.hide_secrets_of(&words);
+    session.default_to_local_broker();
+    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
+    session.choose(&options);
+    if options.has("help") {
+        return super::help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return super::version(session);
+    }
+    let topic = check(session, &options)?;
+    session.limit_waits(options.wait_limit()?);
+    let config = connect::admin_config(session, &options, None)?.with_call_timeout(session.wait_limit().unwrap_or(ANSWER_WITHIN));
+    let registry = match schema_registry::find(session, &options, &BTreeMap::new()) {
+        // Topics without schemas must stay readable with these properties.
+        Err(error) if !schema_registry::FLAGS.iter().any(|flag| options.has(flag)) => {
+            session.warn(format_args!("records are not decoded, because the schema registry cannot be used: {}", one_line(&error)));
+            None
+        }
+        found => found?,
+    };
+    let is_committed = options.value("isolation-level")? == Some("read_committed");
+    let isolation = if is_committed { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
+    if !session.terminals.stderr {
+        session.log_to_stderr();
+    } else if session.variable("KAFKA_LOG").is_some_and(|filter| !filter.is_empty()) {
+        session.warn("KAFKA_LOG has no effect, because its lines would garble the screen; add 2>FILE");
+    }
+    let runtime = runtime()?;
+    let result = runtime.block_on(browse(session, &config, registry, isolation, topic));
+    // A cancelled job may still be on its way to its next wait, where it needs the runtime's timers.
+    std::mem::forget(runtime);
+    result
+}
+
+/// Returns the topic that the arguments name.
+fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<String>> {
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+    session.warn_of_secrets(options);
+    if let Some(word) = options.stray().get(1) {
+        return Err(Usage(format!("unexpected argument '{word}'; name one topic, or none for the list")).into());
+    }
+    if let Some((flag, _)) = options.occurrences(&REFUSED).first() {
+        return Err(Usage(format!("--{flag} does not apply to a screen; 'ottla consume TOPIC' prints records for scripts")).into());
+    }
+    if !(session.terminals.stdin && session.terminals.stdout) || session.variable("TERM") == Some("dumb") {
+        return Err(Failure::new("this needs a terminal").advise("'ottla consume TOPIC' prints records without one").into());
+    }
+    Ok(options.stray().first().cloned())
+}
+
+async fn browse(
+    session: &mut Session,
+    config: &ClientConfig,
+    registry: Option<Registry>,
+    isolation: IsolationLevel,
+    topic: Option<String>,
+) -> anyhow::Result<Exit> {
+    // A wrong address, login or name is an error like that of any tool, before the screen opens.
+    let admin = connect::reach::<Admin>(session, config).await?;
+    if let Some(topic) = &topic {
+        require(&admin, topic).await?;
+    }
+    let mut lost = admin.cluster().lost_brokers();
+    let news = Arc::default();
+    let context = Context { admin, registry, isolation, runtime: tokio::runtime::Handle::current(), news: Arc::clone(&news) };
+    let mut app = App::new(context, config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned), topic);
+    // The canvas leaves the colours out, by the rules of all tools.
+    crossterm::style::force_color_output(true);
+    let mut signals = Signals::listen()?;
+    let mut screen = Screen::open()?;
+    let mut shown: Option<Canvas> = None;
+    let exit = loop {
+        app.update();
+        let mut canvas = Canvas::new(screen.size(), session.color());
+        let gone = lost.borrow_and_update().first_key_value().map(|(server, reason)| format!("lost {server}: {reason}; trying again"));
+        app.draw(&mut canvas, gone);
+        if screen.write(&canvas.codes(shown.as_ref())?).is_err() {
+            break HUNG_UP;
+        }
+        shown = Some(canvas);
+        tokio::select! {
+            biased;
+            exit = signals.next() => break exit,
+            event = screen.event() => match event {
+                Event::Key(key) => match app.key(key) {
+                    Effect::None => {}
+                    Effect::Quit => break Exit::SUCCESS,
+                    Effect::Redraw => shown = None,
+                    Effect::Send(codes) => screen.write(codes.as_bytes())?,
+                },
+                Event::Pasted(text) => app.paste(&text),
+                Event::Spoiled => shown = None,
+                Event::Ended(exit) => break exit,
+            },
+            () = news.notified() => {}
+            Ok(()) = lost.changed() => {}
+        }
+    };
+    drop(screen);
+    if app.is_exporting() {
+        session.warn("the export was not finished, so no file was written");
+    }
+    Ok(exit)
+}
+
+/// Returns an error if a topic does not exist. The screen reports all other trouble with it.
+async fn require(admin: &Admin, topic: &str) -> Result<(), Failure> {
+    match admin.cluster().topic(topic, AutoCreate::Never).await {
+        Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::InvalidTopicException) => {
+            let all = admin.list_topics().await.unwrap_or_default();
+            let near = suggest::closest(topic, all.iter().map(|listed| listed.name.as_str()));
+            let advice = near.map_or_else(|| "'ottla browse' lists the topics".to_owned(), |near| format!("did you mean '{near}'?"));
+            Err(Failure::new(format!("topic '{topic}' does not exist")).advise(advice))
+        }
+        _ => Ok(()),
+    }
+}

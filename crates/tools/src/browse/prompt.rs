@@ -1,0 +1,77 @@
+//! A line that the user types and edits, with the usual keys of a shell.
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+use unicode_width::UnicodeWidthStr;
+
+use super::canvas::{Canvas, SELECTED, STRONG};
+use super::keys::Question;
+use crate::output::{Cut, cut, printable};
+
+/// The most bytes of an input. More is a paste by mistake.
+const LONGEST: usize = 4096;
+
+pub(super) struct Prompt {
+    pub(super) question: Question,
+    pub(super) text: String,
+    /// The position of the cursor in bytes.
+    at: usize,
+    /// Why the last answer was refused.
+    pub(super) mistake: Option<String>,
+}
+
+impl Prompt {
+    pub(super) fn new(question: Question, text: String) -> Prompt {
+        Prompt { question, at: text.len(), text, mistake: None }
+    }
+
+    pub(super) fn insert(&mut self, text: &str) {
+        let text = text.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ");
+        if self.text.len() + text.len() > LONGEST {
+            self.mistake = Some(format!("an input may have {LONGEST} bytes, so that was not inserted"));
+            return;
+        }
+        self.text.insert_str(self.at, &text);
+        self.at += text.len();
+    }
+
+    /// Returns whether the key is one that edits.
+    pub(super) fn edit(&mut self, key: KeyEvent) -> bool {
+        let (before, after) = self.text.split_at(self.at);
+        let left = self.at - before.chars().next_back().map_or(0, char::len_utf8);
+        let right = self.at + after.chars().next().map_or(0, char::len_utf8);
+        let word = before.trim_end().trim_end_matches(|letter: char| !letter.is_whitespace()).len();
+        let (at, end) = (self.at, self.text.len());
+        self.mistake = None;
+        let removed = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
+            (KeyCode::Left, _) | (KeyCode::Char('b'), true) => left..left,
+            (KeyCode::Right, _) | (KeyCode::Char('f'), true) => right..right,
+            (KeyCode::Home, _) | (KeyCode::Char('a'), true) => 0..0,
+            (KeyCode::End, _) | (KeyCode::Char('e'), true) => end..end,
+            (KeyCode::Backspace, _) | (KeyCode::Char('h'), true) => left..at,
+            (KeyCode::Delete, _) | (KeyCode::Char('d'), true) => at..right,
+            (KeyCode::Char('w'), true) => word..at,
+            (KeyCode::Char('u'), true) => 0..at,
+            (KeyCode::Char('k'), true) => at..end,
+            (KeyCode::Char(letter), false) => {
+                self.insert(letter.encode_utf8(&mut [0; 4]));
+                return true;
+            }
+            _ => return false,
+        };
+        self.at = removed.start;
+        self.text.replace_range(removed, "");
+        true
+    }
+
+    pub(super) fn draw(&self, canvas: &mut Canvas, line: Rect) {
+        let rest = canvas.put(line, &format!("{}: ", self.question.texts().0), STRONG);
+        let (before, after) = self.text.split_at(self.at);
+        let (under, after) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
+        let room = usize::from(rest.width).saturating_sub(2 + after.width().min(10));
+        let rest = canvas.put(rest, &cut(&printable(before), room, Cut::Front), Style::new());
+        let rest = canvas.put(rest, if under.is_empty() { " " } else { under }, SELECTED);
+        canvas.put(rest, after, Style::new());
+    }
+}

@@ -1,0 +1,144 @@
+//! Writes records to a file as the JSON lines that the console producer reads back.
+//!
+//! Invariant: the file gets its name only when it is complete and on the disk, and it replaces
+//! another one only if the user has agreed. An export that would lack records fails instead.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use ottla_record_tools::record_json::write_line;
+use tempfile::TempPath;
+
+use super::source::{FETCH_BYTES, Ranges, Scope, Source};
+use crate::browse::job::{Context, Job, Reporter};
+use crate::client::ErrorCode;
+use crate::client::internal::Peek;
+
+/// The most partitions in one fetch.
+const PARTITIONS_AT_ONCE: usize = 64;
+
+#[derive(Clone, Copy, Default)]
+pub(in crate::browse) struct Tally {
+    pub(in crate::browse) written: i64,
+    /// The offsets that were read, and all that are to be read.
+    pub(in crate::browse) read: i64,
+    pub(in crate::browse) total: i64,
+}
+
+pub(in crate::browse) enum Report {
+    Advanced(Tally),
+    Ended(Result<(), String>),
+}
+
+/// An export that is running. Dropping it removes what it has written.
+pub(in crate::browse) struct Export {
+    pub(in crate::browse) path: PathBuf,
+    temporary: Option<TempPath>,
+    may_replace: bool,
+    pub(in crate::browse) tally: Tally,
+    pub(in crate::browse) job: Job<Report>,
+}
+
+impl Export {
+    /// Exports all records of the scope, or only the one at a partition and offset.
+    pub(in crate::browse) fn start(
+        context: &Context,
+        scope: Scope,
+        only: Option<(i32, i64)>,
+        path: PathBuf,
+        may_replace: bool,
+    ) -> io::Result<Export> {
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        // Asking first gives an error without the name of the temporary file.
+        folder.metadata()?;
+        // A file that only its owner could read must stay so.
+        let mode = path.metadata().map_or(0o666, |old| old.permissions().mode() & 0o777);
+        let permissions = std::fs::Permissions::from_mode(mode);
+        let (file, temporary) =
+            tempfile::Builder::new().prefix(".ottla-export-").permissions(permissions).tempfile_in(folder)?.into_parts();
+        let job = context.start(move |context, reporter| {
+            Box::pin(async move {
+                let ended = write(Source::new(context, scope), only, file, &reporter).await;
+                reporter.report(Report::Ended(ended));
+            })
+        });
+        Ok(Export { path, temporary: Some(temporary), may_replace, tally: Tally::default(), job })
+    }
+
+    /// Returns the result once the export has ended.
+    pub(in crate::browse) fn update(&mut self) -> Option<Result<(), String>> {
+        loop {
+            match self.job.take()? {
+                Report::Advanced(tally) => self.tally = tally,
+                Report::Ended(Ok(())) if self.tally.written == 0 => return Some(Err("there is no record to export".to_owned())),
+                Report::Ended(Ok(())) => {
+                    let temporary = self.temporary.take()?;
+                    let named = if self.may_replace { temporary.persist(&self.path) } else { temporary.persist_noclobber(&self.path) };
+                    return Some(named.map_err(|failure| failure.error.to_string()));
+                }
+                Report::Ended(failed) => return Some(failed),
+            }
+        }
+    }
+}
+
+async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, reporter: &Reporter<Report>) -> Result<(), String> {
+    source.forget_partitions();
+    let mut unread = loop {
+        match only {
+            Some((partition, offset)) => break Ranges::from([(partition, offset..offset + 1)]),
+            None => match source.bounds().await {
+                Ok(bounds) => break bounds,
+                Err(trouble) => reporter.suffer(trouble).await,
+            },
+        }
+    };
+    let left = |unread: &Ranges| unread.values().map(|range| range.end - range.start).sum::<i64>();
+    let mut tally = Tally { total: left(&unread), ..Tally::default() };
+    let mut lines = Vec::new();
+    loop {
+        unread.retain(|_, range| !range.is_empty());
+        tally.read = tally.total - left(&unread);
+        reporter.report(Report::Advanced(tally));
+        if unread.is_empty() {
+            return file.write_all(&lines).and_then(|()| file.sync_all()).map_err(|error| error.to_string());
+        }
+        let wanted = unread.iter().map(|(&partition, range)| Peek { partition, offset: range.start, max_bytes: FETCH_BYTES });
+        let fetched = match source.fetch(&wanted.take(PARTITIONS_AT_ONCE).collect::<Vec<_>>()).await {
+            Ok(fetched) => fetched,
+            Err(error) if error.is(ErrorCode::OffsetOutOfRange) => return Err("records were deleted before they were read".to_owned()),
+            Err(error) => {
+                reporter.suffer(source.explain(&error)).await;
+                continue;
+            }
+        };
+        for mut peeked in fetched {
+            let Some(range) = unread.get_mut(&peeked.partition()) else { continue };
+            while peeked.position() < range.end
+                && let Some(record) = source.next(&mut peeked)?
+            {
+                if !range.contains(&record.offset) {
+                    continue;
+                }
+                // The lines keep the bytes, so only a search needs the schemas.
+                if source.scope.search.is_none() || source.finds(&record).await {
+                    write_line(&mut lines, &(&record).into());
+                    tally.written += 1;
+                }
+                if let Some(outage) = source.lens.outage() {
+                    return Err(format!("the search needs the schema registry: {outage}"));
+                }
+                if lines.len() >= 1 << 16 {
+                    file.write_all(&lines).map_err(|error| error.to_string())?;
+                    lines.clear();
+                }
+            }
+            range.start = peeked.position().clamp(range.start, range.end);
+        }
+        if let Some(failure) = source.damage.take().or(source.lens.failure().map(str::to_owned)) {
+            return Err(failure);
+        }
+    }
+}

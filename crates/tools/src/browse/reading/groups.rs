@@ -1,0 +1,61 @@
+//! Lists the consumer groups, and reads the members and the lag of those that the screen shows.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
+use crate::client::admin::{Admin, MemberDescription};
+use crate::consumer_groups::{GroupOffsets, group_offsets};
+use crate::exit::one_line;
+use crate::group_tools::Kind;
+
+pub(in crate::browse) enum Report {
+    Names(Vec<String>),
+    Groups(Vec<(Vec<MemberDescription>, GroupOffsets)>),
+}
+
+pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<Wanted>, reporter: Reporter<Report>) {
+    let (mut list_at, mut pause) = (Instant::now(), Duration::ZERO);
+    let mut unlisted = None;
+    loop {
+        let names = next_wanted(&mut wanted, pause).await;
+        let round = Instant::now();
+        if round >= list_at {
+            match context.admin.list_groups(&Kind::Consumer.filter()).await {
+                Ok(listed) => {
+                    // A larger cluster is asked less often.
+                    list_at = round + TICK + Duration::from_millis(2 * listed.groups.len() as u64);
+                    unlisted = listed.errors.first().map(|(broker, error)| format!("the groups of broker {broker} are missing: {error}"));
+                    reporter.report(Report::Names(listed.groups.into_iter().map(|group| group.group_id).collect()));
+                }
+                Err(error) => {
+                    reporter.suffer(error.to_string()).await;
+                    continue;
+                }
+            }
+        }
+        let trouble = if names.is_empty() { None } else { describe(&context.admin, &names, &reporter).await };
+        if let Some(trouble) = trouble.as_ref().or(unlisted.as_ref()) {
+            reporter.complain(trouble);
+        }
+        pause = round.elapsed().saturating_mul(4).clamp(TICK, 5 * TICK);
+    }
+}
+
+/// Reports the groups that can be described, and returns what is wrong with the others.
+async fn describe(admin: &Admin, names: &[String], reporter: &Reporter<Report>) -> Option<String> {
+    let (mut groups, mut trouble) = (Vec::new(), None);
+    for (name, described) in admin.describe_consumer_groups(names).await {
+        match described {
+            Ok(group) => groups.push(group),
+            Err(error) => trouble = Some(format!("group '{name}': {error}")),
+        }
+    }
+    match group_offsets(admin, &groups, false).await {
+        Ok(offsets) => reporter.report(Report::Groups(groups.into_iter().map(|group| group.members).zip(offsets).collect())),
+        Err(error) => trouble = Some(one_line(&error)),
+    }
+    trouble
+}

@@ -1,0 +1,219 @@
+//! The jobs that read a page of rows, follow a topic, and read one whole record.
+
+use std::time::Duration;
+
+use ottla_wire::internal::Collect;
+use tokio::time::{Instant, sleep};
+
+use super::row::Row;
+pub(in crate::browse) use super::scan::Direction;
+use super::scan::{PAGE, Scan};
+use super::source::{Offsets, Ranges, Scope, Source};
+use crate::browse::job::{Context, Reporter};
+use crate::client::admin::OffsetSpec;
+use crate::client::internal::Peek;
+use crate::client::{ErrorCode, TopicPartition};
+use crate::consumer_groups::Meter;
+
+/// The time between two reports of a long scan, and between two looks at a topic that grows.
+const FRAME: Duration = Duration::from_millis(100);
+/// The time between two looks at a topic that does not grow.
+const IDLE: Duration = Duration::from_millis(500);
+/// How often a follower asks whether the topic has more partitions.
+const PARTITIONS_LAST: Duration = Duration::from_secs(10);
+/// A page without a search that has taken this many bytes ends after a screenful of rows.
+const HEAVY_BYTES: usize = 16 << 20;
+const SCREENFUL: usize = 25;
+
+/// Where a page begins.
+pub(in crate::browse) enum Origin {
+    Newest,
+    Oldest,
+    Time(i64),
+    Offset(i64),
+    /// Where the page before has ended.
+    Edge(Offsets),
+}
+
+/// The size of what the user looks at.
+#[derive(Clone, Copy)]
+pub(in crate::browse) struct Extent {
+    pub(in crate::browse) partitions: usize,
+    pub(in crate::browse) records: i64,
+}
+
+fn extent(bounds: &Ranges) -> Extent {
+    Extent { partitions: bounds.len(), records: bounds.values().map(|range| range.end - range.start).sum() }
+}
+
+/// The next rows of a page.
+pub(in crate::browse) struct Progress {
+    /// In the order of reading.
+    pub(in crate::browse) rows: Vec<Row>,
+    pub(in crate::browse) edge: Offsets,
+    pub(in crate::browse) extent: Extent,
+    /// The number of offsets beyond the edge.
+    pub(in crate::browse) left: i64,
+    pub(in crate::browse) is_last: bool,
+    pub(in crate::browse) omission: Option<String>,
+    /// What may explain why a condition has found nothing.
+    pub(in crate::browse) remarks: Vec<String>,
+}
+
+/// Reads one page. The first report has no rows, so its edge is the origin.
+pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Origin, direction: Direction, reporter: Reporter<Progress>) {
+    let mut source = Source::new(context, scope);
+    let (mut scan, extent) = loop {
+        match begin(&source, &origin, direction).await {
+            Ok(begun) => break begun,
+            Err(trouble) => reporter.suffer(trouble).await,
+        }
+    };
+    let (mut rows, mut taken, mut reported) = (Vec::new(), 0, None::<Instant>);
+    loop {
+        let is_last = is_full(&scan, &source, taken);
+        if is_last || reported.is_none_or(|at| at.elapsed() >= FRAME) {
+            let (rows, omission, remarks) = (std::mem::take(&mut rows), source.omission(), source.lens.remarks());
+            reporter.report(Progress { rows, edge: scan.edge(), extent, left: scan.left(), is_last, omission, remarks });
+            reported = Some(Instant::now());
+        }
+        if is_last {
+            return;
+        }
+        while let Err(trouble) = scan.read(&mut source).await {
+            reporter.suffer(trouble).await;
+            // Retention may have deleted what was to be read.
+            if let Ok(bounds) = source.bounds().await {
+                scan.confine(&bounds);
+            }
+        }
+        if let Some(failure) = source.lens.failure() {
+            return reporter.give_up(failure);
+        }
+        let before = rows.len();
+        rows.extend(std::iter::from_fn(|| scan.take()).take(PAGE - taken));
+        taken += rows.len() - before;
+    }
+}
+
+fn is_full(scan: &Scan, source: &Source, rows: usize) -> bool {
+    scan.left() == 0 || rows >= PAGE || (rows >= SCREENFUL && source.scope.search.is_none() && scan.bytes_read > HEAVY_BYTES)
+}
+
+async fn begin(source: &Source, origin: &Origin, direction: Direction) -> Result<(Scan, Extent), String> {
+    if !matches!(origin, Origin::Edge(_)) {
+        source.forget_partitions();
+    }
+    let bounds = source.bounds().await?;
+    let by_time = match origin {
+        Origin::Time(ms) => source.offsets(OffsetSpec::Timestamp(*ms.max(&0))).await?,
+        _ => Offsets::new(),
+    };
+    let ranges = bounds.iter().map(|(partition, bounds)| {
+        let at = match origin {
+            Origin::Newest => bounds.end,
+            Origin::Oldest => bounds.start,
+            Origin::Time(_) => by_time.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(bounds.end),
+            Origin::Offset(offset) => *offset,
+            // All records of a partition that was added since are new.
+            Origin::Edge(edge) => edge.get(partition).copied().unwrap_or(bounds.start),
+        };
+        let at = at.clamp(bounds.start, bounds.end);
+        (*partition, if direction == Direction::Older { bounds.start..at } else { at..bounds.end })
+    });
+    Ok((Scan::new(direction, ranges.collect_map()), extent(&bounds)))
+}
+
+/// What was written since the last look.
+pub(in crate::browse) struct Fresh {
+    /// At most a page, with the newest first.
+    pub(in crate::browse) rows: Vec<Row>,
+    pub(in crate::browse) ends: Offsets,
+    /// The edge below the rows, if they do not reach down to those of the last look.
+    pub(in crate::browse) gap: Option<Offsets>,
+    /// `None` if nothing has changed.
+    pub(in crate::browse) extent: Option<Extent>,
+    pub(in crate::browse) per_second: Option<f64>,
+    pub(in crate::browse) omission: Option<String>,
+}
+
+/// Reports the records after `seen` as they arrive. Each look reads backward from the end, and stops
+/// after a page. So a fast topic costs no more than a slow one, and the screen never falls behind.
+/// What was left out is read like any older page if the user scrolls there.
+pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: Offsets, reporter: Reporter<Fresh>) {
+    let mut source = Source::new(context, scope);
+    let (mut meter, began) = (Meter::default(), Instant::now());
+    let (mut meter_at, mut partitions_at) = (began, began + PARTITIONS_LAST);
+    loop {
+        let now = Instant::now();
+        if now >= partitions_at {
+            source.forget_partitions();
+            partitions_at = now + PARTITIONS_LAST;
+        }
+        let mut fresh = match look(&mut source, &seen).await {
+            Ok(fresh) => fresh,
+            Err(trouble) => {
+                reporter.suffer(trouble).await;
+                continue;
+            }
+        };
+        if let Some(failure) = source.lens.failure() {
+            return reporter.give_up(failure);
+        }
+        if now >= meter_at {
+            let ends = fresh.ends.iter().map(|(partition, end)| (TopicPartition::new("", *partition), *end));
+            meter.add((now - began).as_millis() as u64, ends.collect_map());
+            meter_at = now + IDLE;
+        }
+        fresh.per_second = meter.per_second();
+        let pause = if fresh.ends == seen { IDLE } else { FRAME };
+        seen.clone_from(&fresh.ends);
+        reporter.report(fresh);
+        sleep(pause).await;
+    }
+}
+
+async fn look(source: &mut Source, seen: &Offsets) -> Result<Fresh, String> {
+    let ends = source.offsets(OffsetSpec::Latest).await?;
+    let mut fresh = Fresh { rows: Vec::new(), ends, gap: None, extent: None, per_second: None, omission: None };
+    if fresh.ends == *seen {
+        return Ok(fresh);
+    }
+    let mut ranges = source.bounds_up_to(&fresh.ends).await?;
+    fresh.extent = Some(extent(&ranges));
+    // A topic that was truncated or created again does not continue the rows on the screen.
+    let has_shrunk = seen.iter().any(|(partition, offset)| fresh.ends.get(partition).is_none_or(|end| end < offset));
+    for (partition, range) in ranges.iter_mut().filter(|_| !has_shrunk) {
+        range.start = range.start.max(seen.get(partition).copied().unwrap_or(0));
+    }
+    let mut scan = Scan::new(Direction::Older, ranges);
+    while !is_full(&scan, source, fresh.rows.len()) {
+        scan.read(source).await?;
+        let room = PAGE - fresh.rows.len();
+        fresh.rows.extend(std::iter::from_fn(|| scan.take()).take(room));
+    }
+    fresh.gap = (has_shrunk || scan.left() > 0).then(|| scan.edge());
+    fresh.omission = source.omission();
+    Ok(fresh)
+}
+
+/// Reports all of one record, or `None` if it has been deleted.
+pub(in crate::browse) async fn record(context: Context, topic: String, partition: i32, offset: i64, reporter: Reporter<Option<Row>>) {
+    let mut source = Source::new(context, Scope { topic, partition: Some(partition), search: None });
+    loop {
+        let mut peeked = match source.fetch(&[Peek { partition, offset, max_bytes: 1 }]).await {
+            Ok(peeked) => peeked,
+            Err(error) if error.is(ErrorCode::OffsetOutOfRange) => Vec::new(),
+            Err(error) => {
+                reporter.suffer(source.explain(&error)).await;
+                continue;
+            }
+        };
+        while let Some(Ok(Some(record))) = peeked.first_mut().map(|peeked| source.next(peeked)) {
+            if record.offset == offset && source.finds(&record).await {
+                return reporter.report(Some(Row::whole(&record, &source.lens)));
+            }
+        }
+        return reporter.report(None);
+    }
+}

@@ -1,0 +1,91 @@
+//! A record as the screen keeps it.
+//!
+//! Invariant: a row of a list has a few kilobytes at most and shares no memory with a response, so
+//! the number of rows limits the memory whatever the records are.
+
+use bytes::Bytes;
+use ottla_record_tools::lens::Lens;
+
+use crate::client::consumer::TimestampType;
+use crate::client::{ConsumerRecord, RecordHeader};
+use crate::exit::excerpt;
+
+/// The bytes that a short row keeps of a key, of a value, and of a header's name or value.
+const KEPT: [usize; 3] = [256, 1024, 96];
+const KEPT_HEADERS: usize = 8;
+
+/// A key or a value.
+#[derive(Clone)]
+pub(in crate::browse) struct Part {
+    pub(in crate::browse) bytes: Bytes,
+    /// The size of the whole.
+    pub(in crate::browse) size_bytes: usize,
+    /// The JSON, and the id of the schema that has decoded it.
+    pub(in crate::browse) decoded: Option<(Bytes, String)>,
+}
+
+impl Part {
+    /// Returns what people want to read.
+    pub(in crate::browse) fn shown(&self) -> &Bytes {
+        self.decoded.as_ref().map_or(&self.bytes, |(json, _)| json)
+    }
+}
+
+#[derive(Clone)]
+pub(in crate::browse) struct Row {
+    pub(in crate::browse) partition: i32,
+    pub(in crate::browse) offset: i64,
+    pub(in crate::browse) timestamp: i64,
+    pub(in crate::browse) timestamp_type: TimestampType,
+    pub(in crate::browse) key: Option<Part>,
+    pub(in crate::browse) value: Option<Part>,
+    pub(in crate::browse) headers: Vec<RecordHeader>,
+    /// Whether something was left out.
+    pub(in crate::browse) is_cut: bool,
+    /// Why a part that names a schema is not decoded.
+    pub(in crate::browse) problem: Option<String>,
+}
+
+impl Row {
+    /// Returns the beginning of the record that the lens has just decoded.
+    pub(super) fn short(record: &ConsumerRecord, lens: &Lens) -> Row {
+        let mut is_cut = false;
+        let mut row = Row::new(record, lens, KEPT_HEADERS, &mut |bytes, kind| {
+            let mut end = bytes.len().min(KEPT[kind]);
+            // Text must stay text, so the cut is not inside a character.
+            while end < bytes.len() && end + 3 > KEPT[kind] && bytes[end] & 0xc0 == 0x80 {
+                end -= 1;
+            }
+            is_cut |= end < bytes.len();
+            Bytes::copy_from_slice(&bytes[..end])
+        });
+        row.is_cut |= is_cut;
+        row
+    }
+
+    /// Returns all of the record that the lens has just decoded.
+    pub(super) fn whole(record: &ConsumerRecord, lens: &Lens) -> Row {
+        Row::new(record, lens, usize::MAX, &mut |bytes, _| Bytes::copy_from_slice(bytes))
+    }
+
+    fn new(record: &ConsumerRecord, lens: &Lens, headers: usize, keep: &mut dyn FnMut(&[u8], usize) -> Bytes) -> Row {
+        let decoded = lens.decoded(record);
+        let [key, value] = [(0, &record.key), (1, &record.value)].map(|(at, bytes)| {
+            let bytes = bytes.as_ref()?;
+            let decoded = decoded[at].map(|(json, id)| (keep(json, at), id.to_string()));
+            Some(Part { bytes: keep(bytes, at), size_bytes: bytes.len(), decoded })
+        });
+        let header = |it: &RecordHeader| RecordHeader { key: keep(&it.key, 2), value: it.value.as_ref().map(|value| keep(value, 2)) };
+        Row {
+            partition: record.partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            timestamp_type: record.timestamp_type,
+            key,
+            value,
+            headers: record.headers.iter().take(headers).map(header).collect(),
+            is_cut: record.headers.len() > headers,
+            problem: lens.problem().map(excerpt),
+        }
+    }
+}

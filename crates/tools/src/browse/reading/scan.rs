@@ -1,0 +1,227 @@
+//! Reads partitions towards older or newer records, and merges what it finds by time.
+//!
+//! Kafka only reads forward. So a partition is read backward in chunks, whose lengths follow the
+//! bytes that an offset has taken so far.
+//!
+//! Invariant: the rows of a partition keep the order of their offsets, even if their timestamps do
+//! not, and [`Scan::edge`] is exactly where the rows that were taken end. So a scan that starts at
+//! the edge of another one neither repeats nor skips a record.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use ottla_wire::internal::Collect;
+
+use super::row::Row;
+use super::source::{FETCH_BYTES, Offsets, Ranges, Source};
+use crate::client::internal::{Peek, Peeked};
+
+/// The most rows of one page.
+pub(super) const PAGE: usize = 200;
+/// The number of rows that all partitions together read ahead at first.
+const READ_AHEAD: usize = 1000;
+/// The bytes of a partition's first chunk, and of its largest in a search and otherwise.
+const FIRST_CHUNK: usize = 8 << 10;
+const SEARCH_CHUNK: usize = 1 << 20;
+const PLAIN_CHUNK: usize = 64 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::browse) enum Direction {
+    Older,
+    Newer,
+}
+
+impl Direction {
+    /// Returns a number that is larger for a time that comes first.
+    fn rank(self, timestamp: i64) -> i64 {
+        if self == Direction::Older { timestamp } else { timestamp.saturating_neg() }
+    }
+}
+
+/// One partition.
+struct Lane {
+    partition: i32,
+    unread: Range<i64>,
+    /// What was found and not taken yet, with the next row first.
+    rows: VecDeque<Row>,
+    /// The rank of the last record that was read. Rows of other lanes with a lower one must wait.
+    frontier: i64,
+    /// The most rows that one reading keeps.
+    keep: usize,
+    chunk_bytes: usize,
+    /// The number of offsets in the next chunk.
+    span: i64,
+    chunk: Option<Chunk>,
+}
+
+/// The last offsets of a lane's unread range, while they are read.
+struct Chunk {
+    from: i64,
+    /// The offset of the next fetch.
+    at: i64,
+    bytes: usize,
+    first_timestamp: Option<i64>,
+    /// The newest rows, with the newest first.
+    rows: VecDeque<Row>,
+    has_dropped_rows: bool,
+}
+
+pub(super) struct Scan {
+    direction: Direction,
+    lanes: Vec<Lane>,
+    /// The size of the largest first batch so far. A broker leaves out a batch that does not fit.
+    batch_bytes: usize,
+    pub(super) bytes_read: usize,
+}
+
+impl Scan {
+    pub(super) fn new(direction: Direction, ranges: Ranges) -> Scan {
+        let keep = (READ_AHEAD / ranges.values().filter(|range| !range.is_empty()).count().max(1)).clamp(1, PAGE);
+        let lane = |(partition, unread)| Lane {
+            partition,
+            unread,
+            rows: VecDeque::new(),
+            frontier: i64::MAX,
+            keep,
+            chunk_bytes: FIRST_CHUNK,
+            span: 1,
+            chunk: None,
+        };
+        Scan { direction, lanes: ranges.into_iter().map(lane).collect(), batch_bytes: 0, bytes_read: 0 }
+    }
+
+    /// Returns the number of offsets that are not behind the edge yet.
+    pub(super) fn left(&self) -> i64 {
+        self.lanes.iter().map(|lane| lane.unread.end - lane.unread.start + lane.rows.len() as i64).sum()
+    }
+
+    /// Returns the offsets between the rows that were taken and all others.
+    pub(super) fn edge(&self) -> Offsets {
+        let edge = |lane: &Lane| match self.direction {
+            Direction::Older => lane.rows.front().map_or(lane.unread.end, |row| row.offset + 1),
+            Direction::Newer => lane.rows.front().map_or(lane.unread.start, |row| row.offset),
+        };
+        self.lanes.iter().map(|lane| (lane.partition, edge(lane))).collect_map()
+    }
+
+    /// Returns the next row, unless a partition has to be read first.
+    pub(super) fn take(&mut self) -> Option<Row> {
+        let direction = self.direction;
+        let open = self.lanes.iter_mut().filter(|lane| !lane.rows.is_empty() || !lane.unread.is_empty());
+        let turn = |lane: &&mut Lane| lane.rows.front().map_or((lane.frontier, false), |row| (direction.rank(row.timestamp), true));
+        open.max_by_key(turn)?.rows.pop_front()
+    }
+
+    /// Leaves out the offsets that the partitions no longer have.
+    pub(super) fn confine(&mut self, bounds: &Ranges) {
+        for lane in &mut self.lanes {
+            let Range { start, end } = bounds.get(&lane.partition).cloned().unwrap_or(0..0);
+            lane.unread = lane.unread.start.clamp(start, end)..lane.unread.end.clamp(start, end);
+            lane.chunk = None;
+        }
+    }
+
+    /// Sends one fetch for partitions that have no rows, with those first that others wait for.
+    pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
+        let mut hungry: Vec<&mut Lane> = self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
+        hungry.sort_unstable_by_key(|lane| Reverse(lane.frontier));
+        let (mut wanted, mut asked) = (Vec::new(), 0);
+        for lane in &hungry {
+            let offset = match (self.direction, &lane.chunk) {
+                (Direction::Newer, _) => lane.unread.start,
+                (Direction::Older, Some(chunk)) => chunk.at,
+                (Direction::Older, None) => lane.chunk_start(),
+            };
+            let max_bytes = lane.chunk_bytes + lane.chunk_bytes / 4 + self.batch_bytes;
+            wanted.push(Peek { partition: lane.partition, offset, max_bytes });
+            asked += max_bytes;
+            if asked >= FETCH_BYTES {
+                break;
+            }
+        }
+        let largest_chunk = if source.scope.search.is_some() { SEARCH_CHUNK } else { PLAIN_CHUNK };
+        let fetched = source.fetch(&wanted).await.map_err(|error| source.explain(&error))?;
+        for mut peeked in fetched {
+            let Some(lane) = hungry.iter_mut().find(|lane| lane.partition == peeked.partition()) else { continue };
+            self.batch_bytes = self.batch_bytes.max(peeked.first_batch_bytes());
+            lane.chunk_bytes = (lane.chunk_bytes * 4).min(largest_chunk);
+            match self.direction {
+                Direction::Older => lane.read_backward(source, &mut peeked).await?,
+                Direction::Newer => lane.read_forward(source, &mut peeked).await?,
+            }
+            self.bytes_read += peeked.bytes_read();
+        }
+        Ok(())
+    }
+}
+
+impl Lane {
+    fn chunk_start(&self) -> i64 {
+        self.unread.end.saturating_sub(self.span).max(self.unread.start)
+    }
+
+    async fn read_forward(&mut self, source: &mut Source, peeked: &mut Peeked) -> Result<(), String> {
+        while !self.unread.is_empty() {
+            let Some(record) = source.next(peeked)?.filter(|record| record.offset < self.unread.end) else {
+                self.unread.start = peeked.position().clamp(self.unread.start, self.unread.end);
+                break;
+            };
+            if record.offset < self.unread.start {
+                continue;
+            }
+            (self.unread.start, self.frontier) = (record.offset + 1, Direction::Newer.rank(record.timestamp));
+            if source.finds(&record).await {
+                self.rows.push_back(Row::short(&record, &source.lens));
+            }
+            if self.rows.len() >= self.keep {
+                self.keep = (self.keep * 4).min(PAGE);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_backward(&mut self, source: &mut Source, peeked: &mut Peeked) -> Result<(), String> {
+        let (from, end) = (self.chunk_start(), self.unread.end);
+        // A new chunk also takes the beginning of its first batch, which has been fetched anyway.
+        let floor = self.chunk.as_ref().map_or(self.unread.start, |chunk| chunk.at);
+        let new = || Chunk { from, at: from, bytes: 0, first_timestamp: None, rows: VecDeque::new(), has_dropped_rows: false };
+        let mut chunk = self.chunk.take().unwrap_or_else(new);
+        while peeked.position() < end
+            && let Some(record) = source.next(peeked)?
+        {
+            if !(floor..end).contains(&record.offset) {
+                continue;
+            }
+            chunk.from = chunk.from.min(record.offset);
+            chunk.first_timestamp.get_or_insert(record.timestamp);
+            if source.finds(&record).await {
+                chunk.has_dropped_rows |= chunk.rows.len() >= self.keep;
+                chunk.rows.truncate(self.keep - 1);
+                chunk.rows.push_front(Row::short(&record, &source.lens));
+            }
+        }
+        let (advanced, remaining) = (peeked.position() - chunk.at, end - peeked.position());
+        (chunk.at, chunk.bytes) = (peeked.position(), chunk.bytes + peeked.bytes_read());
+        if remaining <= 0 {
+            self.finish(chunk);
+        } else if remaining / 8 > advanced {
+            // The chunk was planned in a gap of a compacted log, and reaches into dense records.
+            self.span = remaining / 2;
+        } else {
+            self.chunk = Some(chunk);
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, chunk: Chunk) {
+        let covered = (self.unread.end - chunk.from) as f64;
+        self.span = ((covered * (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0)) as i64).max(1);
+        match chunk.rows.back().filter(|_| chunk.has_dropped_rows) {
+            Some(oldest) => (self.unread.end, self.frontier, self.keep) = (oldest.offset, oldest.timestamp, (self.keep * 4).min(PAGE)),
+            None => (self.unread.end, self.frontier) = (chunk.from, chunk.first_timestamp.unwrap_or(self.frontier)),
+        }
+        self.rows = chunk.rows;
+    }
+}

@@ -1,0 +1,126 @@
+//! Finds the offsets of the partitions that the user looks at, and fetches and decodes their records.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_record_tools::lens::{Lens, Search};
+use ottla_wire::internal::Collect;
+
+use crate::browse::job::Context;
+use crate::client::admin::OffsetSpec;
+use crate::client::cluster::AutoCreate;
+use crate::client::internal::{Peek, Peeked, peek};
+use crate::client::{ClientError, ConsumerRecord, TopicPartition};
+use crate::protocol::error_code::ErrorCode;
+
+/// The most bytes of a response, unless its first batch is larger.
+pub(super) const FETCH_BYTES: usize = 2 << 20;
+
+/// An offset for each partition.
+pub(in crate::browse) type Offsets = BTreeMap<i32, i64>;
+/// A range of offsets for each partition.
+pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
+
+/// The records that the user looks at.
+#[derive(Clone)]
+pub(in crate::browse) struct Scope {
+    pub(in crate::browse) topic: String,
+    /// `None` for all.
+    pub(in crate::browse) partition: Option<i32>,
+    pub(in crate::browse) search: Option<Search>,
+}
+
+pub(super) struct Source {
+    context: Context,
+    pub(super) scope: Scope,
+    pub(super) lens: Lens,
+    /// Says which batch was left out because it is damaged.
+    pub(super) damage: Option<String>,
+}
+
+impl Source {
+    pub(super) fn new(context: Context, scope: Scope) -> Source {
+        let lens = Lens::new(context.registry.as_ref(), scope.search.as_ref());
+        Source { context, scope, lens, damage: None }
+    }
+
+    pub(super) fn explain(&self, error: &ClientError) -> String {
+        let topic = &self.scope.topic;
+        match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition) => format!("topic '{topic}' does not exist"),
+            Some(ErrorCode::TopicAuthorizationFailed) => format!("the ACLs do not let you read topic '{topic}'"),
+            _ => error.to_string(),
+        }
+    }
+
+    /// Makes the next call notice partitions that were added.
+    pub(super) fn forget_partitions(&self) {
+        self.context.admin.cluster().expire_topic(&self.scope.topic);
+    }
+
+    pub(super) async fn offsets(&self, spec: OffsetSpec) -> Result<Offsets, String> {
+        let Scope { topic: name, partition: chosen, .. } = &self.scope;
+        let admin = &self.context.admin;
+        let topic = admin.cluster().topic(name, AutoCreate::Never).await.map_err(|error| self.explain(&error))?;
+        let mut specs = BTreeMap::new();
+        for partition in topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition)) {
+            if partition.leader.is_none() {
+                return Err(format!("partition {} has no leader (p chooses another)", partition.partition));
+            }
+            specs.insert(TopicPartition::new(name, partition.partition), spec);
+        }
+        if specs.is_empty() {
+            self.forget_partitions();
+            return Err(format!("topic '{name}' has no partition {} (p chooses another)", chosen.unwrap_or(0)));
+        }
+        let mut offsets = Offsets::new();
+        for (partition, listed) in admin.list_offsets(&specs, self.context.isolation).await {
+            offsets.insert(partition.partition, listed.map_err(|error| self.explain(&error))?.offset);
+        }
+        Ok(offsets)
+    }
+
+    /// Returns the offsets that the partitions have now.
+    pub(super) async fn bounds(&self) -> Result<Ranges, String> {
+        self.bounds_up_to(&self.offsets(OffsetSpec::Latest).await?).await
+    }
+
+    pub(super) async fn bounds_up_to(&self, ends: &Offsets) -> Result<Ranges, String> {
+        let starts = self.offsets(OffsetSpec::Earliest).await?;
+        Ok(ends.iter().map(|(partition, &end)| (*partition, starts.get(partition).map_or(end, |start| end.min(*start))..end)).collect_map())
+    }
+
+    /// Fetches from the leader of the first partition, as [`peek`] does.
+    pub(super) async fn fetch(&self, wanted: &[Peek]) -> Result<Vec<Peeked>, ClientError> {
+        peek(self.context.admin.cluster(), &self.scope.topic, wanted, FETCH_BYTES, self.context.isolation).await
+    }
+
+    /// Returns the next record of a response. Skips a damaged batch if its end can be found.
+    pub(super) fn next(&mut self, peeked: &mut Peeked) -> Result<Option<ConsumerRecord>, String> {
+        loop {
+            let error = match peeked.next_record() {
+                Ok(record) => return Ok(record),
+                Err(error) => error,
+            };
+            let partition = peeked.partition();
+            match peeked.skip_batch() {
+                Some(end) => self.damage = Some(format!("the batch before offset {end} of partition {partition} is damaged: {error}")),
+                None => return Err(format!("partition {partition} cannot be read: {error}")),
+            }
+        }
+    }
+
+    /// Returns why the rows so far may be incomplete.
+    pub(super) fn omission(&self) -> Option<String> {
+        let outage = self.lens.outage().map(|why| format!("records are not decoded: {why}"));
+        self.damage.clone().or(outage)
+    }
+
+    /// Decodes a record, and returns whether the search finds it.
+    pub(super) async fn finds(&mut self, record: &ConsumerRecord) -> bool {
+        if !self.lens.decode(record) {
+            self.lens.decode_waiting(record).await;
+        }
+        self.lens.finds(record)
+    }
+}

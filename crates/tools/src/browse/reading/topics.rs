@@ -1,0 +1,173 @@
+//! Lists the topics, and measures those that the screen shows.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use ottla_wire::internal::Collect;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
+use crate::client::admin::{Admin, IsolationLevel, OffsetSpec};
+use crate::client::{ClientError, TopicPartition};
+use crate::consumer_groups::Meter;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::MetadataRequest;
+
+/// How old the sizes may get. Apache Kafka walks through all its logs to tell them.
+const SIZES_LAST: Duration = Duration::from_secs(10);
+
+pub(in crate::browse) enum Report {
+    Names(Vec<String>),
+    Figures(Vec<(String, Figures)>),
+}
+
+/// A figure is `None` unless it is known for all partitions.
+pub(in crate::browse) struct Figures {
+    pub(in crate::browse) partitions: usize,
+    pub(in crate::browse) records: Option<i64>,
+    /// The size of the leaders' logs.
+    pub(in crate::browse) size_bytes: Option<i64>,
+    pub(in crate::browse) per_second: Option<f64>,
+    /// Empty for a healthy topic.
+    pub(in crate::browse) warning: String,
+}
+
+/// Returns whether the name is like those that Kafka and its services give their own topics.
+pub(in crate::browse) fn is_internal(name: &str) -> bool {
+    name.starts_with('_')
+}
+
+/// What the listing says about a topic.
+struct Listed {
+    /// Each partition with its leader, or -1.
+    leaders: Vec<(i32, i32)>,
+    under_replicated: usize,
+}
+
+/// What is remembered of a topic while it is on the screen.
+#[derive(Default)]
+struct Measured {
+    meter: Meter,
+    metered: Option<Instant>,
+    size: Option<(Instant, Option<i64>)>,
+}
+
+pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<Wanted>, reporter: Reporter<Report>) {
+    let (mut listing, mut measured) = (HashMap::new(), HashMap::new());
+    let began = Instant::now();
+    let (mut list_at, mut pause) = (began, Duration::ZERO);
+    loop {
+        let names = next_wanted(&mut wanted, pause).await;
+        let round = Instant::now();
+        if round >= list_at {
+            match list(&context.admin).await {
+                Ok((names, listed)) => {
+                    // A larger cluster is asked less often.
+                    list_at = round + TICK + Duration::from_millis(2 * names.len() as u64);
+                    listing = listed;
+                    reporter.report(Report::Names(names));
+                }
+                Err(error) => {
+                    reporter.suffer(error.to_string()).await;
+                    continue;
+                }
+            }
+        }
+        if !names.is_empty() {
+            reporter.report(Report::Figures(measure(&context.admin, &names, &listing, &mut measured, began).await));
+        }
+        pause = round.elapsed().saturating_mul(4).clamp(TICK, 5 * TICK);
+    }
+}
+
+/// Returns the names, with the internal ones last. This bypasses the client's cache, because each
+/// later change of the cache would copy all topics in it.
+async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, Listed>), ClientError> {
+    let cluster = admin.cluster().until(Instant::now() + admin.cluster().call_timeout());
+    let response = cluster.send_to_any(&MetadataRequest { topics: None, ..Default::default() }).await?;
+    let mut names = Vec::with_capacity(response.topics.len());
+    let mut listing = HashMap::with_capacity(response.topics.len());
+    for topic in response.topics {
+        let Some(name) = topic.name else { continue };
+        let leaders = topic.partitions.iter().map(|it| (it.partition_index, it.leader_id)).collect();
+        let under_replicated = topic.partitions.iter().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count();
+        names.push(name.clone());
+        listing.insert(name, Listed { leaders, under_replicated });
+    }
+    names.sort();
+    let (internal, mut names): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| is_internal(name));
+    names.extend(internal);
+    Ok((names, listing))
+}
+
+async fn measure(
+    admin: &Admin,
+    names: &[String],
+    listing: &HashMap<String, Listed>,
+    measured: &mut HashMap<String, Measured>,
+    began: Instant,
+) -> Vec<(String, Figures)> {
+    *measured = names.iter().map(|name| (name.clone(), measured.remove(name).unwrap_or_default())).collect();
+    let topics: Vec<(&String, &Listed)> = names.iter().filter_map(|name| listing.get_key_value(name)).collect();
+    // The client would wait for a partition without a leader until its time is over.
+    let mut led: Vec<(TopicPartition, i32)> = Vec::new();
+    for (name, listed) in &topics {
+        led.extend(
+            listed.leaders.iter().filter(|it| it.1 >= 0).map(|&(number, leader)| (TopicPartition::new(name.as_str(), number), leader)),
+        );
+    }
+    let specs = |spec| led.iter().map(|(partition, _)| (partition.clone(), spec)).collect_map();
+    let starts = admin.list_offsets(&specs(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
+    let ends = admin.list_offsets(&specs(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await;
+    let now = Instant::now();
+    let lacks_size = |measured: &Measured| measured.size.is_none_or(|(at, _)| now - at >= SIZES_LAST);
+    led.retain(|(partition, _)| measured.get(&partition.topic).is_some_and(lacks_size));
+    let sizes = sizes(admin, &led).await;
+    let mut all = Vec::new();
+    for (name, listed) in topics {
+        let Some(measured) = measured.get_mut(name) else { continue };
+        let partitions: Vec<TopicPartition> = listed.leaders.iter().map(|&(number, _)| TopicPartition::new(name, number)).collect();
+        let end = |partition: &TopicPartition| Some(ends.get(partition)?.as_ref().ok()?.offset);
+        // Scrolling makes looks frequent, and their distance would be too short for a rate.
+        if measured.metered.is_none_or(|at| now - at >= TICK / 2) {
+            measured
+                .meter
+                .add((now - began).as_millis() as u64, partitions.iter().filter_map(|it| Some((it.clone(), end(it)?))).collect_map());
+            measured.metered = Some(now);
+        }
+        if lacks_size(measured) {
+            measured.size = Some((now, partitions.iter().map(|partition| sizes.get(partition).copied()).sum()));
+        }
+        let offline = listed.leaders.iter().filter(|it| it.1 < 0).count();
+        let warning = match partitions.iter().find_map(|partition| ends.get(partition)?.as_ref().err()) {
+            _ if offline > 0 => format!("{offline} offline"),
+            _ if listed.under_replicated > 0 => format!("{} not in sync", listed.under_replicated),
+            Some(error) if error.is(ErrorCode::TopicAuthorizationFailed) => "forbidden".to_owned(),
+            Some(_) => "no answer".to_owned(),
+            None => String::new(),
+        };
+        let figures = Figures {
+            partitions: partitions.len(),
+            records: partitions.iter().map(|it| Some(end(it)? - starts.get(it)?.as_ref().ok()?.offset)).sum(),
+            size_bytes: measured.size.and_then(|(_, size)| size),
+            per_second: measured.meter.per_second(),
+            warning,
+        };
+        all.push((name.clone(), figures));
+    }
+    all
+}
+
+/// Returns the size of each partition on its leader. A user without the right to describe the
+/// cluster gets none.
+async fn sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BTreeMap<TopicPartition, i64> {
+    let brokers: BTreeSet<i32> = led.iter().map(|(_, leader)| *leader).collect_set();
+    let partitions: Vec<TopicPartition> = led.iter().map(|(partition, _)| partition.clone()).collect();
+    let described = admin.describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions)).await;
+    let size = |(partition, leader): &(TopicPartition, i32)| {
+        let mut replicas = described.get(leader)?.as_ref().ok()?.values().filter_map(|directory| directory.replicas.get(partition));
+        Some((partition.clone(), replicas.find(|replica| !replica.is_future)?.size))
+    };
+    led.iter().filter_map(size).collect_map()
+}

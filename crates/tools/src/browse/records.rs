@@ -1,0 +1,362 @@
+//! Shows the records of a topic, and handles the keys that search, jump, follow and export.
+
+use std::path::PathBuf;
+
+use ottla_record_tools::lens::Search;
+use ottla_record_tools::readable::{self, Layout};
+use ratatui::layout::Rect;
+
+use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate};
+use super::detail::{Detail, style_of};
+use super::job::Context;
+use super::keys::{Hints, Key, Question, Request, Step};
+use super::reading::export::Export;
+use super::reading::pages::Origin;
+use super::reading::row::{Part, Row};
+use super::reading::source::Scope;
+use super::window::Window;
+use crate::common::clock::{Clock, SystemClock};
+use crate::exit::excerpt;
+use crate::output::{Cut, MISSING, TableCell, Tone, cut, wrapped};
+use crate::time::{self, TimeFormat};
+
+const COLUMNS: [Column; 5] = [
+    Column::number("TIME (UTC)", 0).optional(),
+    Column::number("P", 0),
+    Column::number("OFFSET", 0),
+    Column::text("KEY", Cut::End, 0).optional(),
+    Column::text("VALUE", Cut::End, 0),
+];
+
+/// From this width on, the selected record is shown beside the list.
+const WIDE: u16 = 150;
+
+pub(super) struct Records {
+    window: Window,
+    /// The selected record, while it is opened or stands beside the list.
+    detail: Option<Detail>,
+    is_opened: bool,
+    export: Option<Export>,
+    /// The file that the user is being asked to replace.
+    existing: PathBuf,
+}
+
+impl Records {
+    pub(super) fn new(context: &Context, topic: String, at: Option<(i32, i64)>) -> Records {
+        let scope = Scope { topic, partition: at.map(|(partition, _)| partition), search: None };
+        let window = Window::open(context, scope, at.map_or(Origin::Newest, |(_, offset)| Origin::Offset(offset)));
+        Records { window, detail: None, is_opened: false, export: None, existing: PathBuf::new() }
+    }
+
+    fn go(&mut self, context: &Context, origin: Origin) {
+        let is_following = self.window.is_following && matches!(origin, Origin::Newest);
+        self.window = Window::open(context, self.window.scope.clone(), origin);
+        self.window.is_following = is_following;
+    }
+
+    fn opened(&self) -> Option<&Detail> {
+        self.detail.as_ref().filter(|_| self.is_opened)
+    }
+
+    pub(super) fn is_exporting(&self) -> bool {
+        self.export.is_some()
+    }
+
+    /// Takes what the jobs have reported. Returns how an export has ended.
+    pub(super) fn update(&mut self, context: &Context) -> Option<TableCell> {
+        self.window.update(context);
+        if self.is_opened {
+            self.select_detail();
+            self.detail.iter_mut().for_each(|detail| detail.complete(context, &self.window.scope.topic));
+        }
+        let ended = self.export.as_mut()?.update()?;
+        let Export { path, tally, .. } = &self.export.take()?;
+        Some(match ended {
+            Ok(()) => TableCell::toned(format!("Exported {} to {}", counted(tally.written, "record"), path.display()), Tone::Good),
+            Err(why) => TableCell::toned(format!("{} was not written: {why}", path.display()), Tone::Bad),
+        })
+    }
+
+    fn select_detail(&mut self) {
+        let place = |row: &Row| (row.partition, row.offset, row.timestamp);
+        if self.window.selected().map(place) != self.detail.as_ref().map(|detail| place(&detail.row)) {
+            let is_hex = self.opened().is_some_and(Detail::is_hex);
+            self.detail = self.window.selected().map(|row| Detail::new(row.clone(), is_hex));
+        }
+    }
+
+    pub(super) fn key(&mut self, context: &Context, key: Key) -> Request {
+        let Scope { topic, partition, search } = &self.window.scope;
+        match (key, self.detail.as_mut().filter(|_| self.is_opened)) {
+            (Key::Back, _) if self.export.is_some() => {
+                self.export = None;
+                return Request::Say("The export was cancelled, and no file was written");
+            }
+            (Key::Letter('e'), _) if self.export.is_some() => {}
+            (Key::Letter('e'), None) => return Request::Ask(Question::File, format!("{topic}.jsonl")),
+            (Key::Letter('e'), Some(Detail { row, .. })) => {
+                return Request::Ask(Question::File, format!("{topic}-{}-{}.jsonl", row.partition, row.offset));
+            }
+            (Key::Letter('y'), detail) => {
+                return detail.map(|detail| &detail.row).or(self.window.selected()).map_or(Request::Nothing, copy);
+            }
+            (Key::Back, Some(_)) => (self.is_opened, self.detail) = (false, None),
+            (Key::Move(step), Some(detail)) => detail.step(step),
+            (Key::Letter('x'), Some(detail)) => detail.toggle_hex(),
+            (Key::Letter('J' | 'n'), _) => self.window.step(Step::Rows(1)),
+            (Key::Letter('K' | 'N'), _) => self.window.step(Step::Rows(-1)),
+            (_, Some(_)) => {}
+            (Key::Letter(letter @ ('/' | 'w')), None) => {
+                let last = search.as_ref().filter(|search| search.is_condition() == (letter == 'w')).map_or("", Search::as_str);
+                return Request::Ask(if letter == 'w' { Question::Condition } else { Question::Text }, last.to_owned());
+            }
+            (Key::Letter('p'), None) => return Request::Ask(Question::Partition, partition.map(|it| it.to_string()).unwrap_or_default()),
+            (Key::Letter('t'), None) => return Request::Ask(Question::Time, String::new()),
+            (Key::Letter('o'), None) => return Request::Ask(Question::Offset, String::new()),
+            (Key::Back, None) if search.is_none() => return Request::Leave,
+            (_, None) => self.key_in_list(context, key),
+        }
+        Request::Nothing
+    }
+
+    fn key_in_list(&mut self, context: &Context, key: Key) {
+        let window = &mut self.window;
+        match key {
+            Key::Back if window.is_reading() && window.extent.is_some() => window.stop_reading(),
+            Key::Back => {
+                window.scope.search = None;
+                self.go(context, Origin::Newest);
+            }
+            Key::Move(Step::First) => self.go(context, Origin::Newest),
+            Key::Move(Step::Last) if !window.is_complete() => self.go(context, Origin::Oldest),
+            Key::Move(step) => window.step(step),
+            Key::Open if window.selected().is_some() => {
+                window.stop_following();
+                self.is_opened = true;
+            }
+            Key::Letter('f') if window.is_following => window.stop_following(),
+            Key::Letter('f') => {
+                (window.is_following, window.is_centred, window.selection.at) = (true, false, 0);
+                if !window.reaches_newest() {
+                    self.go(context, Origin::Newest);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Acts on what the user has typed. An error says what is wrong with it, and changes nothing.
+    pub(super) fn answer(&mut self, context: &Context, question: Question, typed: &str) -> Result<Request, String> {
+        let text = typed.trim();
+        let origin = match question {
+            Question::Text | Question::Condition => {
+                let search = if question == Question::Text { Search::text } else { Search::condition };
+                self.window.scope.search = if text.is_empty() { None } else { Some(search(typed)?) };
+                Origin::Newest
+            }
+            Question::Partition => {
+                self.window.scope.partition = if text.is_empty() { None } else { Some(self.partition(text)?) };
+                Origin::Newest
+            }
+            _ if text.is_empty() => return Ok(Request::Nothing),
+            Question::Time => Origin::Time(moment(text, SystemClock::new().now_ms())?),
+            Question::Offset => {
+                let selected = self.window.scope.partition.or(self.window.selected().map(|row| row.partition));
+                let (partition, offset) = match text.split_once([':', '@']) {
+                    Some((partition, offset)) => (self.partition(partition.trim())?, offset.trim()),
+                    None => (selected.ok_or("no record is selected; write PARTITION:OFFSET")?, text),
+                };
+                let offset = offset.parse::<i64>().ok().filter(|offset| *offset >= 0);
+                let offset = offset.ok_or_else(|| format!("'{}' is not an offset; try 1500 or 0:1500", excerpt(text)))?;
+                self.window.scope.partition = Some(partition);
+                Origin::Offset(offset)
+            }
+            Question::File => {
+                let home = text.strip_prefix("~/").zip(std::env::home_dir());
+                let path = home.map_or_else(|| PathBuf::from(text), |(rest, home)| home.join(rest));
+                return match path.symlink_metadata() {
+                    Ok(found) if found.is_file() => {
+                        self.existing = path;
+                        Ok(Request::Ask(Question::Replace, String::new()))
+                    }
+                    Ok(_) => Err(format!("{text} exists and is not a plain file; choose another name")),
+                    Err(_) if text.ends_with('/') => Err(format!("{text} names a folder; add the name of a file")),
+                    Err(_) => self.start_export(context, path, false),
+                };
+            }
+            Question::Replace if ["y", "yes"].contains(&&*text.to_lowercase()) => {
+                return self.start_export(context, self.existing.clone(), true);
+            }
+            Question::Replace | Question::Filter => return Ok(Request::Nothing),
+        };
+        self.go(context, origin);
+        Ok(Request::Nothing)
+    }
+
+    fn partition(&self, text: &str) -> Result<i32, String> {
+        let number = text.parse::<u32>().ok().and_then(|number| i32::try_from(number).ok());
+        let number = number.ok_or_else(|| format!("'{}' is not the number of a partition", excerpt(text)))?;
+        match self.window.extent.filter(|_| self.window.scope.partition.is_none()) {
+            Some(all) if number as usize >= all.partitions => Err(format!("the last partition is {}", all.partitions - 1)),
+            _ => Ok(number),
+        }
+    }
+
+    fn start_export(&mut self, context: &Context, path: PathBuf, may_replace: bool) -> Result<Request, String> {
+        let only = self.opened().map(|detail| (detail.row.partition, detail.row.offset));
+        let started = Export::start(context, self.window.scope.clone(), only, path, may_replace);
+        self.export = Some(started.map_err(|error| format!("cannot write there: {error}"))?);
+        Ok(Request::Nothing)
+    }
+
+    /// Returns the parts of the title after the name of the list.
+    pub(super) fn path(&self) -> Vec<String> {
+        let Scope { topic, partition, .. } = &self.window.scope;
+        let below = match self.opened() {
+            Some(Detail { row, .. }) => Some(format!("{}:{}", row.partition, row.offset)),
+            None => partition.map(|partition| format!("partition {partition}")),
+        };
+        std::iter::once(topic.clone()).chain(below).collect()
+    }
+
+    pub(super) fn hints(&self) -> Hints {
+        match &self.window.scope.search {
+            _ if self.export.is_some() => &[("Esc", "cancel the export")],
+            _ if self.is_opened => &[("J K", "older, newer"), ("x", "hex"), ("y", "copy"), ("e", "export"), ("Esc", "back")],
+            Some(_) if self.window.is_reading() => &[("Esc", "stop"), ("Enter", "open"), ("f", "follow"), ("e", "export the matches")],
+            Some(_) => &[("Esc", "end the search"), ("Enter", "open"), ("f", "follow"), ("e", "export the matches")],
+            None => &[
+                ("/", "search"),
+                ("w", "where"),
+                ("f", "follow"),
+                ("t", "time"),
+                ("o", "offset"),
+                ("e", "export"),
+                ("p", "partition"),
+                ("Esc", "back"),
+            ],
+        }
+    }
+
+    pub(super) fn trouble(&self) -> Option<&String> {
+        let of_detail = self.opened().and_then(|detail| detail.job.as_ref()?.trouble.as_ref());
+        self.export.as_ref().and_then(|export| export.job.trouble.as_ref()).or(of_detail).or(self.window.trouble())
+    }
+
+    pub(super) fn status(&self) -> String {
+        if let Some(Export { tally, path, .. }) = &self.export {
+            return format!("{}  {} to {}", progress(tally.read, tally.total), counted(tally.written, "record"), path.display());
+        }
+        if let Some(detail) = self.opened() {
+            return detail.status();
+        }
+        let window = &self.window;
+        let Some(extent) = window.extent else { return "Reading…".to_owned() };
+        let following = if window.is_following { format!("Following, {}/s · ", rate(window.per_second).text) } else { String::new() };
+        let Some(search) = &window.scope.search else {
+            let reading = if window.is_reading() && !window.is_following { " · Reading…" } else { "" };
+            return format!(
+                "{following}{} in {}{reading}",
+                counted(extent.records, "record"),
+                counted(extent.partitions as i64, "partition")
+            );
+        };
+        let found = format!("{} found", count(window.rows.len() as i64));
+        let state = match (window.is_complete(), window.is_reading()) {
+            (true, _) => format!("{found} in {}", counted(extent.records, "record")),
+            (false, true) => format!("{}  {found}", progress(window.scanned(), extent.records)),
+            (false, false) if window.is_stopped => format!("Stopped, {found}; ↓ at the end goes on"),
+            (false, false) => format!("{found} so far; more as you scroll"),
+        };
+        format!("{following}{state} · {} {}", if search.is_condition() { "where" } else { "with" }, search.as_str())
+    }
+
+    pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
+        let (mut list, mut beside) = (area, area);
+        if !self.is_opened && area.width >= WIDE {
+            list.width = area.width * 3 / 5;
+            (beside.x, beside.width) = (list.right() + 3, area.width - list.width - 3);
+            for row in 0..usize::from(area.height) {
+                canvas.put(line(Rect { x: list.right() + 1, width: 1, ..area }, row), "│", QUIET);
+            }
+        }
+        if !self.is_opened {
+            self.draw_list(canvas, list);
+        }
+        if self.is_opened || area.width >= WIDE {
+            self.select_detail();
+            self.detail.iter_mut().for_each(|detail| detail.draw(canvas, beside));
+        }
+    }
+
+    fn draw_list(&mut self, canvas: &mut Canvas, area: Rect) {
+        let (window, height) = (&mut self.window, usize::from(area.height).saturating_sub(1));
+        if window.is_centred {
+            window.selection.top = window.selection.at.saturating_sub(height / 2);
+        }
+        let rows: Vec<&Row> = window.rows.range(window.selection.visible(window.rows.len(), height)).collect();
+        let today = time::utc_text(SystemClock::new().now_ms());
+        let cells = |row: &&Row| -> Vec<TableCell> {
+            let (key, value) = (one_line(row.key.as_ref(), MISSING), one_line(row.value.as_ref(), "null"));
+            let key = TableCell { text: cut(&key.text, usize::from(area.width) / 5, Cut::Middle), ..key };
+            let time = TableCell::toned(time_text(row.timestamp, &today, area.width >= 110), Tone::Quiet);
+            vec![time, row.partition.into(), row.offset.into(), key, value]
+        };
+        let selected = window.selection.on_screen();
+        let values = canvas.table(area, &COLUMNS, rows.iter().map(cells).collect(), selected);
+        // This adds the colours. The table's ellipsis stays in the last column.
+        for (number, row) in rows.iter().enumerate().filter(|(number, _)| *number != selected) {
+            let mut rest = line(values, number + 1);
+            let bytes = row.value.as_ref().map_or(&[][..], |value| &value.shown()[..]);
+            readable::pieces(bytes, Layout::OneLine, &mut |kind, text| rest = canvas.tint(rest, text, style_of(kind)));
+        }
+        if rows.is_empty() && window.is_complete() {
+            let why = if window.scope.search.is_some() { "Nothing was found." } else { "There are no records. f waits for new ones." };
+            canvas.remark(area, if window.is_following { "Waiting for records…" } else { why });
+            for (number, text) in window.remarks.iter().flat_map(|remark| wrapped(remark, area.width.into())).enumerate() {
+                canvas.put_cut(line(area, 4 + number), &text, QUIET);
+            }
+        }
+    }
+}
+
+fn one_line(part: Option<&Part>, absent: &str) -> TableCell {
+    let Some(part) = part else { return TableCell::toned(absent, Tone::Quiet) };
+    let mut cell = TableCell::default();
+    readable::pieces(part.shown(), Layout::OneLine, &mut |_, text| cell.text.push_str(text));
+    cell
+}
+
+/// Formats a time. On a narrow screen one of today has no date, and another one no milliseconds.
+fn time_text(ms: i64, now: &str, is_wide: bool) -> String {
+    let text = TimeFormat::Utc.text(ms);
+    match text.trim_end_matches('Z').split_once('T') {
+        None => MISSING.to_owned(),
+        Some((date, time)) if is_wide => format!("{date} {time}"),
+        Some((date, time)) if now.starts_with(date) => time.to_owned(),
+        Some((date, time)) => format!("{date} {time:.8}"),
+    }
+}
+
+/// Parses a time as the tools do, or a time of today without its date.
+fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
+    time::moment(text, now_ms).or_else(|mistake| {
+        let zero = if text.find(':') == Some(1) { "0" } else { "" };
+        let today = text.contains(':').then(|| time::moment(&format!("{:.11}{zero}{text}", time::utc_text(now_ms)), now_ms).ok());
+        today.flatten().ok_or(mistake)
+    })
+}
+
+fn progress(done: i64, total: i64) -> String {
+    let percent = (100.0 * done as f64 / total.max(1) as f64).clamp(0.0, 100.0) as usize;
+    format!("{:░<10} {percent}%", "█".repeat(percent / 10))
+}
+
+fn copy(row: &Row) -> Request {
+    match &row.value {
+        None => Request::Say("The record has no value"),
+        Some(_) if row.is_cut => Request::Say("Open the record to copy all of its value"),
+        Some(value) if readable::as_text(value.shown()).is_none() => Request::Say("The value is not text; e exports it"),
+        Some(value) => Request::Copy(value.shown().clone()),
+    }
+}

@@ -1,0 +1,133 @@
+//! Shows the list of topics.
+
+use std::collections::HashMap;
+
+use indicatif::HumanBytes;
+use ratatui::layout::Rect;
+use tokio::sync::watch;
+
+use super::canvas::{Canvas, Column, count, rate};
+use super::job::{Context, Job, Wanted, want};
+use super::keys::{Hints, Key, Question, Request};
+use super::list::Catalog;
+use super::reading::topics::{self, Figures, Report};
+use crate::output::{Cut, MISSING, TableCell, Tone};
+
+pub(super) const HINTS: Hints = &[("Enter", "records"), ("/", "filter"), ("s", "sort"), ("Tab", "groups")];
+
+const COLUMNS: [Column; 6] = [
+    Column::text("TOPIC", Cut::Middle, 40),
+    Column::number("PARTS", 0).optional(),
+    Column::number("RECORDS", 11),
+    Column::number("SIZE", 10).optional(),
+    Column::number("RECORDS/S", 0).optional(),
+    Column::text("", Cut::End, 0).optional(),
+];
+
+type Weight = fn(&Figures) -> Option<i64>;
+
+/// The orders that `s` goes through.
+const ORDERS: [(&str, Weight); 4] = [
+    ("name", |_| None),
+    ("records", |figures| figures.records),
+    ("size", |figures| figures.size_bytes),
+    ("rate", |figures| figures.per_second.map(|rate| (rate * 10.0) as i64)),
+];
+
+pub(super) struct Topics {
+    pub(super) catalog: Catalog,
+    figures: HashMap<String, Figures>,
+    order: usize,
+    wanted: watch::Sender<Wanted>,
+    pub(super) job: Job<Report>,
+}
+
+impl Topics {
+    pub(super) fn new(context: &Context) -> Topics {
+        let (wanted, wants) = watch::channel(None);
+        let job = context.start(|context, reporter| Box::pin(topics::watch(context, wants, reporter)));
+        Topics { catalog: Catalog::default(), figures: HashMap::new(), order: 0, wanted, job }
+    }
+
+    pub(super) fn update(&mut self) {
+        while let Some(report) = self.job.take() {
+            match report {
+                Report::Names(names) => self.arrange(Some(names)),
+                Report::Figures(figures) => {
+                    self.figures.extend(figures);
+                    if self.order > 0 {
+                        self.arrange(None);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Tells the job what the last frame has shown.
+    pub(super) fn request(&mut self, is_shown: bool) {
+        want(&self.wanted, is_shown.then(|| self.catalog.needed(self.order > 0)));
+    }
+
+    fn arrange(&mut self, names: Option<Vec<String>>) {
+        let (figures, (_, weight)) = (&self.figures, ORDERS[self.order]);
+        self.catalog.arrange(names, &|name| figures.get(name).and_then(weight));
+    }
+
+    pub(super) fn filter(&mut self, filter: &str) {
+        self.catalog.set_filter(filter);
+        self.arrange(None);
+    }
+
+    pub(super) fn key(&mut self, key: Key) -> Request {
+        match key {
+            Key::Move(step) => self.catalog.step(step),
+            Key::Open => return self.catalog.selected().map_or(Request::Nothing, |name| Request::Records(name.to_owned(), None)),
+            Key::Back if !self.catalog.filter.is_empty() => {
+                self.catalog.filter.clear();
+                self.arrange(None);
+            }
+            Key::Letter('/') => return Request::Ask(Question::Filter, self.catalog.filter.clone()),
+            Key::Letter('s') => {
+                self.order = (self.order + 1) % ORDERS.len();
+                self.catalog.selection.at = 0;
+                self.arrange(None);
+            }
+            _ => {}
+        }
+        Request::Nothing
+    }
+
+    pub(super) fn status(&self) -> String {
+        let summary = self.catalog.summary("topic");
+        if self.order == 0 { summary } else { format!("{summary}, by {}", ORDERS[self.order].0) }
+    }
+
+    pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
+        let names = self.catalog.visible(usize::from(area.height).saturating_sub(1));
+        let rows: Vec<Vec<TableCell>> = names.iter().map(|name| self.row(name)).collect();
+        let has_warnings = rows.iter().any(|row| !row[5].text.is_empty());
+        canvas.table(area, &COLUMNS[..5 + usize::from(has_warnings)], rows, self.catalog.selection.on_screen());
+        if let Some(why) = self.catalog.emptiness("topic") {
+            canvas.remark(area, &why);
+        }
+    }
+
+    fn row(&self, name: &str) -> Vec<TableCell> {
+        let mut row = vec![TableCell::toned(name, if topics::is_internal(name) { Tone::Quiet } else { Tone::Normal })];
+        if let Some(figures) = self.figures.get(name) {
+            let cell = |number: Option<i64>, text: fn(i64) -> String| match number {
+                None => TableCell::toned(MISSING, Tone::Quiet),
+                Some(number) => TableCell::toned(text(number), if number == 0 { Tone::Quiet } else { Tone::Normal }),
+            };
+            row.extend([
+                figures.partitions.into(),
+                cell(figures.records, count),
+                cell(figures.size_bytes, |bytes| HumanBytes(bytes.unsigned_abs()).to_string()),
+                rate(figures.per_second),
+                TableCell::toned(&figures.warning, Tone::Bad),
+            ]);
+        }
+        row.resize(COLUMNS.len(), TableCell::default());
+        row
+    }
+}

@@ -1,0 +1,216 @@
+//! The part of a topic that is in memory, which moves as the user scrolls or follows.
+//!
+//! Invariant: the rows are all records that the search finds between the two edges, and there are
+//! at most [`MOST_ROWS`] of them.
+
+use std::collections::VecDeque;
+
+use super::job::{Context, Job};
+use super::keys::Step;
+use super::list::Selection;
+use super::reading::pages::{self, Direction, Extent, Fresh, Origin, Progress};
+use super::reading::row::Row;
+use super::reading::source::{Offsets, Scope};
+
+const MOST_ROWS: usize = 2000;
+
+/// One end of the rows.
+#[derive(Default)]
+struct End {
+    edge: Offsets,
+    /// The number of offsets beyond the edge, or `None` if that is not known.
+    left: Option<i64>,
+}
+
+impl End {
+    fn has_more(&self) -> bool {
+        self.left != Some(0)
+    }
+}
+
+pub(super) struct Window {
+    pub(super) scope: Scope,
+    /// The newest first.
+    pub(super) rows: VecDeque<Row>,
+    pub(super) selection: Selection,
+    newer: End,
+    older: End,
+    /// `None` until the first page has found its origin.
+    pub(super) extent: Option<Extent>,
+    paging: Option<(Direction, Job<Progress>)>,
+    /// Whether the user has cancelled a search, which then continues only on request.
+    pub(super) is_stopped: bool,
+    /// Whether the selected row stays in the middle, as it does after a jump.
+    pub(super) is_centred: bool,
+    pub(super) is_following: bool,
+    following: Option<Job<Fresh>>,
+    pub(super) per_second: Option<f64>,
+    /// Says which records cannot be read or decoded.
+    omission: Option<String>,
+    /// What may explain why a condition has found nothing.
+    pub(super) remarks: Vec<String>,
+}
+
+impl Window {
+    pub(super) fn open(context: &Context, scope: Scope, origin: Origin) -> Window {
+        let is_newest = matches!(origin, Origin::Newest);
+        let mut window = Window {
+            scope,
+            rows: VecDeque::new(),
+            selection: Selection::default(),
+            newer: End { left: is_newest.then_some(0), ..End::default() },
+            older: End::default(),
+            extent: None,
+            paging: None,
+            is_stopped: false,
+            is_centred: !is_newest,
+            is_following: false,
+            following: None,
+            per_second: None,
+            omission: None,
+            remarks: Vec::new(),
+        };
+        window.read(context, origin, if is_newest { Direction::Older } else { Direction::Newer });
+        window
+    }
+
+    fn read(&mut self, context: &Context, origin: Origin, direction: Direction) {
+        let scope = self.scope.clone();
+        let job = context.start(move |context, reporter| Box::pin(pages::page(context, scope, origin, direction, reporter)));
+        self.paging = Some((direction, job));
+    }
+
+    pub(super) fn selected(&self) -> Option<&Row> {
+        self.rows.get(self.selection.at)
+    }
+
+    pub(super) fn is_reading(&self) -> bool {
+        self.paging.is_some()
+    }
+
+    /// Returns whether no record is missing above the rows, apart from those written since.
+    pub(super) fn reaches_newest(&self) -> bool {
+        !self.newer.has_more()
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        !self.newer.has_more() && !self.older.has_more()
+    }
+
+    /// Returns the number of offsets between the edges.
+    pub(super) fn scanned(&self) -> i64 {
+        self.newer.edge.iter().map(|(partition, edge)| edge - self.older.edge.get(partition).unwrap_or(edge)).sum()
+    }
+
+    pub(super) fn trouble(&self) -> Option<&String> {
+        let paging = self.paging.as_ref().and_then(|(_, job)| job.trouble.as_ref());
+        paging.or(self.following.as_ref().and_then(|job| job.trouble.as_ref())).or(self.omission.as_ref())
+    }
+
+    pub(super) fn stop_reading(&mut self) {
+        (self.paging, self.is_stopped) = (None, true);
+    }
+
+    pub(super) fn stop_following(&mut self) {
+        (self.is_following, self.following, self.per_second) = (false, None, None);
+    }
+
+    pub(super) fn step(&mut self, step: Step) {
+        self.stop_following();
+        self.is_centred = false;
+        let before = self.selection.at;
+        self.selection.step(step, self.rows.len());
+        // A step against an end asks for more.
+        if self.selection.at == before {
+            self.is_stopped = false;
+            if matches!(step, Step::Rows(..0) | Step::HalfPages(..0)) {
+                self.newer.left = None;
+            }
+        }
+    }
+
+    /// Takes what the jobs have read, and starts those that are needed now.
+    pub(super) fn update(&mut self, context: &Context) {
+        while let Some((direction, progress)) = self.paging.as_mut().and_then(|(direction, job)| Some((*direction, job.take()?))) {
+            self.add_page(direction, progress);
+        }
+        while let Some(fresh) = self.following.as_mut().and_then(Job::take) {
+            self.add_fresh(fresh);
+        }
+        if self.extent.is_none() {
+            return;
+        }
+        if self.is_following && self.following.is_none() {
+            let (scope, seen) = (self.scope.clone(), self.newer.edge.clone());
+            self.following = Some(context.start(|context, reporter| Box::pin(pages::follow(context, scope, seen, reporter))));
+        }
+        if self.paging.is_some() || self.is_stopped {
+            return;
+        }
+        let margin = 2 * self.selection.height.max(1);
+        if self.newer.has_more() && self.selection.at < margin && !self.is_following {
+            self.read(context, Origin::Edge(self.newer.edge.clone()), Direction::Newer);
+        } else if self.older.has_more() && self.rows.len() <= self.selection.at + margin {
+            self.read(context, Origin::Edge(self.older.edge.clone()), Direction::Older);
+        }
+    }
+
+    fn add_page(&mut self, direction: Direction, progress: Progress) {
+        let Progress { rows, edge, extent, left, is_last, omission, remarks } = progress;
+        self.remarks = remarks;
+        if self.extent.replace(extent).is_none() {
+            (self.newer.edge, self.older.edge) = (edge.clone(), edge.clone());
+        }
+        self.omission = omission.or(self.omission.take());
+        if is_last {
+            self.paging = None;
+        }
+        if direction == Direction::Older {
+            self.older = End { edge, left: Some(left) };
+            self.rows.extend(rows);
+            return self.drop_newest();
+        }
+        self.newer = End { edge, left: Some(left) };
+        // The selection stays on its record, or takes the first one after a jump.
+        let added = rows.len().saturating_sub(usize::from(self.rows.is_empty()));
+        (self.selection.at, self.selection.top) = (self.selection.at + added, self.selection.top + added);
+        rows.into_iter().for_each(|row| self.rows.push_front(row));
+        self.drop_oldest();
+    }
+
+    fn add_fresh(&mut self, fresh: Fresh) {
+        if let Some(edge) = fresh.gap {
+            self.rows.clear();
+            (self.older, self.paging) = (End { edge, left: None }, None);
+        }
+        self.newer = End { edge: fresh.ends, left: Some(0) };
+        (self.extent, self.per_second) = (fresh.extent.or(self.extent), fresh.per_second);
+        self.omission = fresh.omission.or(self.omission.take());
+        fresh.rows.into_iter().rev().for_each(|row| self.rows.push_front(row));
+        self.drop_oldest();
+    }
+
+    fn drop_oldest(&mut self) {
+        while self.rows.len() > MOST_ROWS
+            && let Some(row) = self.rows.pop_back()
+        {
+            self.older.edge.insert(row.partition, row.offset + 1);
+            self.older.left = None;
+            // A page that is being read would no longer continue the rows.
+            self.paging.take_if(|(direction, _)| *direction == Direction::Older);
+        }
+    }
+
+    fn drop_newest(&mut self) {
+        if self.is_following {
+            return self.drop_oldest();
+        }
+        while self.rows.len() > MOST_ROWS
+            && let Some(row) = self.rows.pop_front()
+        {
+            self.newer.edge.insert(row.partition, row.offset);
+            self.newer.left = None;
+            (self.selection.at, self.selection.top) = (self.selection.at.saturating_sub(1), self.selection.top.saturating_sub(1));
+        }
+    }
+}
