@@ -75,7 +75,7 @@ impl App {
         }
         match Key::of(event) {
             Some(Key::Redraw) => return Effect::Redraw,
-            _ if self.shows_help => self.shows_help = false,
+            key if self.shows_help && key != Some(Key::Letter('q')) => self.shows_help = false,
             Some(Key::Letter('?')) => self.shows_help = true,
             Some(Key::Letter('q') | Key::Tab) if self.is_exporting() => {
                 return self.grant(Request::Say("An export is running; Esc cancels it"));
@@ -184,9 +184,7 @@ impl App {
 
     fn status_and_hints(&self) -> (TableCell, Hints) {
         let (status, hints): (String, Hints) = match &self.records {
-            _ if self.shows_help => {
-                ("ottla browse joins no group, commits nothing and changes nothing.".to_owned(), &[("Any key", "back")])
-            }
+            _ if self.shows_help => ("ottla browse joins no group, commits nothing and changes nothing.".to_owned(), &[("Esc", "back")]),
             Some(records) => (records.status(), records.hints()),
             None if self.is_on_groups => (self.groups.status(), self.groups.hints()),
             None => (self.topics.status(), topics::HINTS),

@@ -222,17 +222,17 @@ impl Detail {
             facts.push(Kind::Name, &format!("{name:<11}"));
             facts.push(Kind::Plain, &format!("{text}\n"));
         };
-        fact("Partition", &row.partition.to_string());
-        fact("Offset", &row.offset.to_string());
+        fact("Offset", &format!("{} of partition {}", row.offset, row.partition));
         if row.timestamp >= 0 {
-            fact("Time", &format!("{}  {}, {}", TimeFormat::Utc.text(row.timestamp), row.timestamp_type.name(), row.timestamp));
+            fact("Timestamp", &format!("{} ({})", row.timestamp, row.timestamp_type.name()));
+            fact("Time", &TimeFormat::Utc.text(row.timestamp));
             let local = TimeFormat::Local.text(row.timestamp);
             if !local.ends_with("+00:00") {
                 fact("Local time", &local);
             }
         }
         if let Some(problem) = &row.problem {
-            fact("Not decoded", &format!(" {}", inert::line(problem)));
+            fact("Undecoded", &inert::line(problem));
         }
         let mut bodies = vec![facts.into_body(width)];
         if !row.headers.is_empty() {
