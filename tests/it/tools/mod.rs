@@ -3,6 +3,8 @@
 mod acls;
 mod arguments;
 mod broker_api_versions;
+#[cfg(target_os = "linux")]
+mod browse;
 mod certificates;
 mod check;
 mod check_replicas;
@@ -39,6 +41,8 @@ mod profile;
 mod reassign_partitions;
 mod replica_verification;
 mod run_class;
+#[cfg(target_os = "linux")]
+mod screen;
 mod secrets;
 mod serve_secure;
 mod server;

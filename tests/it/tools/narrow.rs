@@ -57,8 +57,10 @@ async fn all_configs_keep_their_names_values_and_meanings() {
 #[tokio::test]
 async fn examples_can_be_pasted() {
     let mut continued = 0;
-    for line in
-        tools().into_iter().filter(|tool| tool != "ottla").chain(["ottla profile", "ottla completion", "ottla health"].map(str::to_owned))
+    for line in tools()
+        .into_iter()
+        .filter(|tool| tool != "ottla")
+        .chain(["ottla profile", "ottla completion", "ottla health", "ottla browse"].map(str::to_owned))
     {
         let help = shown(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };

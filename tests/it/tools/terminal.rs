@@ -9,21 +9,26 @@ use rustix::pty::OpenptFlags;
 use rustix::termios::Winsize;
 use tokio::process::Command;
 
-/// Runs a program on a terminal of this width and types the keys. Returns what the terminal got,
-/// with `\n` for the terminal's own line ends.
-pub(super) async fn on_terminal(mut command: Command, columns: u16, keys: &str) -> String {
+/// Returns the user's side of a new terminal, and the program's.
+pub(super) fn pseudo_terminal(columns: u16, rows: u16) -> (File, File) {
     let terminal = rustix::pty::openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
     rustix::pty::grantpt(&terminal).and_then(|()| rustix::pty::unlockpt(&terminal)).expect("a terminal of our own");
     let name = rustix::pty::ptsname(&terminal, Vec::new()).expect("it has a name").into_string().expect("in ASCII");
     let inside = File::options().read(true).write(true).open(&name).expect("the terminal opens");
-    rustix::termios::tcsetwinsize(&inside, Winsize { ws_row: 50, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }).expect("a size");
+    rustix::termios::tcsetwinsize(&inside, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }).expect("a size");
+    (File::from(terminal), inside)
+}
+
+/// Runs a program on a terminal of this width and types the keys. Returns what the terminal got,
+/// with `\n` for the terminal's own line ends.
+pub(super) async fn on_terminal(mut command: Command, columns: u16, keys: &str) -> String {
+    let (mut terminal, inside) = pseudo_terminal(columns, 50);
     let stream = || Stdio::from(inside.try_clone().expect("another descriptor"));
     command.stdin(stream()).stdout(stream()).stderr(stream()).env("TERM", "xterm").kill_on_drop(true);
     let mut child = command.spawn().expect("starts");
     let described = format!("{command:?}");
     // Reading ends when nobody has the terminal open any more.
     drop((command, inside));
-    let mut terminal = File::from(terminal);
     terminal.write_all(keys.as_bytes()).expect("it takes keys");
     let reading = tokio::task::spawn_blocking(move || {
         let mut shown = Vec::new();

@@ -1,0 +1,160 @@
+//! Runs a program on a pseudo-terminal that it controls, types keys, and reads the screen as a user
+//! sees it.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::num::NonZeroU16;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use rustix::termios::{LocalModes, Winsize};
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::Call;
+use super::terminal::pseudo_terminal;
+
+/// Long enough that only a hang reaches it.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+pub(super) const ESC: &str = "\x1b";
+pub(super) const UP: &str = "\x1b[A";
+pub(super) const DOWN: &str = "\x1b[B";
+/// Empties a prompt.
+pub(super) const CLEAR: &str = "\x15";
+
+const END_OF_FRAME: &[u8] = b"\x1b[0m";
+
+struct Shown {
+    parser: vt100::Parser,
+    /// All that the program has written.
+    bytes: Vec<u8>,
+    is_closed: bool,
+}
+
+pub(super) struct Screen {
+    child: Child,
+    terminal: File,
+    shown: watch::Sender<Shown>,
+}
+
+fn side(cells: u16) -> NonZeroU16 {
+    NonZeroU16::new(cells).expect("a size")
+}
+
+impl Screen {
+    /// Starts a call on a terminal of 80x24.
+    pub(super) fn start(call: Call) -> Screen {
+        Screen::of(call.command.as_std())
+    }
+
+    /// Starts a program in a session of its own, so that Ctrl-C, Ctrl-Z and a resize send signals.
+    pub(super) fn of(wanted: &std::process::Command) -> Screen {
+        let (terminal, inside) = pseudo_terminal(80, 24);
+        let mut command = Command::new("setsid");
+        command.arg("--ctty").arg(wanted.get_program()).args(wanted.get_args()).env("TERM", "xterm");
+        for (name, value) in wanted.get_envs() {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        if let Some(directory) = wanted.get_current_dir() {
+            command.current_dir(directory);
+        }
+        let stream = || Stdio::from(inside.try_clone().expect("another descriptor"));
+        let child = command.stdin(stream()).stdout(stream()).stderr(stream()).kill_on_drop(true).spawn().expect("setsid starts");
+        let shown = watch::Sender::new(Shown { parser: vt100::Parser::new(side(24), side(80), 0), bytes: Vec::new(), is_closed: false });
+        let (mut output, sender) = (terminal.try_clone().expect("another descriptor"), shown.clone());
+        std::thread::spawn(move || {
+            let mut bytes = [0; 16 << 10];
+            // Linux reports the end as an error.
+            while let Ok(count @ 1..) = output.read(&mut bytes) {
+                sender.send_modify(|shown| {
+                    shown.parser.process(&bytes[..count]);
+                    shown.bytes.extend(&bytes[..count]);
+                });
+            }
+            sender.send_modify(|shown| shown.is_closed = true);
+        });
+        Screen { child, terminal, shown }
+    }
+
+    /// Types keys. Wait for the effect of an Escape before the next key, or both are read as one.
+    pub(super) fn keys(&self, keys: &str) -> &Screen {
+        (&self.terminal).write_all(keys.as_bytes()).expect("it takes keys");
+        self
+    }
+
+    /// Changes the size, and waits until the program has cleared the screen and drawn it again.
+    pub(super) async fn resize(&self, columns: u16, rows: u16) {
+        let before = self.shown.borrow().bytes.len();
+        self.shown.send_modify(|shown| shown.parser.screen_mut().set_size(side(rows), side(columns)));
+        let size = Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+        rustix::termios::tcsetwinsize(&self.terminal, size).expect("a size");
+        let is_drawn =
+            |shown: &Shown| shown.bytes[before..].windows(4).any(|code| code == b"\x1b[2J") && shown.bytes.ends_with(END_OF_FRAME);
+        timeout(PATIENCE, self.shown.subscribe().wait_for(is_drawn)).await.map(drop).expect("it draws");
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        let pid = self.child.id().and_then(|id| Pid::from_raw(id as i32));
+        kill_process(pid.expect("it runs"), signal).expect("signalled");
+    }
+
+    /// Waits until the screen meets a condition.
+    pub(super) async fn until(&self, what: &str, is_met: impl Fn(&vt100::Screen) -> bool) -> &Screen {
+        let mut was_met = false;
+        let is_decided = |shown: &Shown| {
+            // Ratatui ends each frame with this code, and half a frame says nothing.
+            let is_whole = !shown.parser.screen().alternate_screen() || shown.bytes.ends_with(END_OF_FRAME);
+            was_met = is_whole && is_met(shown.parser.screen());
+            was_met || shown.is_closed
+        };
+        let _ = timeout(PATIENCE, self.shown.subscribe().wait_for(is_decided)).await;
+        assert!(was_met, "the screen does not show {what}:\n{}", text(self.shown.borrow().parser.screen()));
+        self
+    }
+
+    /// Waits until the screen has all these texts. Any number of blanks counts as one.
+    pub(super) async fn shows(&self, texts: &[&str]) -> &Screen {
+        self.until(&format!("{texts:?}"), |screen| texts.iter().all(|wanted| text(screen).contains(wanted))).await
+    }
+
+    pub(super) async fn lacks(&self, unwanted: &str) -> &Screen {
+        self.until(&format!("the end of {unwanted:?}"), |screen| !text(screen).contains(unwanted)).await
+    }
+
+    /// Waits until the row in reverse video has a text.
+    pub(super) async fn selects(&self, wanted: &str) -> &Screen {
+        let is_selected = |screen: &vt100::Screen, row: usize| row > 0 && screen.cell(row as u16, 0).is_some_and(vt100::Cell::inverse);
+        let has =
+            |screen: &vt100::Screen| text(screen).lines().enumerate().any(|(row, line)| is_selected(screen, row) && line.contains(wanted));
+        self.until(&format!("{wanted:?} as selected"), has).await
+    }
+
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        self.shown.borrow().bytes.clone()
+    }
+
+    /// Waits for the end, checks that the terminal is as it was before, and returns the exit code.
+    pub(super) async fn ends(&mut self) -> Option<i32> {
+        let status = timeout(PATIENCE, self.child.wait()).await.expect("it ends").expect("a status");
+        timeout(PATIENCE, self.shown.subscribe().wait_for(|shown| shown.is_closed)).await.map(drop).expect("the terminal is closed");
+        self.until("its normal state", is_normal).await;
+        let modes = rustix::termios::tcgetattr(&self.terminal).expect("the settings").local_modes;
+        assert!(modes.contains(LocalModes::ICANON | LocalModes::ECHO), "{modes:?}");
+        status.code()
+    }
+}
+
+pub(super) fn is_normal(screen: &vt100::Screen) -> bool {
+    !screen.alternate_screen() && !screen.hide_cursor() && !screen.inverse()
+}
+
+/// Returns the lines of a screen, each with one blank around each word.
+pub(super) fn text(screen: &vt100::Screen) -> String {
+    screen.rows(0, screen.size().1.get()).map(|row| format!(" {} \n", row.split_whitespace().collect::<Vec<_>>().join(" "))).collect()
+}
