@@ -38,11 +38,13 @@ mod names;
 mod narrow;
 mod perf;
 mod profile;
+mod queries;
 mod reassign_partitions;
 mod replica_verification;
 mod run_class;
 #[cfg(target_os = "linux")]
 mod screen;
+mod searching;
 mod secrets;
 mod serve_secure;
 mod server;
