@@ -58,9 +58,9 @@ pub struct Lens {
 
 impl Lens {
     pub fn new(registry: Option<&Registry>, search: Option<&Search>) -> Lens {
-        let options = CodecOptions { plain_json: true, ..CodecOptions::default() };
-        let decoders = |registry: &Registry| PARTS.map(|part| Some(Decoder::new(registry.clone(), part, options.clone())));
         let condition = search.filter(|search| search.is_condition());
+        let options = CodecOptions { plain_json: true, bare_values: condition.is_some(), ..CodecOptions::default() };
+        let decoders = |registry: &Registry| PARTS.map(|part| Some(Decoder::new(registry.clone(), part, options.clone())));
         Lens {
             decoding: registry.map(|registry| Decoding::new(decoders(registry), Tolerance::Mixed)),
             is_decoded: false,
