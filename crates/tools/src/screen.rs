@@ -7,6 +7,7 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
 
 use crossterm::event::{self, KeyEvent};
 use crossterm::{cursor, execute, style, terminal};
@@ -15,6 +16,7 @@ use rustix::process::{self, Signal as Number};
 use rustix::termios::{self, InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc};
+use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::exit::Exit;
 use crate::signals::HUNG_UP;
@@ -53,6 +55,9 @@ pub(crate) struct Screen {
     stops: Signal,
     continues: Signal,
     quits: Signal,
+    /// Whether the process has been continued, and has not got the terminal back yet.
+    awaits_foreground: bool,
+    looks: Interval,
 }
 
 impl Screen {
@@ -67,6 +72,8 @@ impl Screen {
             }));
         });
         let (sender, input) = mpsc::channel(64);
+        let mut looks = tokio::time::interval(Duration::from_millis(200));
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // From here on, dropping the screen restores the terminal.
         let screen = Screen {
             input,
@@ -74,6 +81,8 @@ impl Screen {
             stops: signal(SignalKind::from_raw(Number::TSTP.as_raw()))?,
             continues: signal(SignalKind::from_raw(Number::CONT.as_raw()))?,
             quits: signal(SignalKind::quit())?,
+            awaits_foreground: false,
+            looks,
         };
         lend()?;
         if io::stdin().is_terminal() {
@@ -93,9 +102,12 @@ impl Screen {
                 () = PANIC.notified() => return Event::Ended(PANICKED),
                 _ = self.quits.recv() => return Event::Ended(QUIT),
                 _ = self.stops.recv() => stop(),
-                _ = self.continues.recv() => {
-                    // After `bg` or `kill`, the terminal still belongs to the shell.
-                    if !termios::tcgetpgrp(io::stdout()).is_ok_and(|group| group != process::getpgrp()) {
+                _ = self.continues.recv() => self.awaits_foreground = true,
+                _ = self.looks.tick(), if self.awaits_foreground => {
+                    // After `bg` or `kill` the terminal belongs to the shell, whose `fg` sends no
+                    // signal to a job that runs.
+                    self.awaits_foreground = termios::tcgetpgrp(io::stdout()).is_ok_and(|group| group != process::getpgrp());
+                    if !self.awaits_foreground {
                         return if lend().is_ok() { Event::Spoiled } else { Event::Ended(HUNG_UP) };
                     }
                 }

@@ -235,6 +235,9 @@ async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
     done(allow("Describe")).await;
     let screen = Screen::start(at(&broker, "ottla|browse|t"));
     screen.shows(&["the ACLs do not let you read topic 't'"]).await;
+    // The search cannot end, so there is time to stop it and to go on.
+    screen.keys("/sec\r").shows(&["0% 0 found"]).await.keys(ESC).shows(&["Stopped"]).await.lacks("ACLs").await;
+    screen.keys(DOWN).shows(&["0% 0 found", "ACLs"]).await;
     done(allow("Read")).await;
     screen.selects("secret").await.lacks("ACLs").await;
 }

@@ -118,6 +118,8 @@ impl Source {
 
     /// Decodes a record, and returns whether the search finds it.
     pub(super) async fn finds(&mut self, record: &ConsumerRecord) -> bool {
+        // A slow condition must not keep a cancelled job busy with the rest of its response.
+        tokio::task::coop::consume_budget().await;
         if !self.lens.decode(record) {
             self.lens.decode_waiting(record).await;
         }
