@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::screen::{CLEAR, DOWN, ESC, Screen, UP, is_normal, text};
 use super::{at, call, done, executable, produce, refused};
-use crate::broker::{Broker, batch};
+use crate::broker::Broker;
 use crate::client::proxy::{Mood, Proxy};
 
 /// 2026-01-01T00:00:00Z.
@@ -54,7 +54,7 @@ async fn from_the_topics_to_one_record() {
     let records =
         [json!({"value": big}), json!({"value": {"base64": "AP9LYWZrYQ=="}}), json!({"headers": headers, "value": {"a": [1, "x"]}})];
     write(&broker, "audit", records).await;
-    let mut screen = Screen::start(at(&broker, "ottla|browse").variable("KAFKA_LOG", "trace"));
+    let mut screen = Screen::start(at(&broker, "ottla browse").variable("KAFKA_LOG", "trace"));
     screen.shows(&[&broker.address.to_string(), " orders 4 50 ", " audit 1 3 ", "KiB", "2 topics", "? help"]).await;
     screen.keys("s").shows(&["by records"]).await.selects("orders").await;
     screen.keys("?").shows(&["jump to a time", "records at its offset"]).await.keys("x").lacks("jump to a time").await;
@@ -89,7 +89,7 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
     const COUNT: i64 = 2400;
     let broker = Broker::start();
     orders(&broker, COUNT).await;
-    let screen = Screen::start(at(&broker, "ottla|browse|orders"));
+    let screen = Screen::start(at(&broker, "ottla browse|orders"));
     for page in (1..COUNT / 20).rev() {
         page_from(&screen, page * 20 + 19).await;
         screen.keys(" ");
@@ -120,9 +120,9 @@ async fn transactions_are_shown_by_the_isolation_level() {
         producer.send(record).await.expect("sent").wait().await.expect("stored");
         if value == "aborted" { producer.abort_transaction().await } else { producer.commit_transaction().await }.expect("ends");
     }
-    Screen::start(at(&broker, "ottla|browse|t")).shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "]).await;
+    Screen::start(at(&broker, "ottla browse|t")).shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "]).await;
     // Following waits for the last marker, which the broker writes after its answer.
-    let screen = Screen::start(at(&broker, "ottla|browse|t|--isolation-level|read_committed"));
+    let screen = Screen::start(at(&broker, "ottla browse|t|--isolation-level|read_committed"));
     screen.shows(&["VALUE"]).await.keys("f").shows(&[" last ", " first "]).await.lacks("aborted").await;
 }
 
@@ -130,7 +130,7 @@ async fn transactions_are_shown_by_the_isolation_level() {
 async fn searching_and_following() {
     let broker = Broker::start();
     orders(&broker, 1000).await;
-    let screen = Screen::start(at(&broker, "ottla|browse|orders"));
+    let screen = Screen::start(at(&broker, "ottla browse|orders"));
     screen.selects(" k999 ").await.keys("/tea\r").shows(&["10 found in 1,000 records", " k42 "]).await.selects(" k942 ").await;
     screen.keys("/").keys(CLEAR).keys("TEA\r").shows(&["Nothing was found"]).await;
     screen.keys("w.n >\r").shows(&["Where: .n >"]).await;
@@ -159,7 +159,7 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("orders.jsonl");
     let read = || std::fs::read_to_string(&file).expect("the file");
-    let screen = Screen::start(at(&broker, "ottla|browse|orders").within(dir.path()));
+    let screen = Screen::start(at(&broker, "ottla browse|orders").within(dir.path()));
     screen.selects("0xff null").await.keys("e\r").shows(&["Exported 301 records to orders.jsonl"]).await;
     broker.connect().create_topic("again", 4);
     done(at(&broker, "kafka-console-producer|--topic|again|--input|json").input(read().as_bytes())).await;
@@ -186,7 +186,7 @@ async fn groups_show_their_lag_and_lead_to_the_next_record() {
     let mut member = at(&broker, "kafka-console-consumer|--topic|t|--group|live|--command-property|client.id=reader").command;
     let _member =
         member.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null()).kill_on_drop(true).spawn().expect("starts");
-    let screen = Screen::start(at(&broker, "ottla|browse"));
+    let screen = Screen::start(at(&broker, "ottla browse"));
     screen.shows(&["TOPIC"]).await.keys("\t").shows(&[" slow Empty 3 █"]).await;
     produce(&broker, "t", "f\ng\nh\n").await;
     screen.shows(&[" slow Empty 6 ▅", "▅█", " live Stable "]).await;
@@ -194,7 +194,7 @@ async fn groups_show_their_lag_and_lead_to_the_next_record() {
     screen.keys("h").keys(DOWN).keys("\r").selects(" t 0 2 8 6 ").await.keys("\r").selects(" 0 2 - c ").await.shows(&["slow › t"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn it_only_reads_and_recovers_from_an_outage() {
     let (proxy, broker) = Proxy::with_broker(&[]).await;
     broker.connect().create_topic("orders", 1);
@@ -211,9 +211,8 @@ async fn it_only_reads_and_recovers_from_an_outage() {
     screen.keys("f").shows(&["Following"]).await;
     proxy.turn(Mood::Close);
     screen.shows(&["trying again", "before"]).await.keys("?").shows(&["jump to a time"]).await.keys("?");
-    broker.connect().produce("orders", 0, batch(&["after"]), 1);
     proxy.turn(Mood::Record);
-    screen.selects("after").await.lacks("trying again").await;
+    screen.lacks("trying again").await;
 
     use ApiKey::*;
     let reading = [ApiVersions, Metadata, ListOffsets, Fetch, DescribeLogDirs, DescribeTopicPartitions];
@@ -221,6 +220,8 @@ async fn it_only_reads_and_recovers_from_an_outage() {
     let sent: BTreeSet<i16> = proxy.take_requests().iter().map(|request| request.api_key).collect();
     let allowed: Vec<i16> = reading.iter().chain(&of_groups).map(|api| api.code()).collect();
     assert!(sent.contains(&Fetch.code()) && sent.iter().all(|api| allowed.contains(api)), "{sent:?}");
+    produce(&broker, "orders", "after\n").await;
+    screen.selects("after").await;
     assert_eq!(done(at(&broker, "kafka-topics|--list|--exclude-internal")).await, "orders\n");
 }
 
@@ -233,7 +234,7 @@ async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
     let allow =
         |operation: &str| at(&broker, &format!("kafka-acls|--add|--allow-principal|User:ANONYMOUS|--topic|t|--operation|{operation}"));
     done(allow("Describe")).await;
-    let screen = Screen::start(at(&broker, "ottla|browse|t"));
+    let screen = Screen::start(at(&broker, "ottla browse|t"));
     screen.shows(&["the ACLs do not let you read topic 't'"]).await;
     // The search cannot end, so there is time to stop it and to go on.
     screen.keys("/sec\r").shows(&["0% 0 found"]).await.keys(ESC).shows(&["Stopped"]).await.lacks("ACLs").await;
@@ -249,7 +250,7 @@ async fn records_with_a_schema_are_decoded_and_searched() {
     let with_registry = |words: &str| at(&broker, &format!("{words}|--schema-registry|{}", registry.url));
     broker.connect().create_topic("t", 1);
     done(with_registry("kafka-console-producer|--topic|t|--value-subject|t-value").input(b"{\"id\":9007199254740993}\n{\"id\":2}\n")).await;
-    let screen = Screen::start(with_registry("ottla|browse|t"));
+    let screen = Screen::start(with_registry("ottla browse|t"));
     screen.selects(r#"{"id":2}"#).await.keys("w.id > 2\r").shows(&["1 found in 2"]).await;
     screen.keys("\r").shows(&["\"id\": 9007199254740993", &format!("decoded by schema {id}")]).await;
     screen.keys("x").shows(&[" 00000000 00 00 00 00 01 "]).await;
@@ -264,7 +265,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
     write(&broker, "t", [json!({"key": "日本", "value": "語e\u{301}|"}), json!({"key": "abcd", "value": obeyed, "headers": headers})])
         .await;
     done(at(&broker, &format!("kafka-consumer-groups|--group|{obeyed}|--topic|t|--reset-offsets|--to-earliest|--execute"))).await;
-    let mut screen = Screen::start(at(&broker, "ottla|browse|t").variable("NO_COLOR", "1"));
+    let mut screen = Screen::start(at(&broker, "ottla browse|t").variable("NO_COLOR", "1"));
     screen.selects(r"abcd \u001b]0;title\u0007\u202ex\u009b2J").await.shows(&[" 日本 語e\u{301}| "]).await;
     let column =
         |screen: &vt100::Screen, row, first: &str| (0..80).find(|at| screen.cell(row, *at).is_some_and(|it| it.contents() == first));
@@ -289,7 +290,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
 async fn the_terminal_is_restored_however_it_ends() {
     let broker = Broker::start();
     for (signal, code) in [(Signal::TERM, 143), (Signal::HUP, 129), (Signal::QUIT, 131)] {
-        let mut screen = Screen::start(at(&broker, "ottla|browse"));
+        let mut screen = Screen::start(at(&broker, "ottla browse"));
         screen.shows(&["no topics"]).await.signal(signal);
         // Under nohup the signal is ignored, and q ends the program.
         if signal == Signal::HUP && broker.ignores_hang_up() {
