@@ -14,6 +14,8 @@ use crate::client::proxy::{Mood, Proxy};
 
 /// 2026-01-01T00:00:00Z.
 const NEW_YEAR: i64 = 1_767_225_600_000;
+/// Retention would delete records of that age.
+const KEPT: &[(&str, &str)] = &[("retention.ms", "-1")];
 
 /// Writes records that are given as the console producer's JSON lines.
 async fn write(broker: &Broker, topic: &str, records: impl IntoIterator<Item = Value>) {
@@ -24,7 +26,7 @@ async fn write(broker: &Broker, topic: &str, records: impl IntoIterator<Item = V
 /// Creates `orders` with a record for each second. Order `n` has the key `kn`, and partition 3 stays
 /// empty. The others get their records at different rates.
 async fn orders(broker: &Broker, count: i64) {
-    broker.connect().create_topic("orders", 4);
+    broker.connect().create_topic_with("orders", 4, KEPT);
     let order = |n: i64| {
         let (partition, value) =
             ([0, 1, 0, 2, 0, 0, 1][n as usize % 7], json!({"n": n, "item": if n % 100 == 42 { "Tea" } else { "milk" }}));
@@ -161,7 +163,7 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
     let read = || std::fs::read_to_string(&file).expect("the file");
     let screen = Screen::start(at(&broker, "ottla browse|orders").within(dir.path()));
     screen.selects("0xff null").await.keys("e\r").shows(&["Exported 301 records to orders.jsonl"]).await;
-    broker.connect().create_topic("again", 4);
+    broker.connect().create_topic_with("again", 4, KEPT);
     done(at(&broker, "kafka-console-producer|--topic|again|--input|json").input(read().as_bytes())).await;
     assert_eq!(exported(&broker, "again").await, exported(&broker, "orders").await);
 
@@ -311,7 +313,16 @@ async fn the_terminal_is_restored_however_it_ends() {
         .await;
     screen.keys("\x1a").until("the shell", |screen| is_normal(screen) && text(screen).contains("Stopped")).await;
     screen.keys("echo $((6 * 7))\r").shows(&["echo $((6 * 7))", " 42 "]).await;
-    screen.keys("fg\r").shows(&["no topics"]).await.keys("?").shows(&["Everywhere"]).await.keys("?q").until("the shell", is_normal).await;
+    screen
+        .keys("fg\r")
+        .shows(&["no topics"])
+        .await
+        .keys("?")
+        .shows(&["Everywhere"])
+        .await
+        .keys("?q")
+        .until("the prompt", |screen| text(screen).trim_end().ends_with("prompt>"))
+        .await;
     screen.keys("exit\r");
     assert_eq!(screen.ends().await, Some(0));
 }
