@@ -3,6 +3,8 @@
 mod acls;
 mod arguments;
 mod broker_api_versions;
+#[cfg(target_os = "linux")]
+mod browse;
 mod certificates;
 mod check;
 mod check_replicas;
@@ -40,6 +42,8 @@ mod queries;
 mod reassign_partitions;
 mod replica_verification;
 mod run_class;
+#[cfg(target_os = "linux")]
+mod screen;
 mod searching;
 mod secrets;
 mod serve_secure;
