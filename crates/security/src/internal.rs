@@ -2,6 +2,8 @@
 //! release.
 
 use crate::jaas::LoginModule;
+pub use crate::sasl::no_login::NoLogin;
+use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::SettingError;
 use crate::tls::{CertificateInfo, ClientTls};
 use crate::transport::TlsStream;
@@ -10,6 +12,11 @@ use crate::transport::TlsStream;
 /// server's chain, `truststore` for the authority above it, and `keystore` for the client's own.
 pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo> {
     tls.certificates(stream.peer_certificates())
+}
+
+/// Begins a login to the broker `host`, and returns its first message.
+pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
+    client.begin_at(host, now_ms).await
 }
 
 /// Returns the modules of a section of the JAAS file that `KAFKA_OPTS` names. There are none if the

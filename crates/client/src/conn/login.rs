@@ -18,6 +18,7 @@ use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use crate::security::internal::{NoLogin, begin_login};
 use crate::security::sasl::SaslClient;
 
 /// Brokers refuse a connection that logs in again more often than this.
@@ -26,6 +27,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The login of one connection.
 pub(super) struct Session {
     client: Arc<SaslClient>,
+    /// The broker's name, as the configuration or the cluster gives it.
+    host: String,
     /// The version of SaslAuthenticate.
     version: i16,
     /// `None` if the session never ends.
@@ -35,7 +38,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Logs in for the first time.
-    pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, served: &ServedApis) -> Result<Session, Disconnect> {
+    pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, host: &str, served: &ServedApis) -> Result<Session, Disconnect> {
         let client = match mechanism {
             Mechanism::Supported(client) => Arc::clone(client),
             Mechanism::Gssapi { is_default } => {
@@ -46,7 +49,7 @@ impl Session {
         };
         let version = served.highest_common(ApiKey::SaslAuthenticate, ApiKey::SaslAuthenticate.versions());
         let version = version.ok_or_else(|| AuthenticationError::Mechanism("the broker does not serve SaslAuthenticate".to_owned()))?;
-        let mut session = Session { client, version, renew_at: None, renewed_at: None };
+        let mut session = Session { client, host: host.to_owned(), version, renew_at: None, renewed_at: None };
         session.log_in(writer).await?;
         Ok(session)
     }
@@ -65,8 +68,7 @@ impl Session {
     }
 
     async fn log_in(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
-        // A server that issues tokens may come back, so this failure is not final.
-        let (mut exchange, mut message) = self.client.begin(SystemClock::new().now_ms()).await.map_err(Disconnect::Io)?;
+        let (mut exchange, mut message) = begin_login(&self.client, &self.host, SystemClock::new().now_ms()).await.map_err(disconnect)?;
         let name = self.client.mechanism();
         let Handshake { is_enabled, offered } = handshake(writer, name).await?;
         if !is_enabled {
@@ -90,6 +92,10 @@ impl Session {
             }
         }
     }
+}
+
+fn disconnect(NoLogin { reason, is_final }: NoLogin) -> Disconnect {
+    if is_final { AuthenticationError::Login(reason).into() } else { Disconnect::Io(reason) }
 }
 
 /// Returns a moment between 85 and 95 % of a session, so that connections that began together do

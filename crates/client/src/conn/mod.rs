@@ -507,7 +507,7 @@ impl Connection {
         let mut handle = Handle { shared, outgoing, served: ServedApis::default() };
         handle.served = negotiate(&mut writer).await?;
         let session = match &credentials.mechanism {
-            Some(mechanism) => Some(Session::begin(&mut writer, mechanism, &handle.served).await?),
+            Some(mechanism) => Some(Session::begin(&mut writer, mechanism, host, &handle.served).await?),
             None => None,
         };
         tokio::spawn(write_frames(writer, queue, session));

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::mechanism::{GSSAPI, Mechanism};
+use super::no_login::NoLogin;
 use super::scram::client::{ScramClient, ScramExchange};
 use super::{oauthbearer, plain};
 use crate::jaas::{self, JaasContext, LoginModule};
@@ -82,7 +83,13 @@ impl SaslClient {
     }
 
     /// Begins a login and returns its first message. OAUTHBEARER may have to fetch a token for it.
+    /// A mechanism that needs the broker's host name fails; the client library passes that name.
     pub async fn begin(&self, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), String> {
+        self.begin_at("", now_ms).await.map_err(|failure| failure.reason)
+    }
+
+    /// `host` is the broker's name as the client was given it, or empty if it is not known.
+    pub(crate) async fn begin_at(&self, _host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
         let (state, message) = match &self.credentials {
             Credentials::Plain { user, password } => (State::SentPassword, plain::client_message(user, password)),
             Credentials::Scram(client) => {

@@ -6,6 +6,7 @@
 mod client;
 mod gs2;
 mod mechanism;
+pub(crate) mod no_login;
 mod oauthbearer;
 mod plain;
 mod scram;
