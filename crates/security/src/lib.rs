@@ -21,6 +21,7 @@ pub mod internal;
 pub mod jaas;
 mod java_class;
 mod java_properties;
+mod java_regex;
 pub mod oauth;
 mod os_random;
 pub mod principal;
