@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::security::internal::lacks_mechanism;
 use crate::security::sasl::SaslClient;
 use crate::security::security_protocol::SecurityProtocol;
 use crate::security::settings::{SettingError, Settings};
@@ -22,18 +23,15 @@ pub struct Credentials {
 #[derive(Clone, Debug)]
 pub(super) enum Mechanism {
     Supported(Arc<SaslClient>),
-    /// The login fails, but only after the broker has said what it offers instead.
-    Gssapi {
-        is_default: bool,
-    },
+    /// The login fails, but only after the broker has said what it offers.
+    Missing,
 }
 
 impl Credentials {
     /// Reads a client's properties, and the files that they name.
     pub fn new(protocol: SecurityProtocol, settings: &Settings) -> Result<Credentials, SettingError> {
-        Credentials::with(protocol, settings, || match settings.text("sasl.mechanism") {
-            name @ (None | Some(GSSAPI)) => Ok(Mechanism::Gssapi { is_default: name.is_none() }),
-            Some(_) => Ok(Mechanism::Supported(Arc::new(SaslClient::new(settings)?))),
+        Credentials::with(protocol, settings, || {
+            Ok(if lacks_mechanism(settings)? { Mechanism::Missing } else { Mechanism::Supported(Arc::new(SaslClient::new(settings)?)) })
         })
     }
 
@@ -41,11 +39,14 @@ impl Credentials {
     /// `mechanism_key` names the mechanism.
     pub fn of_node(protocol: SecurityProtocol, node: &Settings, listener: &str, mechanism_key: &str) -> Result<Credentials, SettingError> {
         let settings = node.of_listener(listener);
-        Credentials::with(protocol, &settings, || match node.text(mechanism_key) {
-            None | Some(GSSAPI) => {
-                Err(node.error(mechanism_key, format!("GSSAPI, the default, is not supported; name a mechanism of listener {listener}")))
-            }
-            Some(name) => Ok(Mechanism::Supported(Arc::new(SaslClient::of_node(&settings, listener, name)?))),
+        Credentials::with(protocol, &settings, || {
+            let client = match node.text(mechanism_key) {
+                Some(name) => SaslClient::of_node(&settings, listener, name)?,
+                None => SaslClient::of_node(&settings, listener, GSSAPI).map_err(|error| {
+                    SettingError(format!("{mechanism_key} is not set, so this node logs in to listener {listener} by GSSAPI: {error}"))
+                })?,
+            };
+            Ok(Mechanism::Supported(Arc::new(client)))
         })
     }
 

@@ -2,9 +2,10 @@
 //! release.
 
 use crate::jaas::LoginModule;
+pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::no_login::NoLogin;
 use crate::sasl::{ClientExchange, SaslClient};
-use crate::settings::SettingError;
+use crate::settings::{SettingError, Settings};
 use crate::tls::{CertificateInfo, ClientTls};
 use crate::transport::TlsStream;
 
@@ -17,6 +18,16 @@ pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo>
 /// Begins a login to the broker `host`, and returns its first message.
 pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
     client.begin_at(host, now_ms).await
+}
+
+/// Notes that the broker has refused a login, and returns whether another one may succeed.
+pub fn note_refusal(exchange: &ClientExchange) -> bool {
+    exchange.note_refusal()
+}
+
+/// Returns whether a client names no mechanism, and has nothing for the default one either.
+pub fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
+    SaslClient::lacks_mechanism(settings)
 }
 
 /// Returns the modules of a section of the JAAS file that `KAFKA_OPTS` names. There are none if the

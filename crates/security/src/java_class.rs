@@ -24,6 +24,7 @@ pub(crate) const SERVER_HANDLER: ClassProperty = ClassProperty {
         "oauthbearer.OAuthBearerValidatorCallbackHandler",
         "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
         UNSECURED_VALIDATOR,
+        "authenticator.SaslServerCallbackHandler",
     ],
 };
 pub(crate) const LOGIN_HANDLER: ClassProperty = ClassProperty {
@@ -32,10 +33,16 @@ pub(crate) const LOGIN_HANDLER: ClassProperty = ClassProperty {
 };
 pub(crate) const CLIENT_HANDLER: ClassProperty = ClassProperty {
     key: "sasl.client.callback.handler.class",
-    classes: &["authenticator.SaslClientCallbackHandler", "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler"],
+    classes: &[
+        "authenticator.SaslClientCallbackHandler",
+        "kerberos.KerberosClientCallbackHandler",
+        "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+    ],
 };
-pub(crate) const LOGIN: ClassProperty =
-    ClassProperty { key: "sasl.login.class", classes: &["authenticator.DefaultLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"] };
+pub(crate) const LOGIN: ClassProperty = ClassProperty {
+    key: "sasl.login.class",
+    classes: &["authenticator.DefaultLogin", "kerberos.KerberosLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"],
+};
 pub(crate) const JWT_RETRIEVER: ClassProperty = ClassProperty {
     key: "sasl.oauthbearer.jwt.retriever.class",
     classes: &[

@@ -51,8 +51,8 @@ const PACKAGES: [&str; 15] = [
     "sun.security.",
 ];
 
-/// The beginnings of the names that keep nobody out who gets in here. They concern Kerberos, Java's
-/// own workings, or parts of TLS that ottla never uses.
+/// The beginnings of the names that keep nobody out who gets in here. They concern Kerberos and
+/// not TLS, Java's own workings, or parts of TLS that ottla never uses.
 const WITHOUT_BEARING: [&str; 28] = [
     "com.sun.security.enableAIAcaIssuers",
     "com.sun.security.onlyCheckRevocationOfEECert",

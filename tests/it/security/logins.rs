@@ -14,7 +14,7 @@ fn login(mechanism: &str, user: &str, password: &str) -> String {
     format!("sasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}")
 }
 
-fn handshake(connection: &mut Connection, mechanism: &str, version: i16) -> ErrorCode {
+pub(super) fn handshake(connection: &mut Connection, mechanism: &str, version: i16) -> ErrorCode {
     ErrorCode::from_code(
         connection.call(&SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() }, version).error_code,
     )
@@ -33,12 +33,12 @@ fn logged_in(node: &Secured, user: &str) -> Connection {
     connection
 }
 
-fn is_served(connection: &mut Connection) -> bool {
+pub(super) fn is_served(connection: &mut Connection) -> bool {
     connection.send(&MetadataRequest::default(), 12);
     !connection.is_closed()
 }
 
-fn with_length(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn with_length(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }
 
@@ -60,7 +60,7 @@ async fn a_wrong_mechanism_is_answered_with_the_right_ones() {
     let node = Secured::start("listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN");
     let scram = login("SCRAM-SHA-256", "alice", "s3cret-a");
     node.refuses("SASL_SSL", &scram, "enabled mechanisms are [PLAIN]", "\"SCRAM-SHA-256\", but the listener offers PLAIN").await;
-    node.refuses("SASL_SSL", "", "its default GSSAPI is not supported; the broker offers PLAIN", "\"GSSAPI\"").await;
+    node.refuses("SASL_SSL", "", "sasl.mechanism is not set; the broker offers PLAIN", "\"GSSAPI\"").await;
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! TLS and logins over the wire: a real broker with secured listeners, and our client core and tools.
 
 mod java_options;
+mod kerberos;
 mod listeners;
 mod logins;
 mod oauth;

@@ -170,7 +170,7 @@ const ALIASES: &[(&str, &str)] = &[("metadata.broker.list", "bootstrap.servers")
 
 /// Names of librdkafka that correspond to no single property of Kafka. The code for TLS and logins
 /// reads them.
-const KNOWN_ELSEWHERE: &[&str] = &["sasl.password", "sasl.username"];
+const KNOWN_ELSEWHERE: &[&str] = &["sasl.kerberos.keytab", "sasl.kerberos.principal", "sasl.password", "sasl.username"];
 
 impl ClientConfigBuilder {
     /// Prepares the properties of a [`ShareConsumer`](crate::share_consumer::ShareConsumer): those

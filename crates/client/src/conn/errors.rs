@@ -67,6 +67,9 @@ pub enum AuthenticationError {
     Login(String),
     #[error("this port takes no login: set security.protocol=PLAINTEXT or SSL")]
     NotExpected,
+    /// The client has nothing to log in with, such as a Kerberos ticket. The broker was not asked.
+    #[error("{0}")]
+    Credentials(String),
 }
 
 impl AuthenticationError {
@@ -75,7 +78,7 @@ impl AuthenticationError {
         match self {
             AuthenticationError::Tls(_) => "SslAuthenticationException",
             AuthenticationError::Mechanism(_) => ErrorCode::UnsupportedSaslMechanism.exception(),
-            AuthenticationError::Login(_) => ErrorCode::SaslAuthenticationFailed.exception(),
+            AuthenticationError::Login(_) | AuthenticationError::Credentials(_) => ErrorCode::SaslAuthenticationFailed.exception(),
             AuthenticationError::NotExpected => ErrorCode::IllegalSaslState.exception(),
         }
     }

@@ -18,7 +18,7 @@ use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use crate::security::internal::{NoLogin, begin_login};
+use crate::security::internal::{NoLogin, begin_login, note_refusal};
 use crate::security::sasl::SaslClient;
 
 /// Brokers refuse a connection that logs in again more often than this.
@@ -41,10 +41,9 @@ impl Session {
     pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, host: &str, served: &ServedApis) -> Result<Session, Disconnect> {
         let client = match mechanism {
             Mechanism::Supported(client) => Arc::clone(client),
-            Mechanism::Gssapi { is_default } => {
+            Mechanism::Missing => {
                 let offered = handshake(writer, GSSAPI).await?.offered;
-                let what = if *is_default { "sasl.mechanism is not set, and its default GSSAPI" } else { "sasl.mechanism=GSSAPI" };
-                return Err(AuthenticationError::Mechanism(format!("{what} is not supported; the broker offers {offered}")).into());
+                return Err(AuthenticationError::Mechanism(format!("sasl.mechanism is not set; the broker offers {offered}")).into());
             }
         };
         let version = served.highest_common(ApiKey::SaslAuthenticate, ApiKey::SaslAuthenticate.versions());
@@ -81,7 +80,8 @@ impl Session {
                 call(writer, &SaslAuthenticateRequest { auth_bytes: message.into(), ..Default::default() }, self.version).await?;
             let code = ErrorCode::from_code(response.error_code);
             if code.is_error() {
-                return Err(AuthenticationError::Login(response.error_message.unwrap_or_else(|| code.message().to_owned())).into());
+                let told = response.error_message.unwrap_or_else(|| code.message().to_owned());
+                return Err(if note_refusal(&exchange) { Disconnect::Io(told) } else { AuthenticationError::Login(told).into() });
             }
             match exchange.step(&response.auth_bytes).map_err(AuthenticationError::Login)? {
                 Some(next) => message = next,
@@ -95,7 +95,7 @@ impl Session {
 }
 
 fn disconnect(NoLogin { reason, is_final }: NoLogin) -> Disconnect {
-    if is_final { AuthenticationError::Login(reason).into() } else { Disconnect::Io(reason) }
+    if is_final { AuthenticationError::Credentials(reason).into() } else { Disconnect::Io(reason) }
 }
 
 /// Returns a moment between 85 and 95 % of a session, so that connections that began together do

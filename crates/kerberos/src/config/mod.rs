@@ -17,7 +17,7 @@ const SYSTEM_FILE: &str = "/etc/krb5.conf";
 const LIBDEFAULTS: &str = "libdefaults";
 
 /// What krb5.conf says.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     profile: Profile,
     pub(crate) clock_skew_secs: i64,

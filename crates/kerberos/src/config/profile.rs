@@ -16,7 +16,7 @@ const MAX_DEPTH: usize = 16;
 const MAX_NAME_BYTES: usize = 255;
 
 /// The relations of all files in the order of reading, each with the names that lead to it.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Profile {
     relations: Vec<(Vec<String>, String)>,
     /// The files that were read.

@@ -2,6 +2,7 @@
 //! `-Djava.security.auth.login.config` names in `KAFKA_OPTS` or a variable like it. Source:
 //! `JaasContext`.
 
+pub(crate) mod kerberos;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -51,17 +52,17 @@ pub(crate) struct JaasContext {
 
 impl JaasContext {
     pub(crate) fn of_client(settings: &Settings) -> Result<JaasContext, SettingError> {
-        JaasContext::load(settings, &["KafkaClient"])
+        JaasContext::load(settings, None)
     }
 
     /// `settings` are those of one mechanism of `listener`.
     pub(crate) fn of_listener(settings: &Settings, listener: &str) -> Result<JaasContext, SettingError> {
-        JaasContext::load(settings, &[&format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer"])
+        JaasContext::load(settings, Some(listener))
     }
 
-    fn load(settings: &Settings, sections: &[&str]) -> Result<JaasContext, SettingError> {
+    fn load(settings: &Settings, listener: Option<&str>) -> Result<JaasContext, SettingError> {
         let Some(text) = settings.prefixed_text(PROPERTY) else {
-            return JaasContext::of_file(java_properties::all()?, sections);
+            return JaasContext::of_file(java_properties::all()?, &sections(listener).iter().map(String::as_str).collect::<Vec<_>>());
         };
         parse_property(text).and_then(|module| JaasContext::new(vec![module])).map_err(|problem| settings.error(PROPERTY, problem))
     }
@@ -81,6 +82,7 @@ impl JaasContext {
     fn new(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
         modules.iter().try_for_each(|module| java_properties::check_login_module(&module.class))?;
         match modules.iter().find(|module| ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE].contains(&module.class.as_str())) {
+            Some(other) if kerberos::is_kerberos(other) => Err(format!("{} is for the mechanism GSSAPI only", other.class)),
             Some(other) => {
                 Err(format!("ottla cannot run the Java class {:?}; use {PLAIN_MODULE}, {SCRAM_MODULE} or {OAUTH_MODULE}", other.class))
             }
@@ -92,6 +94,14 @@ impl JaasContext {
     pub(crate) fn module(&self, class: &str) -> LoginModule {
         let modules = self.modules.iter().rev().filter(|module| module.class == class);
         LoginModule { class: class.to_owned(), options: modules.flat_map(|module| module.options.clone()).collect() }
+    }
+}
+
+/// Returns the sections of the JAAS file that may serve a listener or a client, the best one first.
+fn sections(listener: Option<&str>) -> Vec<String> {
+    match listener {
+        Some(listener) => vec![format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer".to_owned()],
+        None => vec!["KafkaClient".to_owned()],
     }
 }
 

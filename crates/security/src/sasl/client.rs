@@ -5,6 +5,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::gssapi;
+use super::gssapi::client::{GssapiClient, GssapiExchange};
 use super::mechanism::{GSSAPI, Mechanism};
 use super::no_login::NoLogin;
 use super::scram::client::{ScramClient, ScramExchange};
@@ -26,6 +28,7 @@ pub struct SaslClient {
 
 #[derive(Clone)]
 enum Credentials {
+    Gssapi(Arc<GssapiClient>),
     Plain { user: String, password: Secret },
     Scram(Arc<ScramClient>),
     OAuthBearer { tokens: Arc<TokenSource>, extensions: Secret },
@@ -34,8 +37,14 @@ enum Credentials {
 impl SaslClient {
     /// Reads a client's properties. It does not use the network.
     pub fn new(settings: &Settings) -> Result<SaslClient, SettingError> {
+        if SaslClient::lacks_mechanism(settings)? {
+            return Err(SettingError(format!("sasl.mechanism is not set, and its default {GSSAPI} has no Kerberos login")));
+        }
         let name = settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).unwrap_or(GSSAPI);
         let mechanism = Mechanism::parse(name).map_err(|problem| settings.error("sasl.mechanism", problem))?;
+        if mechanism == Mechanism::Gssapi {
+            return SaslClient::with(mechanism, settings, &JaasContext::for_kerberos(settings, None)?);
+        }
         let context = match librdkafka_login(settings)? {
             Some(module) => JaasContext { modules: vec![module] },
             None => JaasContext::of_client(settings)?,
@@ -43,11 +52,22 @@ impl SaslClient {
         SaslClient::with(mechanism, settings, &context)
     }
 
+    /// Returns whether a client names no mechanism, and has nothing for the default one either.
+    pub(crate) fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
+        Ok(settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).is_none() && !gssapi::client::is_configured(settings)?)
+    }
+
     /// Reads how a node logs in to `listener` of other nodes, from its properties for that listener.
     pub fn of_node(settings: &Settings, listener: &str, mechanism: &str) -> Result<SaslClient, SettingError> {
         let settings = settings.of_mechanism(mechanism);
         let mechanism = Mechanism::parse(mechanism)
             .map_err(|problem| SettingError(format!("the SASL mechanism between nodes on listener {listener}: {problem}")))?;
+        if mechanism == Mechanism::Gssapi {
+            let context = JaasContext::for_kerberos(&settings, Some(listener))?;
+            // A node must not log in with the tickets of the person who has started it.
+            gssapi::options::module(&settings, &context)?;
+            return SaslClient::with(mechanism, &settings, &context);
+        }
         SaslClient::with(mechanism, &settings, &JaasContext::of_listener(&settings, listener)?)
     }
 
@@ -61,6 +81,7 @@ impl SaslClient {
             property.read(settings)?;
         }
         let credentials = match mechanism {
+            Mechanism::Gssapi => Credentials::Gssapi(Arc::new(GssapiClient::new(settings, context)?)),
             Mechanism::Plain => {
                 let Account { user, password, .. } = Account::find(settings, context, jaas::PLAIN_MODULE)?;
                 Credentials::Plain { user, password }
@@ -89,8 +110,12 @@ impl SaslClient {
     }
 
     /// `host` is the broker's name as the client was given it, or empty if it is not known.
-    pub(crate) async fn begin_at(&self, _host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
+    pub(crate) async fn begin_at(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
         let (state, message) = match &self.credentials {
+            Credentials::Gssapi(client) => {
+                let (exchange, message) = Box::pin(client.begin(host)).await?;
+                (State::Gssapi(exchange), message)
+            }
             Credentials::Plain { user, password } => (State::SentPassword, plain::client_message(user, password)),
             Credentials::Scram(client) => {
                 let (exchange, message) = client.begin(os_random::nonce()?);
@@ -151,6 +176,7 @@ impl Account {
 pub struct ClientExchange(State);
 
 enum State {
+    Gssapi(Box<GssapiExchange>),
     SentPassword,
     Scram(ScramExchange),
     SentToken,
@@ -161,6 +187,7 @@ impl ClientExchange {
     /// Takes the broker's reply. Returns the next message, or `None` if the client is logged in.
     pub fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match &mut self.0 {
+            State::Gssapi(exchange) => exchange.step(reply),
             State::Scram(exchange) => exchange.step(reply),
             State::SentToken if !reply.is_empty() => {
                 self.0 = State::TokenRefused(quote(&String::from_utf8_lossy(reply)));
@@ -169,6 +196,11 @@ impl ClientExchange {
             State::SentPassword | State::SentToken => Ok(None),
             State::TokenRefused(status) => Err(format!("the broker refused the token: {status}")),
         }
+    }
+
+    /// Notes that the broker has refused the login, and returns whether another one may succeed.
+    pub(crate) fn note_refusal(&self) -> bool {
+        matches!(&self.0, State::Gssapi(exchange) if exchange.note_refusal())
     }
 }
 

@@ -2,12 +2,13 @@
 
 use ottla_wire::common::scram;
 
-/// Kafka's default, which ottla does not support.
+/// Kafka's default.
 pub(super) const GSSAPI: &str = "GSSAPI";
-pub(super) const CHOICES: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+pub(super) const CHOICES: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mechanism {
+    Gssapi,
     Plain,
     Scram(scram::Mechanism),
     OAuthBearer,
@@ -18,13 +19,14 @@ impl Mechanism {
         match name {
             "PLAIN" => Ok(Mechanism::Plain),
             "OAUTHBEARER" => Ok(Mechanism::OAuthBearer),
-            GSSAPI => Err(format!("GSSAPI (Kerberos), which is the default, is not supported; use {CHOICES}")),
+            GSSAPI => Ok(Mechanism::Gssapi),
             _ => scram::Mechanism::from_name(name).map(Mechanism::Scram).ok_or_else(|| format!("{name} is not supported; use {CHOICES}")),
         }
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
+            Mechanism::Gssapi => GSSAPI,
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(mechanism) => mechanism.name(),
             Mechanism::OAuthBearer => "OAUTHBEARER",

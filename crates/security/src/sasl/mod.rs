@@ -1,10 +1,11 @@
-//! Both halves of a SASL login with PLAIN, SCRAM or OAUTHBEARER.
+//! Both halves of a SASL login with PLAIN, SCRAM, OAUTHBEARER or GSSAPI.
 //!
 //! An exchange takes a message and returns the next one. The broker and the client carry the
 //! messages in SaslAuthenticate requests.
 
 mod client;
 mod gs2;
+pub(crate) mod gssapi;
 mod mechanism;
 pub(crate) mod no_login;
 mod oauthbearer;

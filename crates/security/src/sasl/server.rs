@@ -1,10 +1,12 @@
 //! The mechanisms of a listener, and the broker's half of one login. Source: `SaslChannelBuilder`.
 //!
-//! Differs: SCRAM and OAUTHBEARER need no JAAS text.
+//! Differs: SCRAM and OAUTHBEARER need no JAAS text. A listener that has other mechanisms opens
+//! without GSSAPI if that cannot be set up.
 
 use std::fmt;
 use std::sync::Arc;
 
+use super::gssapi::server::{Accepted, GssapiServer, Progress};
 use super::mechanism::{GSSAPI, Mechanism};
 use super::oauthbearer::{self, Verdict};
 use super::plain::PlainServer;
@@ -28,6 +30,7 @@ pub struct SaslServer {
 
 #[derive(Clone)]
 enum Checker {
+    Gssapi(Arc<GssapiServer>),
     Plain(Arc<PlainServer>),
     Scram(Arc<ScramServer>),
     OAuthBearer(Arc<Validator>),
@@ -38,30 +41,40 @@ impl SaslServer {
     /// them current until the server and its exchanges are dropped.
     pub async fn new(settings: &Settings, listener: &str) -> Result<SaslServer, SettingError> {
         let mut server = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() };
-        let (kerberos, mut names): (Vec<_>, Vec<_>) = settings.list(ENABLED_MECHANISMS).into_iter().partition(|name| *name == GSSAPI);
+        let mut names = settings.list(ENABLED_MECHANISMS);
         if names.is_empty() {
             names.push(GSSAPI);
-        } else if !kerberos.is_empty() {
-            server.warnings.push("GSSAPI is not offered, because ottla does not support Kerberos".to_owned());
         }
+        let has_others = names.iter().any(|name| *name != GSSAPI);
         for name in names {
             let mechanism = Mechanism::parse(name).map_err(|problem| settings.error(ENABLED_MECHANISMS, problem))?;
-            let checker = server.checker(mechanism, &settings.of_mechanism(name), listener).await?;
-            server.mechanisms.push((mechanism.name(), checker));
+            match server.checker(mechanism, settings, listener).await {
+                Ok(checker) => server.mechanisms.push((mechanism.name(), checker)),
+                Err(error) if name == GSSAPI && has_others => server.warnings.push(format!("GSSAPI is not offered: {error}")),
+                Err(error) if settings.text(ENABLED_MECHANISMS).is_none() => {
+                    return Err(SettingError(format!("{ENABLED_MECHANISMS} is not set, so listener {listener} offers GSSAPI: {error}")));
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(server)
     }
 
-    async fn checker(&mut self, mechanism: Mechanism, settings: &Settings, listener: &str) -> Result<Checker, SettingError> {
+    async fn checker(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<Checker, SettingError> {
+        let settings = &of_listener.of_mechanism(mechanism.name());
         for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
             property.read(settings)?;
         }
-        let context = JaasContext::of_listener(settings, listener)?;
+        let context = match mechanism {
+            Mechanism::Gssapi => JaasContext::for_kerberos(settings, Some(listener))?,
+            _ => JaasContext::of_listener(settings, listener)?,
+        };
         let property = settings.prefixed(jaas::PROPERTY);
         if settings.text(jaas::PROPERTY).is_some() && settings.prefixed_text(jaas::PROPERTY).is_none() {
             self.warnings.push(format!("{} is ignored: a node reads {property}", settings.name(jaas::PROPERTY)));
         }
         Ok(match mechanism {
+            Mechanism::Gssapi => Checker::Gssapi(Arc::new(GssapiServer::new(of_listener, &context, &mut self.warnings)?)),
             Mechanism::Plain => {
                 let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE));
                 let no_users = format!("no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";", jaas::PLAIN_MODULE);
@@ -115,6 +128,7 @@ enum State {
     Begun(Checker),
     AwaitsProof(Arc<ScramServer>, Challenged),
     AwaitsAcknowledgement(Refusal),
+    HasTicket(Box<Accepted>),
     Ended,
 }
 
@@ -126,6 +140,8 @@ impl ServerExchange {
 
     fn advance(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Refusal> {
         match std::mem::replace(&mut self.state, State::Ended) {
+            State::Begun(Checker::Gssapi(server)) => Ok(self.follow(server.accept(message)?)),
+            State::HasTicket(accepted) => Ok(self.follow(accepted.step(message)?)),
             State::Begun(Checker::Plain(server)) => server.check(message),
             State::Begun(Checker::Scram(server)) => {
                 let nonce = os_random::nonce().map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
@@ -145,6 +161,16 @@ impl ServerExchange {
     fn challenge(&mut self, challenge: String, next: State) -> Step {
         self.state = next;
         Step::Challenge(challenge.into_bytes())
+    }
+
+    fn follow(&mut self, progress: Progress) -> Step {
+        match progress {
+            Progress::Challenge(challenge, accepted) => {
+                self.state = State::HasTicket(accepted);
+                Step::Challenge(challenge)
+            }
+            Progress::Done(login) => Step::Done { reply: Vec::new(), login },
+        }
     }
 
     /// Returns the refusal that the next step will give. Some clients hang up before that.

@@ -45,7 +45,8 @@ impl Login {
 /// A failed login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Kafka's text for the client.
+    /// Kafka's text for the client. If it is empty, the broker closes the connection without a
+    /// response, and the client tries again.
     pub told: String,
     /// The cause, for the broker's log only.
     pub reason: String,

@@ -233,7 +233,7 @@ async fn a_broker_says_what_it_cannot_do() {
     let unprefixed = format!("{PLAIN_MODULE} required user_a=b;");
     let signed = full_name("oauthbearer.OAuthBearerValidatorCallbackHandler");
     for (mechanism, property, error) in [
-        ("", ("", ""), "sasl.enabled.mechanisms: GSSAPI (Kerberos), which is the default, is not supported"),
+        ("", ("", ""), "so listener X offers GSSAPI: GSSAPI needs a Kerberos login: set listener.name.x.gssapi.sasl.jaas.config="),
         ("PLAIN", ("sasl.jaas.config", unprefixed.as_str()), "no users for PLAIN: set listener.name.x.plain.sasl.jaas.config="),
         ("PLAIN", ("listener.name.x.plain.sasl.server.callback.handler.class", "com.x.Ldap"), "cannot run the Java class com.x.Ldap"),
         ("OAUTHBEARER", ("", ""), "needs the issuer's keys"),

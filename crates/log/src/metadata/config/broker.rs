@@ -13,7 +13,6 @@ use super::{Definition, define, no_default, required};
 pub(super) const TIERED: &str = "tiered storage is not supported, and so off";
 pub(super) const LZ4_LEVEL: &str = "lz4 has one strength here, its fastest";
 pub(super) const PREALLOCATE: &str = "files grow as they are written";
-const KERBEROS: &str = "no listener offers GSSAPI";
 const THREADS: &str = "all work is shared by as many threads as there are processors";
 const LINGER: &str = "records that come together are written together, without waiting for more";
 const METRICS: &str = "metrics are counted from the start, in windows that their reader chooses";
@@ -333,16 +332,16 @@ pub(super) const BROKER: &[Definition] = &[
     define("sasl.mechanism.inter.broker.protocol", String, "GSSAPI", Any, Medium).per_broker(),
     define("sasl.enabled.mechanisms", List, "GSSAPI", AnyDistinct, Medium).per_broker(),
     no_default("sasl.server.callback.handler.class", Class, Any, Medium),
-    define("sasl.kerberos.principal.to.local.rules", List, "DEFAULT", AnyDistinct, Medium).per_broker().harmless(KERBEROS),
+    define("sasl.kerberos.principal.to.local.rules", List, "DEFAULT", AnyDistinct, Medium).per_broker(),
     no_default("sasl.jaas.config", Password, Any, Medium).per_broker(),
     no_default("sasl.client.callback.handler.class", Class, Any, Medium),
     no_default("sasl.login.class", Class, Any, Medium),
     no_default("sasl.login.callback.handler.class", Class, Any, Medium),
-    no_default("sasl.kerberos.service.name", String, Any, Medium).per_broker().harmless(KERBEROS),
-    define("sasl.kerberos.kinit.cmd", String, "/usr/bin/kinit", Any, Medium).per_broker().harmless(KERBEROS),
-    define("sasl.kerberos.ticket.renew.window.factor", Double, "0.8", Any, Medium).per_broker().harmless(KERBEROS),
-    define("sasl.kerberos.ticket.renew.jitter", Double, "0.05", Any, Medium).per_broker().harmless(KERBEROS),
-    define("sasl.kerberos.min.time.before.relogin", Long, "60000", Any, Medium).per_broker().harmless(KERBEROS),
+    no_default("sasl.kerberos.service.name", String, Any, Medium).per_broker(),
+    define("sasl.kerberos.kinit.cmd", String, "/usr/bin/kinit", Any, Medium).per_broker(),
+    define("sasl.kerberos.ticket.renew.window.factor", Double, "0.8", Any, Medium).per_broker(),
+    define("sasl.kerberos.ticket.renew.jitter", Double, "0.05", Any, Medium).per_broker(),
+    define("sasl.kerberos.min.time.before.relogin", Long, "60000", Any, Medium).per_broker(),
     define("sasl.login.refresh.window.factor", Double, "0.8", Any, Medium).per_broker(),
     define("sasl.login.refresh.window.jitter", Double, "0.05", Any, Medium).per_broker(),
     define("sasl.login.refresh.min.period.seconds", Short, "60", Any, Medium).per_broker(),

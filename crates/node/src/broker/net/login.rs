@@ -176,7 +176,10 @@ impl<'a> Login<'a> {
                     let lifetime_ms =
                         self.gate.session_lifetime_ms(self.mechanism, login.expires_at_ms.map(|at| at.saturating_sub(now_ms)));
                     let ends_at = lifetime_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms.unsigned_abs())));
-                    self.write(framing.reply(reply, lifetime_ms.unwrap_or(0))?).await?;
+                    // GSSAPI ends with a message of the client, who would take more for a response.
+                    if !(is_bare && self.mechanism == "GSSAPI") {
+                        self.write(framing.reply(reply, lifetime_ms.unwrap_or(0))?).await?;
+                    }
                     return Ok((login, ends_at));
                 }
             }
@@ -223,7 +226,8 @@ impl<'a> Login<'a> {
         if self.renews.is_some() {
             told = told.replace("during authentication", "during re-authentication");
         }
-        Failure::Refused { reason: format!("the login by {} failed: {reason}", self.mechanism), response: framing.refusal(told) }
+        let response = if told.is_empty() { None } else { framing.refusal(told) };
+        Failure::Refused { reason: format!("the login by {} failed: {reason}", self.mechanism), response }
     }
 
     /// Returns the next message of the mechanism.

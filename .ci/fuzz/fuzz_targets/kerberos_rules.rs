@@ -1,0 +1,13 @@
+//! `sasl.kerberos.principal.to.local.rules`, and a principal to apply them to.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla::security::internal::ShortNamer;
+use ottla_kerberos::Principal;
+
+fuzz_target!(|input: (&str, &str)| {
+    let (rule, principal) = input;
+    if let (Ok(namer), Ok(principal)) = (ShortNamer::parse(&[&format!("RULE:[{rule}")], None), Principal::parse(principal, Some("R"))) {
+        let _ = namer.short_name(&principal);
+    }
+});

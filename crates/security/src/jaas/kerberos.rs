@@ -1,0 +1,40 @@
+//! Finds the JAAS entry for GSSAPI. The other mechanisms skip it, so its mistakes do not stop them.
+
+use super::{JaasContext, LoginModule, PROPERTY, expanded, parse_file, parse_property, read_file, sections};
+use crate::java_properties;
+use crate::settings::{SettingError, Settings};
+
+pub(crate) const SUN_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
+pub(crate) const IBM_MODULE: &str = "com.ibm.security.auth.module.Krb5LoginModule";
+
+pub(super) fn is_kerberos(module: &LoginModule) -> bool {
+    [SUN_MODULE, IBM_MODULE].contains(&module.class.as_str())
+}
+
+impl JaasContext {
+    /// Returns all modules of a client, or of a listener whose `settings` are those for GSSAPI.
+    pub(crate) fn for_kerberos(settings: &Settings, listener: Option<&str>) -> Result<JaasContext, SettingError> {
+        if let Some(text) = settings.prefixed_text(PROPERTY) {
+            return parse_property(text).and_then(|module| checked(vec![module])).map_err(|problem| settings.error(PROPERTY, problem));
+        }
+        let java_options = java_properties::all()?;
+        let Some((path, text)) = read_file(java_options)? else { return Ok(JaasContext::default()) };
+        let context = parse_file(&text).and_then(|mut file| {
+            let modules = sections(listener).iter().find_map(|section| file.remove(section)).unwrap_or_default();
+            checked(expanded(modules, java_options)?)
+        });
+        context.map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
+    }
+
+    pub(crate) fn kerberos_modules(&self) -> Vec<&LoginModule> {
+        self.modules.iter().filter(|module| is_kerberos(module)).collect()
+    }
+}
+
+fn checked(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
+    let (kerberos, others): (Vec<_>, Vec<_>) = modules.into_iter().partition(is_kerberos);
+    kerberos.iter().try_for_each(|module| java_properties::check_login_module(&module.class))?;
+    let mut context = JaasContext::new(others)?;
+    context.modules.extend(kerberos);
+    Ok(context)
+}

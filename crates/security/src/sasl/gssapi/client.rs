@@ -1,0 +1,247 @@
+//! The client's half of GSSAPI. Sources: `KerberosLogin`, `GssKrb5Client`,
+//! `SaslClientAuthenticator.createSaslToken`.
+//!
+//! Differs: tickets are renewed in memory; Kafka runs `kinit -R`. The broker must prove who it is. A
+//! ticket that a broker refuses is replaced once, so a client survives a new key of that broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_kerberos::{Config, Context, Credential, Initiator, Login, Refresh, Source};
+
+use super::options::{self, ANY_PRINCIPAL, KEYTAB, Options, PRINCIPAL, SERVICE_NAME, Store};
+use super::{NO_LAYER, allows_no_layer, host_name, krb5_conf};
+use crate::jaas::{self, JaasContext};
+use crate::quote::quote;
+use crate::sasl::no_login::NoLogin;
+use crate::settings::{SettingError, Settings};
+
+const KINIT_CMD: &str = "sasl.kerberos.kinit.cmd";
+
+/// The tickets of a client, and what it has learnt about its brokers.
+pub(crate) struct GssapiClient {
+    options: Options,
+    sources: Vec<Source>,
+    refresh: Refresh,
+    state: Mutex<State>,
+}
+
+struct State {
+    config: Arc<Config>,
+    login: Login,
+    has_had_ticket: bool,
+    /// The names of the hosts that were given as addresses which the KDC does not know.
+    names: BTreeMap<String, String>,
+    /// The hosts that have refused the last ticket.
+    refusers: BTreeSet<String>,
+}
+
+/// Returns whether the properties of a client that names no mechanism are meant for Kerberos.
+pub(crate) fn is_configured(settings: &Settings) -> Result<bool, SettingError> {
+    let context = JaasContext::for_kerberos(settings, None)?;
+    let is_set = |key| settings.text(key).is_some();
+    let has_other_login = !context.modules.is_empty() || is_set("sasl.password");
+    Ok(!context.kerberos_modules().is_empty() || is_set(KEYTAB) || is_set(PRINCIPAL) || (is_set(SERVICE_NAME) && !has_other_login))
+}
+
+impl GssapiClient {
+    /// librdkafka's properties count after `sasl.jaas.config`, and before the JAAS file.
+    pub(crate) fn new(settings: &Settings, context: &JaasContext) -> Result<GssapiClient, SettingError> {
+        let is_set = |key| settings.text(key).is_some();
+        if is_set(jaas::PROPERTY) || !(context.modules.is_empty() || [KEYTAB, PRINCIPAL, "sasl.password"].into_iter().any(is_set)) {
+            return GssapiClient::of_jaas(settings, context);
+        }
+        check_kinit(settings)?;
+        GssapiClient::with(settings, Options::of_properties(settings))
+    }
+
+    fn of_jaas(settings: &Settings, context: &JaasContext) -> Result<GssapiClient, SettingError> {
+        let options = Options::of_jaas(settings, context)?;
+        if options.only_accepts || options.principal.as_deref() == Some(ANY_PRINCIPAL) {
+            return Err(options::invalid("this entry only accepts logins; to log in, name a principal and let it be an initiator"));
+        }
+        if options.cache.is_some() {
+            check_kinit(settings)?;
+        }
+        GssapiClient::with(settings, options)
+    }
+
+    fn with(settings: &Settings, options: Options) -> Result<GssapiClient, SettingError> {
+        let (refresh, config) = (refresh(settings)?, krb5_conf::load()?);
+        let sources = sources(&options, &config)?;
+        let login = Login::new(Arc::clone(&config), sources.clone(), refresh);
+        let state = State { config, login, has_had_ticket: false, names: BTreeMap::new(), refusers: BTreeSet::new() };
+        Ok(GssapiClient { options, sources, refresh, state: Mutex::new(state) })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Begins a login to `host`, and asks the KDC if it has no ticket for that.
+    pub(crate) async fn begin(self: &Arc<Self>, host: &str) -> Result<(Box<GssapiExchange>, Vec<u8>), NoLogin> {
+        let host = host.trim_end_matches('.').to_lowercase();
+        if host.is_empty() {
+            return Err(NoLogin { reason: "GSSAPI needs the broker's host name".to_owned(), is_final: true });
+        }
+        let login = self.login();
+        let is_second_try = self.state().refusers.contains(&host);
+        let ticket = self.ticket(&login, &host).await?;
+        let line = format!("{} logs in to {}", quote(&ticket.client().to_string()), quote(&ticket.service().to_string()));
+        if self.options.is_verbose {
+            tracing::info!("{line}");
+        } else {
+            tracing::debug!("{line}");
+        }
+        let (initiator, token) = Initiator::start(&ticket, true).map_err(no_login)?;
+        Ok((
+            Box::new(GssapiExchange { client: Arc::clone(self), host, ticket, is_second_try, stage: Stage::AwaitsProof(initiator) }),
+            token,
+        ))
+    }
+
+    /// Returns the login, which begins again if krb5.conf is followed and has changed.
+    fn login(&self) -> Login {
+        let config = self.options.refreshes_config.then(krb5_conf::load);
+        let mut state = self.state();
+        match config {
+            Some(Ok(config)) if config != state.config => {
+                state.login = Login::new(Arc::clone(&config), self.sources.clone(), self.refresh);
+                state.config = config;
+            }
+            Some(Err(error)) => tracing::warn!("The previous krb5.conf stays in use: {error}"),
+            _ => {}
+        }
+        state.login.clone()
+    }
+
+    async fn ticket(&self, login: &Login, host: &str) -> Result<Credential, NoLogin> {
+        // As in Java, a client that has worked waits for the next `kinit` or the next keytab.
+        if let Err(error) = login.principal().await {
+            return Err(NoLogin { is_final: !error.is_retriable() && !self.state().has_had_ticket, reason: error.to_string() });
+        }
+        let known_name = {
+            let mut state = self.state();
+            state.has_had_ticket = true;
+            state.names.get(host).cloned()
+        };
+        let service = &self.options.service;
+        match login.service_ticket(service, known_name.as_deref().unwrap_or(host)).await {
+            Err(error) if !error.is_retriable() => {
+                self.state().names.remove(host);
+                let Some(name) = host_name::of_address(host).await else { return Err(no_login(error)) };
+                let ticket = login.service_ticket(service, &name).await.map_err(no_login)?;
+                self.state().names.insert(host.to_owned(), name);
+                Ok(ticket)
+            }
+            result => result.map_err(no_login),
+        }
+    }
+}
+
+fn no_login(error: ottla_kerberos::Error) -> NoLogin {
+    NoLogin { reason: error.to_string(), is_final: !error.is_retriable() }
+}
+
+/// As in Java, the ticket cache counts before the keytab.
+fn sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingError> {
+    let principal = options.principal(config)?;
+    let mut sources = Vec::new();
+    if let Some(cache) = &options.cache {
+        let name = if let Store::Named(name) = cache { Some(name.clone()) } else { None };
+        sources.push(Source::Cache { name, principal: principal.clone(), renew: true });
+    }
+    if let Some(password) = &options.password {
+        let principal = principal.clone().ok_or_else(|| SettingError("sasl.password needs a principal: set sasl.username".to_owned()))?;
+        sources.push(Source::Password { principal, password: password.expose().to_owned() });
+    }
+    let from_keytab = options.keytab(config).and_then(|keytab| {
+        let Some(keytab) = keytab else { return Ok(None) };
+        let principal = principal.map_or_else(|| options::sole_principal(&keytab), Ok)?;
+        keytab.check(&principal).map_err(options::unusable)?;
+        Ok(Some(Source::Keytab { principal, keytab }))
+    });
+    match from_keytab {
+        Ok(source) => sources.extend(source),
+        // Java does not open the keytab while the cache has a ticket.
+        Err(error) if !sources.is_empty() => tracing::warn!("Only the ticket cache is used for Kerberos: {error}"),
+        Err(error) => return Err(error),
+    }
+    Ok(sources)
+}
+
+fn refresh(settings: &Settings) -> Result<Refresh, SettingError> {
+    let default = Refresh::default();
+    let fraction = |key: &str, default: f64| match settings.number(key, default)? {
+        value if (0.0..=1.0).contains(&value) => Ok(value),
+        value => Err(settings.error(key, format!("{value} is not between 0 and 1"))),
+    };
+    let min_time_ms = settings.number("sasl.kerberos.min.time.before.relogin", default.min_time_before_relogin.as_millis() as u64)?;
+    Ok(Refresh {
+        window_factor: fraction("sasl.kerberos.ticket.renew.window.factor", default.window_factor)?,
+        jitter: fraction("sasl.kerberos.ticket.renew.jitter", default.jitter)?,
+        min_time_before_relogin: Duration::from_millis(min_time_ms),
+    })
+}
+
+/// Refuses a command that may do more than `kinit -R`, whose work the client does itself.
+fn check_kinit(settings: &Settings) -> Result<(), SettingError> {
+    match settings.text(KINIT_CMD) {
+        Some(command) if command.contains(' ') || !Path::new(command).ends_with("kinit") => {
+            Err(settings.error(KINIT_CMD, "ottla gets and renews tickets itself, and runs no command; remove the property"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// One login of a client.
+pub(crate) struct GssapiExchange {
+    client: Arc<GssapiClient>,
+    host: String,
+    ticket: Credential,
+    /// Whether the broker has refused the previous ticket.
+    is_second_try: bool,
+    stage: Stage,
+}
+
+enum Stage {
+    AwaitsProof(Initiator),
+    AwaitsOffer(Context),
+    SentChoice,
+    Ended,
+}
+
+impl GssapiExchange {
+    pub(crate) fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        match std::mem::replace(&mut self.stage, Stage::Ended) {
+            Stage::AwaitsProof(initiator) => {
+                self.stage = Stage::AwaitsOffer(initiator.finish(Some(reply)).map_err(|error| error.to_string())?);
+                Ok(Some(Vec::new()))
+            }
+            Stage::AwaitsOffer(mut context) => {
+                if !allows_no_layer(&context.unwrap(reply).map_err(|error| error.to_string())?) {
+                    return Err("the broker wants Kerberos to protect the connection; Kafka's protocol uses SASL_SSL for that".to_owned());
+                }
+                let choice = [&NO_LAYER[..], self.ticket.client().to_string().as_bytes()].concat();
+                self.client.state().refusers.remove(&self.host);
+                self.stage = Stage::SentChoice;
+                context.wrap(&choice, false).map(Some).map_err(|error| error.to_string())
+            }
+            Stage::SentChoice => Ok(None),
+            Stage::Ended => Err("the broker sent a message after the end of the login".to_owned()),
+        }
+    }
+
+    /// Notes that the broker has refused the login, and returns whether a new ticket may help.
+    pub(crate) fn note_refusal(&self) -> bool {
+        if !matches!(self.stage, Stage::AwaitsProof(_)) {
+            return false;
+        }
+        let mut state = self.client.state();
+        state.login.forget(&self.ticket);
+        state.refusers.insert(self.host.clone());
+        !self.is_second_try
+    }
+}

@@ -1,0 +1,179 @@
+//! Who logs in by Kerberos, and with what: the options of Sun's and IBM's `Krb5LoginModule`, or
+//! librdkafka's properties. Sources: those modules, `KerberosLogin.getServiceName`.
+//!
+//! Differs: the service is `kafka` unless it is named. A broker needs no `storeKey`. An option that
+//! decides who logs in and has the wrong case is refused; Java would go on without it.
+
+use ottla_kerberos::{Config, Keytab, Principal};
+
+use crate::jaas::kerberos::{IBM_MODULE, SUN_MODULE};
+use crate::jaas::{self, JaasContext, LoginModule};
+use crate::quote::quote;
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+use crate::{java_properties, text_file};
+
+pub(super) const SERVICE_NAME: &str = "sasl.kerberos.service.name";
+/// librdkafka's properties.
+pub(super) const KEYTAB: &str = "sasl.kerberos.keytab";
+pub(super) const PRINCIPAL: &str = "sasl.kerberos.principal";
+
+/// The principal of a broker that takes tickets for any name in its keytab.
+pub(super) const ANY_PRINCIPAL: &str = "*";
+
+/// A keytab or a ticket cache.
+pub(super) enum Store {
+    /// The environment or krb5.conf names it.
+    Default,
+    Named(String),
+}
+
+#[derive(Default)]
+pub(super) struct Options {
+    pub(super) principal: Option<String>,
+    pub(super) keytab: Option<Store>,
+    pub(super) cache: Option<Store>,
+    pub(super) password: Option<Secret>,
+    /// The first part of the brokers' principals.
+    pub(super) service: String,
+    pub(super) only_accepts: bool,
+    pub(super) refreshes_config: bool,
+    pub(super) is_verbose: bool,
+}
+
+impl Options {
+    pub(super) fn of_jaas(settings: &Settings, context: &JaasContext) -> Result<Options, SettingError> {
+        let module = module(settings, context)?;
+        let mut options = if module.class == IBM_MODULE { Options::of_ibm(module) } else { Options::of_sun(module) }?;
+        options.service = match (module.text("serviceName"), settings.text(SERVICE_NAME)) {
+            (Some(one), Some(other)) if one != other => {
+                return Err(settings.error(SERVICE_NAME, format!("{other} contradicts serviceName={} in JAAS; remove one", quote(one))));
+            }
+            (one, other) => service(one.or(other)),
+        };
+        Ok(options)
+    }
+
+    fn of_sun(module: &LoginModule) -> Result<Options, SettingError> {
+        check_case(module, &["principal", "useKeyTab", "keyTab", "useTicketCache", "ticketCache"])?;
+        let store = |switch: &str, name: &str| match (is_true(module, switch), module.text(name)) {
+            (true, name) => Ok(Some(name.map_or(Store::Default, named))),
+            (false, None) => Ok(None),
+            (false, Some(_)) => Err(invalid(format!("{name} counts only with {switch}=true; add that, or remove {name}"))),
+        };
+        let principal = java_properties::get("sun.security.krb5.principal")?.map(|property| property.value.as_str());
+        let options = Options {
+            principal: principal.or(module.text("principal")).map(str::to_owned),
+            keytab: store("useKeyTab", "keyTab")?,
+            cache: store("useTicketCache", "ticketCache")?,
+            only_accepts: module.options.contains_key("isInitiator") && !is_true(module, "isInitiator"),
+            refreshes_config: is_true(module, "refreshKrb5Config"),
+            is_verbose: is_true(module, "debug"),
+            ..Options::default()
+        };
+        if is_true(module, "renewTGT") && options.cache.is_none() {
+            return Err(invalid("renewTGT counts only with useTicketCache=true; add that, or remove renewTGT"));
+        }
+        options.unless_empty("useKeyTab=true and keyTab=\"FILE\", or useTicketCache=true")
+    }
+
+    fn of_ibm(module: &LoginModule) -> Result<Options, SettingError> {
+        check_case(module, &["principal", "useKeytab", "useDefaultKeytab", "useCcache", "useDefaultCcache"])?;
+        let store = |url: &str, default: &str| module.text(url).map(named).or(is_true(module, default).then_some(Store::Default));
+        let options = Options {
+            principal: module.text("principal").map(str::to_owned),
+            keytab: store("useKeytab", "useDefaultKeytab"),
+            cache: store("useCcache", "useDefaultCcache"),
+            only_accepts: module.text("credsType").is_some_and(|kind| kind.eq_ignore_ascii_case("acceptor")),
+            refreshes_config: is_true(module, "refreshKrb5Config"),
+            is_verbose: is_true(module, "debug"),
+            ..Options::default()
+        };
+        options.unless_empty("useKeytab=\"file:/FILE\" or useDefaultCcache=true")
+    }
+
+    fn unless_empty(self, choices: &str) -> Result<Options, SettingError> {
+        match (&self.keytab, &self.cache) {
+            (None, None) => Err(invalid(format!("it has neither a keytab nor a ticket cache; add {choices}"))),
+            _ => Ok(self),
+        }
+    }
+
+    /// Without a keytab or a password, the client uses the tickets of `kinit`.
+    pub(super) fn of_properties(settings: &Settings) -> Options {
+        let keytab = settings.text(KEYTAB).map(named);
+        let password = settings.text("sasl.password").filter(|_| keytab.is_none()).map(Secret::new);
+        Options {
+            principal: settings.text(PRINCIPAL).or(settings.text("sasl.username")).map(str::to_owned),
+            cache: (keytab.is_none() && password.is_none()).then_some(Store::Default),
+            service: service(settings.text(SERVICE_NAME)),
+            keytab,
+            password,
+            ..Options::default()
+        }
+    }
+
+    pub(super) fn principal(&self, config: &Config) -> Result<Option<Principal>, SettingError> {
+        let name = self.principal.as_deref().filter(|name| *name != ANY_PRINCIPAL);
+        name.map(|name| Principal::parse(name, config.default_realm())).transpose().map_err(unusable)
+    }
+
+    pub(super) fn keytab(&self, config: &Config) -> Result<Option<Keytab>, SettingError> {
+        let open = |store: &Store| match store {
+            Store::Named(name) => Keytab::open(name),
+            Store::Default => Keytab::open(&config.default_keytab()?),
+        };
+        self.keytab.as_ref().map(open).transpose().map_err(unusable)
+    }
+}
+
+/// Returns the one `Krb5LoginModule` of `context`.
+pub(crate) fn module<'a>(settings: &Settings, context: &'a JaasContext) -> Result<&'a LoginModule, SettingError> {
+    match context.kerberos_modules()[..] {
+        [module] => Ok(module),
+        [] => Err(SettingError(format!(
+            "GSSAPI needs a Kerberos login: set {}={SUN_MODULE} required useKeyTab=true keyTab=\"FILE\" principal=\"NAME\";",
+            settings.prefixed(jaas::PROPERTY)
+        ))),
+        _ => Err(invalid("the JAAS section has it more than once; keep one")),
+    }
+}
+
+/// Returns the principal of a keytab for which none is named.
+pub(super) fn sole_principal(keytab: &Keytab) -> Result<Principal, SettingError> {
+    <[Principal; 1]>::try_from(keytab.principals()).map(|[principal]| principal).map_err(|all| {
+        let names: Vec<String> = all.iter().map(Principal::to_string).collect();
+        SettingError(format!("the keytab has {} principals, {}: name one as the principal", all.len(), quote(&names.join(", "))))
+    })
+}
+
+pub(super) fn invalid(problem: impl std::fmt::Display) -> SettingError {
+    SettingError(format!("Krb5LoginModule: {problem}"))
+}
+
+pub(super) fn unusable(error: ottla_kerberos::Error) -> SettingError {
+    SettingError(error.to_string())
+}
+
+fn service(name: Option<&str>) -> String {
+    name.unwrap_or("kafka").to_owned()
+}
+
+fn named(name: &str) -> Store {
+    Store::Named(text_file::path_of_url(name).map_or_else(|| name.to_owned(), |path| path.display().to_string()))
+}
+
+fn is_true(module: &LoginModule, key: &str) -> bool {
+    module.text(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// Refuses a misspelt form of one of `keys`, without which somebody else might be logged in.
+fn check_case(module: &LoginModule, keys: &[&str]) -> Result<(), SettingError> {
+    for (given, value) in module.below("") {
+        let meant = keys.iter().find(|key| key.eq_ignore_ascii_case(given) && !module.options.contains_key(**key));
+        if let Some(meant) = meant.filter(|_| !value.eq_ignore_ascii_case("false")) {
+            return Err(invalid(format!("{given} is not one of its options; write {meant}")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,106 @@
+//! The broker's half of GSSAPI. Sources: `GssKrb5Server`, `SaslServerCallbackHandler`,
+//! `DefaultKafkaPrincipalBuilder`, `KerberosError`.
+//!
+//! Invariant: the keytab is all that a listener needs. It never asks the KDC, so a KDC that is slow
+//! or down delays neither its start nor its connections.
+//!
+//! Differs: a principal without a rule fails its login; Kafka closes the connection afterwards.
+
+use ottla_kerberos::{Acceptor, Context, ServiceKeys};
+
+use super::options::{self, ANY_PRINCIPAL, Options};
+use super::short_namer::{RULES, ShortNamer};
+use super::{NO_LAYER, allows_no_layer, krb5_conf};
+use crate::jaas::JaasContext;
+use crate::quote::quote;
+use crate::sasl::mechanism::GSSAPI;
+use crate::sasl::step::{Login, Refusal};
+use crate::settings::{SettingError, Settings};
+
+pub(crate) struct GssapiServer {
+    acceptor: Acceptor,
+    namer: ShortNamer,
+    /// The service that a ticket must be for, if any principal of the keytab may be its target.
+    required_service: Option<String>,
+}
+
+/// A client whose ticket has been accepted.
+pub(crate) struct Accepted {
+    context: Context,
+    user: String,
+    has_offered_layers: bool,
+}
+
+pub(crate) enum Progress {
+    Challenge(Vec<u8>, Box<Accepted>),
+    Done(Login),
+}
+
+impl GssapiServer {
+    /// `listener` has the properties of the listener, without the prefix of the mechanism.
+    pub(crate) fn new(listener: &Settings, context: &JaasContext, warnings: &mut Vec<String>) -> Result<GssapiServer, SettingError> {
+        let settings = listener.of_mechanism(GSSAPI);
+        let options = Options::of_jaas(&settings, context)?;
+        let config = krb5_conf::load()?;
+        let rules = if listener.raw(RULES).is_some() { listener.list(RULES) } else { vec!["DEFAULT"] };
+        let namer = ShortNamer::parse(&rules, config.default_realm()).map_err(|problem| listener.error(RULES, problem))?;
+        let keytab = options.keytab(&config)?.ok_or_else(|| options::invalid("a listener needs a keytab; a ticket cache has no keys"))?;
+        let is_unbound = options.principal.as_deref() == Some(ANY_PRINCIPAL);
+        let principal = match options.principal(&config)? {
+            None if !is_unbound => Some(options::sole_principal(&keytab)?),
+            principal => principal,
+        };
+        let acceptor = Acceptor::new(config, ServiceKeys::Keytab { principal, keytab }).map_err(options::unusable)?;
+        if settings.prefixed_text(RULES).is_some() {
+            warnings.push(format!("{} is ignored, as in Kafka: a node reads {}", settings.name(RULES), listener.prefixed(RULES)));
+        }
+        if !namer.admits_anybody() {
+            warnings.push(format!("nobody can log in by GSSAPI: add a RULE to {RULES}, or DEFAULT and a default_realm in krb5.conf"));
+        }
+        Ok(GssapiServer { acceptor, namer, required_service: is_unbound.then_some(options.service) })
+    }
+
+    /// Takes the client's first message.
+    pub(crate) fn accept(&self, token: &[u8]) -> Result<Progress, Refusal> {
+        // A client that is told nothing tries again.
+        let refusal =
+            |error: ottla_kerberos::Error| if error.is_retriable() { Refusal::new("", error.to_string()) } else { refused(error) };
+        let (context, proof) = self.acceptor.accept(token).map_err(refusal)?;
+        if let Some(service) = &self.required_service
+            && !context.service().components().first().is_some_and(|first| first.eq_ignore_ascii_case(service))
+        {
+            return Err(refused(format!("the ticket is for {}, not for the service {service}", quote(&context.service().to_string()))));
+        }
+        let user = self.namer.short_name(context.client()).map_err(refused)?;
+        let accepted = Box::new(Accepted { context, user, has_offered_layers: false });
+        match proof {
+            Some(proof) => Ok(Progress::Challenge(proof, accepted)),
+            None => accepted.step(&[]),
+        }
+    }
+}
+
+impl Accepted {
+    pub(crate) fn step(mut self: Box<Self>, message: &[u8]) -> Result<Progress, Refusal> {
+        if !self.has_offered_layers {
+            if !message.is_empty() {
+                return Err(refused("the client has answered the broker's proof with a message that is not empty"));
+            }
+            self.has_offered_layers = true;
+            let offer = self.context.wrap(&NO_LAYER, false).map_err(refused)?;
+            return Ok(Progress::Challenge(offer, self));
+        }
+        let client = quote(&self.context.client().to_string());
+        if !allows_no_layer(&self.context.unwrap(message).map_err(refused)?) {
+            return Err(refused(format!("{client} wants Kerberos to protect the connection; Kafka's protocol uses SASL_SSL for that")));
+        }
+        // The rest of the message is an authorization id. Kafka ignores it, and librdkafka sends
+        // `kafkaclient` for everybody. Only the ticket says who the client is.
+        tracing::debug!("{client} has logged in by GSSAPI as {}", quote(&self.user));
+        Ok(Progress::Done(Login::of_user(&self.user)))
+    }
+}
+
+fn refused(reason: impl std::fmt::Display) -> Refusal {
+    Refusal::invalid_credentials(GSSAPI, reason.to_string())
+}

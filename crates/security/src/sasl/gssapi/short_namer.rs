@@ -1,0 +1,144 @@
+//! `sasl.kerberos.principal.to.local.rules`: turns a Kerberos principal into the name of a user.
+//! Sources: `KerberosShortNamer`, `KerberosRule`, `KerberosName`.
+//!
+//! Differs: an empty name is refused, because all clients would share it. A `$` that names nothing
+//! is refused at the start, not when a client connects. A `/` inside one part of a principal is
+//! refused; Java takes it for the border between two parts.
+
+use fancy_regex::Regex;
+use ottla_kerberos::Principal;
+
+use crate::java_regex::{self, MissingGroup, Pattern, Replacement, TooSlow};
+use crate::quote::quote;
+
+pub(super) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
+
+/// The groups are the number of parts, the format, the filter, from, to, `g`, and the case.
+const GRAMMAR: &str = r"\ARULE:\[([0-9]*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?(L|U)?";
+
+/// The rules in their order. The first one that applies to a principal counts.
+#[derive(Debug)]
+pub struct ShortNamer {
+    default_realm: Option<String>,
+    rules: Vec<Rule>,
+}
+
+#[derive(Debug)]
+enum Rule {
+    /// Gives the first part of each principal of the default realm.
+    Default,
+    Translate(Box<Translation>),
+}
+
+#[derive(Debug)]
+struct Translation {
+    /// The rule applies only to principals with so many parts before the realm.
+    parts: usize,
+    /// Texts, each with the number of the part that follows it. 0 is the realm.
+    format: Vec<(String, Option<usize>)>,
+    filter: Option<Pattern>,
+    substitution: Option<(Pattern, Replacement)>,
+    replaces_all: bool,
+    change_case: fn(&str) -> String,
+}
+
+impl ShortNamer {
+    pub fn parse(rules: &[&str], default_realm: Option<&str>) -> Result<ShortNamer, String> {
+        let grammar = Regex::new(GRAMMAR).map_err(|error| error.to_string())?;
+        let parse = |rule: &&str| match *rule {
+            "DEFAULT" => Ok(Rule::Default),
+            _ => match Translation::parse(rule, &grammar) {
+                Ok(translation) => Ok(Rule::Translate(Box::new(translation))),
+                Err(problem) => Err(format!("{}: {problem}", quote(rule))),
+            },
+        };
+        Ok(ShortNamer { default_realm: default_realm.map(str::to_owned), rules: rules.iter().map(parse).collect::<Result<_, _>>()? })
+    }
+
+    /// Returns the user's name for `principal`, or why there is none.
+    pub fn short_name(&self, principal: &Principal) -> Result<String, String> {
+        let refusal = |problem: &str| format!("{RULES} {problem} {}", quote(&principal.to_string()));
+        let parts: Vec<&str> = std::iter::once(principal.realm()).chain(principal.components().iter().map(String::as_str)).collect();
+        if !(2..=3).contains(&parts.len()) || !parts.iter().all(|part| is_simple(part)) {
+            return Err(refusal("takes only NAME@REALM and NAME/HOST@REALM, not"));
+        }
+        let found = self.rules.iter().find_map(|rule| match rule {
+            Rule::Default => (self.default_realm.as_deref() == Some(parts[0])).then(|| Ok(parts[1].to_owned())),
+            Rule::Translate(translation) => translation.apply(&parts).transpose(),
+        });
+        match found {
+            Some(Ok(name)) if name.is_empty() => Err(refusal("gives an empty name to")),
+            Some(Ok(name)) if !is_simple(&name) => Err(refusal("leaves a / or an @ in the name of")),
+            Some(Ok(name)) => Ok(name),
+            Some(Err(TooSlow)) => Err(refusal("takes too long to match")),
+            None => Err(refusal("has no rule for")),
+        }
+    }
+
+    /// Returns whether there is a principal to which a rule could apply.
+    pub(super) fn admits_anybody(&self) -> bool {
+        self.rules.iter().any(|rule| self.default_realm.is_some() || matches!(rule, Rule::Translate(_)))
+    }
+}
+
+fn is_simple(name: &str) -> bool {
+    !name.contains(['/', '@'])
+}
+
+impl Translation {
+    fn parse(rule: &str, grammar: &Regex) -> Result<Translation, String> {
+        const EXPECTED: &str = "expected DEFAULT or RULE:[N:FORMAT](PATTERN)s/FROM/TO/[g][/L|/U], with commas between the rules";
+        let groups = grammar.captures(rule).ok().flatten().ok_or(EXPECTED)?;
+        let group = |number: usize| groups.get(number).map(|group| group.as_str());
+        let parts = group(1).and_then(|digits| digits.parse().ok()).filter(|_| group(0) == Some(rule)).ok_or(EXPECTED)?;
+        let compile = |pattern: &str| Pattern::new(pattern).map_err(|problem| quote(&problem));
+        let substitution = match group(4).zip(group(5)) {
+            Some((from, to)) => {
+                let from = compile(from)?;
+                let to = from.replacement(to, MissingGroup::Refused)?;
+                Some((from, to))
+            }
+            None => None,
+        };
+        Ok(Translation {
+            parts,
+            format: parse_format(group(2).unwrap_or_default(), parts)
+                .ok_or(format!("each $ in the format needs a number from 0 to {parts}"))?,
+            filter: group(3).map(compile).transpose()?,
+            substitution,
+            replaces_all: group(6).is_some(),
+            change_case: java_regex::change_of_case(group(7).unwrap_or_default()),
+        })
+    }
+
+    /// `parts` begin with the realm.
+    fn apply(&self, parts: &[&str]) -> Result<Option<String>, TooSlow> {
+        if parts.len() - 1 != self.parts {
+            return Ok(None);
+        }
+        let mut name = String::new();
+        for (text, part) in &self.format {
+            name.extend([text.as_str(), part.map_or("", |number| parts[number])]);
+        }
+        if let Some(filter) = &self.filter
+            && !filter.matches(&name)?
+        {
+            return Ok(None);
+        }
+        if let Some((from, to)) = &self.substitution {
+            name = from.replace(&name, to, self.replaces_all)?;
+        }
+        Ok(Some((self.change_case)(&name)))
+    }
+}
+
+fn parse_format(mut text: &str, parts: usize) -> Option<Vec<(String, Option<usize>)>> {
+    let mut format = Vec::new();
+    while let Some((before, rest)) = text.split_once('$') {
+        text = rest.trim_start_matches(|character: char| character.is_ascii_digit());
+        let number = rest[..rest.len() - text.len()].parse().ok().filter(|number| *number <= parts)?;
+        format.push((before.to_owned(), Some(number)));
+    }
+    format.push((text.to_owned(), None));
+    Some(format)
+}
