@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_kerberos::{Config, Context, Credential, Initiator, Login, Refresh, Source};
+use tokio::time::timeout;
 
 use super::options::{self, ANY_PRINCIPAL, KEYTAB, Options, PRINCIPAL, SERVICE_NAME, Store};
 use super::{NO_LAYER, allows_no_layer, host_name, krb5_conf};
@@ -19,6 +20,9 @@ use crate::sasl::no_login::NoLogin;
 use crate::settings::{SettingError, Settings};
 
 const KINIT_CMD: &str = "sasl.kerberos.kinit.cmd";
+
+/// A client's first connection has five seconds by default.
+const KDC_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The tickets of a client, and what it has learnt about its brokers.
 pub(crate) struct GssapiClient {
@@ -88,7 +92,8 @@ impl GssapiClient {
         }
         let login = self.login();
         let is_second_try = self.state().refusers.contains(&host);
-        let ticket = self.ticket(&login, &host).await?;
+        let ticket = self.ticket_in_time(&login, &host).await?;
+        self.state().has_had_ticket = true;
         let line = format!("{} logs in to {}", quote(&ticket.client().to_string()), quote(&ticket.service().to_string()));
         if self.options.is_verbose {
             tracing::info!("{line}");
@@ -117,27 +122,35 @@ impl GssapiClient {
         state.login.clone()
     }
 
+    /// Waits for the KDC only so long that the connection can still name it as the cause. The request
+    /// goes on, so a slow KDC's ticket is there for the next attempt.
+    async fn ticket_in_time(self: &Arc<Self>, login: &Login, host: &str) -> Result<Credential, NoLogin> {
+        let (client, own_login, own_host) = (Arc::clone(self), login.clone(), host.to_owned());
+        let request = tokio::spawn(async move { client.ticket(&own_login, &own_host).await });
+        if let Ok(Ok(result)) = timeout(KDC_PATIENCE, request).await {
+            return result;
+        }
+        // While a ticket is being replaced, the previous one is still given out.
+        timeout(Duration::ZERO, self.ticket(login, host)).await.unwrap_or_else(|_| {
+            Err(format!("the KDC has not given a ticket within {KDC_PATIENCE:?}; check that kinit works on this machine").into())
+        })
+    }
+
     async fn ticket(&self, login: &Login, host: &str) -> Result<Credential, NoLogin> {
-        // As in Java, a client that has worked waits for the next `kinit` or the next keytab.
-        if let Err(error) = login.principal().await {
-            return Err(NoLogin { is_final: !error.is_retriable() && !self.state().has_had_ticket, reason: error.to_string() });
-        }
-        let known_name = {
-            let mut state = self.state();
-            state.has_had_ticket = true;
-            state.names.get(host).cloned()
+        let (service, known_name) = (&self.options.service, self.state().names.get(host).cloned());
+        let error = match login.service_ticket(service, known_name.as_deref().unwrap_or(host)).await {
+            Err(error) if !error.is_retriable() => error,
+            result => return result.map_err(no_login),
         };
-        let service = &self.options.service;
-        match login.service_ticket(service, known_name.as_deref().unwrap_or(host)).await {
-            Err(error) if !error.is_retriable() => {
-                self.state().names.remove(host);
-                let Some(name) = host_name::of_address(host).await else { return Err(no_login(error)) };
-                let ticket = login.service_ticket(service, &name).await.map_err(no_login)?;
-                self.state().names.insert(host.to_owned(), name);
-                Ok(ticket)
-            }
-            result => result.map_err(no_login),
+        if login.principal().await.is_err() {
+            // As in Java, a client that has worked waits for the next `kinit` or the next keytab.
+            return Err(NoLogin { reason: error.to_string(), is_final: !self.state().has_had_ticket });
         }
+        self.state().names.remove(host);
+        let Some(name) = host_name::of_address(host).await else { return Err(no_login(error)) };
+        let ticket = login.service_ticket(service, &name).await.map_err(no_login)?;
+        self.state().names.insert(host.to_owned(), name);
+        Ok(ticket)
     }
 }
 
