@@ -7,6 +7,7 @@
 | `suite`     | One run: its directory, what it installs, its processes and result |
 | `brokers`   | Starts and stops a broker, ours or Apache's                        |
 | `clients`   | Produces and consumes with each client                             |
+| `kdc`       | Runs MIT's KDC for a realm of the test's own                       |
 | `registry`  | Starts a Schema Registry, and calls its REST API                   |
 """
 
