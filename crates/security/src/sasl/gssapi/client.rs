@@ -2,7 +2,7 @@
 //! `SaslClientAuthenticator.createSaslToken`.
 //!
 //! Differs: tickets are renewed in memory; Kafka runs `kinit -R`. The broker must prove who it is. A
-//! ticket that a broker refuses is replaced once, so a client survives a new key of that broker.
+//! ticket that a broker no longer takes is replaced, so a client survives a new key of that broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -38,8 +38,8 @@ struct State {
     has_had_ticket: bool,
     /// The names of the hosts that were given as addresses which the KDC does not know.
     names: BTreeMap<String, String>,
-    /// The hosts that have refused the last ticket.
-    refusers: BTreeSet<String>,
+    /// The hosts that have accepted the last ticket.
+    accepters: BTreeSet<String>,
 }
 
 /// Returns whether the properties of a client that names no mechanism are meant for Kerberos.
@@ -76,7 +76,7 @@ impl GssapiClient {
         let (refresh, config) = (refresh(settings)?, krb5_conf::load()?);
         let sources = sources(&options, &config)?;
         let login = Login::new(Arc::clone(&config), sources.clone(), refresh);
-        let state = State { config, login, has_had_ticket: false, names: BTreeMap::new(), refusers: BTreeSet::new() };
+        let state = State { config, login, has_had_ticket: false, names: BTreeMap::new(), accepters: BTreeSet::new() };
         Ok(GssapiClient { options, sources, refresh, state: Mutex::new(state) })
     }
 
@@ -91,7 +91,7 @@ impl GssapiClient {
             return Err(NoLogin { reason: "GSSAPI needs the broker's host name".to_owned(), is_final: true });
         }
         let login = self.login();
-        let is_second_try = self.state().refusers.contains(&host);
+        let was_accepted = self.state().accepters.contains(&host);
         let ticket = self.ticket_in_time(&login, &host).await?;
         self.state().has_had_ticket = true;
         let line = format!("{} logs in to {}", quote(&ticket.client().to_string()), quote(&ticket.service().to_string()));
@@ -102,7 +102,7 @@ impl GssapiClient {
         }
         let (initiator, token) = Initiator::start(&ticket, true).map_err(no_login)?;
         Ok((
-            Box::new(GssapiExchange { client: Arc::clone(self), host, ticket, is_second_try, stage: Stage::AwaitsProof(initiator) }),
+            Box::new(GssapiExchange { client: Arc::clone(self), host, ticket, was_accepted, stage: Stage::AwaitsProof(initiator) }),
             token,
         ))
     }
@@ -214,8 +214,8 @@ pub(crate) struct GssapiExchange {
     client: Arc<GssapiClient>,
     host: String,
     ticket: Credential,
-    /// Whether the broker has refused the previous ticket.
-    is_second_try: bool,
+    /// Whether the previous login to this broker succeeded. If it refuses now, its key may be new.
+    was_accepted: bool,
     stage: Stage,
 }
 
@@ -238,7 +238,7 @@ impl GssapiExchange {
                     return Err("the broker wants Kerberos to protect the connection; Kafka's protocol uses SASL_SSL for that".to_owned());
                 }
                 let choice = [&NO_LAYER[..], self.ticket.client().to_string().as_bytes()].concat();
-                self.client.state().refusers.remove(&self.host);
+                self.client.state().accepters.insert(self.host.clone());
                 self.stage = Stage::SentChoice;
                 context.wrap(&choice, false).map(Some).map_err(|error| error.to_string())
             }
@@ -254,7 +254,7 @@ impl GssapiExchange {
         }
         let mut state = self.client.state();
         state.login.forget(&self.ticket);
-        state.refusers.insert(self.host.clone());
-        !self.is_second_try
+        state.accepters.remove(&self.host);
+        self.was_accepted
     }
 }
