@@ -13,7 +13,7 @@ use super::replay::ReplayCache;
 use super::token::{self, MUTUAL, MUTUAL_REQUIRED};
 use crate::config::Config;
 use crate::crypto::{Enctype, Key, Usage, random_number};
-use crate::error::{Error, clock_skew, date, some_of};
+use crate::error::{Error, Kind, clock_skew, date, some_of};
 use crate::keytab::{Entry, Keytab};
 use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, INVALID, Typed, flag};
 use crate::principal::Principal;
@@ -174,10 +174,9 @@ impl Acceptor {
             return refused("is postdated and not validated; let the client run kinit -v");
         }
         if ticket.times.start - now > skew {
-            return refused(&format!(
-                "is not valid before {}; set the clocks of the KDC and this machine by NTP",
-                date(ticket.times.start)
-            ));
+            let start = date(ticket.times.start);
+            let text = format!("the ticket of {client} is not valid before {start}; set the clocks of the KDC and this machine by NTP");
+            return Err(Error::of(Kind::Passing, &text));
         }
         if now - ticket.times.end > skew {
             return refused(&format!("expired at {}; let the client run kinit", date(ticket.times.end)));

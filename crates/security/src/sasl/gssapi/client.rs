@@ -101,10 +101,7 @@ impl GssapiClient {
             tracing::debug!("{line}");
         }
         let (initiator, token) = Initiator::start(&ticket, true).map_err(no_login)?;
-        Ok((
-            Box::new(GssapiExchange { client: Arc::clone(self), host, ticket, was_accepted, stage: Stage::AwaitsProof(initiator) }),
-            token,
-        ))
+        Ok((Box::new(GssapiExchange { client: Arc::clone(self), host, ticket, was_accepted, stage: Stage::AwaitsProof(initiator) }), token))
     }
 
     /// Returns the login, which begins again if krb5.conf is followed and has changed.
