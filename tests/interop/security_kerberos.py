@@ -157,6 +157,27 @@ def everyday_commands(site):
     assert done.returncode and site.kdc.keytab(SERVICE) in done.stdout + done.stderr, done
 
 
+def image_variables(site):
+    """Does what the image's scripts do."""
+    node, ottla = Broker(site.suite, f"{site.kdc.dir}/node"), site.suite.tool("ottla")
+    env = site.kdc.env | {
+        "KAFKA_LOG_DIRS": node.dir, "KAFKA_NODE_ID": "1", "KAFKA_PROCESS_ROLES": "broker,controller",
+        "KAFKA_LISTENERS": f"CLIENT://{node.bootstrap},CONTROLLER://localhost:{node.port + 1}",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS": f"1@localhost:{node.port + 1}",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CLIENT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "KAFKA_INTER_BROKER_LISTENER_NAME": "CLIENT", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+        "KAFKA_SASL_ENABLED_MECHANISMS": "GSSAPI", "KAFKA_SASL_KERBEROS_SERVICE_NAME": "kafka",
+        "KAFKA_SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES": "RULE:[1:$1@$0](alice@.*)s/@.*//,RULE:[2:$1]",
+        "KAFKA_LISTENER_NAME_CLIENT_GSSAPI_SASL_JAAS_CONFIG": site.by_keytab(SERVICE),
+    }
+    properties = sh(ottla, "environment", f"{ROOT}/packaging/image/server.properties", f"{site.kdc.dir}/mounted.properties", env=env)
+    node.launch([ottla, "container", "launch", site.kdc.write("server.properties", properties)], env)
+    site.nodes.append(node)
+    node.wait_until_listening()
+    site.tool("ottla", node, "topics --list")
+    site.refuses("invalid credentials", node, login=site.by_keytab("bob"))
+
+
 def cluster(site, *kinds):
     """Each node leads a topic whose records count only when all nodes have them."""
     nodes = site.start(*kinds)
@@ -263,7 +284,8 @@ def security_kerberos(suite):
             body(site, *arguments)
 
     suite.test("security-kerberos-rules-as-apache", lambda: rules_as_apache(suite))
-    for body in (apache_on_ottla, ottla_on_apache, kcat, everyday_commands, wrong_credentials, rotated_key, renewed_tickets, kdc_down, replay):
+    for body in (apache_on_ottla, ottla_on_apache, kcat, everyday_commands, image_variables,
+                 wrong_credentials, rotated_key, renewed_tickets, kdc_down, replay):
         suite.test(f"security-kerberos-{body.__name__.replace('_', '-')}", lambda body=body: run(body))
     suite.test("security-kerberos-cluster", lambda: run(cluster, "ottla", "ottla", "ottla"))
     suite.test("security-kerberos-mixed-cluster", lambda: run(cluster, "ottla", "apache"))
