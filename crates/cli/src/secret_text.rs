@@ -1,5 +1,7 @@
 //! Recognizes secrets in `NAME=VALUE` texts by their names, and keeps them out of messages.
 
+use crate::client::security::internal::{is_command, split_command};
+
 /// The text in place of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
@@ -36,6 +38,10 @@ pub fn logins(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the value of a property as it may be shown.
 pub fn shown_value(name: &str, value: &str) -> String {
+    // Users need to see which program a profile runs. Its arguments may be secrets.
+    if let Some(words) = split_command(value).ok().filter(|_| is_command(name)) {
+        return if words.len() == 1 { value.to_owned() } else { format!("{} {HIDDEN}", words[0]) };
+    }
     if is_secret(name) {
         return HIDDEN.to_owned();
     }
@@ -59,8 +65,9 @@ pub const FLAGS: [&str; 11] = [
 
 /// Returns a warning if the value of one of [`FLAGS`] contains a secret.
 pub fn warning(flag: &str, value: &str) -> Option<String> {
-    // A JAAS text is harmless if it only refers to its password.
-    let is_spelt_out = |(name, rest): (&str, &str)| !name.contains("jaas") && !rest.trim_start_matches(['"', '\'']).starts_with("${");
+    // A JAAS text or a command is harmless if it only refers to its password.
+    let is_spelt_out =
+        |(name, rest): (&str, &str)| !name.contains("jaas") && !is_command(name) && !rest.trim_start_matches(['"', '\'']).starts_with("${");
     let way_out = match flag {
         "hmac" if !value.is_empty() && !value.starts_with('@') => "use --hmac @FILE",
         "schema-registry" if logins(value).next().is_some() => "use --schema-registry-user and --schema-registry-password-file",

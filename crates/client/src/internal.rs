@@ -2,6 +2,7 @@
 //! release.
 
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
+pub use crate::conn::login::prepare as prepare_login;
 use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 

@@ -1,6 +1,15 @@
 //! What ottla's other crates need from this one. It is not part of the API, and may change in any
 //! release.
 
+pub use crate::aws::credentials::AwsCredentials;
+pub use crate::aws::profiles::parse_aws_profiles;
+pub use crate::aws::region::region_of_host;
+pub use crate::aws::signature::{SignedRequest, Signer};
+pub use crate::aws::sts::{sts_url, xml_text};
+pub use crate::command::runner::forbid_commands;
+pub use crate::command::words::split_command;
+pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, refuse_command, take_commands};
+pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
 pub use crate::sasl::no_login::NoLogin;
 use crate::sasl::{ClientExchange, SaslClient};
@@ -17,6 +26,11 @@ pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo>
 /// Begins a login to the broker `host`, and returns its first message.
 pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
     client.begin_at(host, now_ms).await
+}
+
+/// Gets a secret that may be slow to come, before a connection's time limit begins.
+pub async fn prepare_login(client: &SaslClient, now_ms: i64) -> Result<(), String> {
+    client.prepare(now_ms).await
 }
 
 /// Returns the modules of a section of the JAAS file that `KAFKA_OPTS` names. There are none if the

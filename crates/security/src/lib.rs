@@ -5,6 +5,7 @@
 //! | How bytes are encrypted | [`transport`] runs what [`tls`] configures, with keys from [`stores`] |
 //! | Whose certificate it is | [`x509`]; [`certificates`] makes new ones |
 //! | Who logs in | [`sasl`], with [`jaas`], [`oauth`] and [`delegation_token`] |
+//! | Where a client's secret comes from | its properties, a `command`, an issuer over `http`, or `aws` |
 //! | What a [`principal`] may do | [`acl`] |
 //!
 //! All of them read Kafka's properties through [`settings`]. Programs use this crate as
@@ -13,9 +14,13 @@
 //! Invariant: no error, log line or `Debug` output contains a password, a key or a token.
 
 pub mod acl;
+mod aws;
 mod ber;
 pub mod certificates;
+mod command;
 pub mod delegation_token;
+mod environment;
+mod http;
 #[doc(hidden)]
 pub mod internal;
 pub mod jaas;
@@ -23,9 +28,11 @@ mod java_class;
 mod java_properties;
 pub mod oauth;
 mod os_random;
+mod percent;
 pub mod principal;
 mod provider;
 mod quote;
+mod renewal;
 pub mod sasl;
 pub mod secret;
 pub mod security_protocol;

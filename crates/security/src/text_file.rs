@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use ottla_wire::common::text;
 
+use crate::percent;
+
 const MAX_BYTES: u64 = 16 << 20;
 
 pub(crate) fn read(path: &Path) -> Result<String, String> {
@@ -20,13 +22,5 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 /// Returns the path of a `file:` URL, or `None` for any other text.
 pub(crate) fn path_of_url(url: &str) -> Option<PathBuf> {
     let (_, path) = url.split_once(':').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))?;
-    let mut parts = path.strip_prefix("//localhost").or(path.strip_prefix("//")).unwrap_or(path).split('%');
-    let mut bytes = Vec::from(parts.next()?);
-    for part in parts {
-        let escaped = part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escaped.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    Some(String::from_utf8_lossy(&bytes).into_owned().into())
+    Some(percent::decode(path.strip_prefix("//localhost").or(path.strip_prefix("//")).unwrap_or(path)).into())
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::{Arg, Command};
 use ottla_cli::profile::{Entry, Profiles, active};
 use ottla_cli::schema_registry;
+use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, split_command};
 use ottla_wire::internal::Collect;
 use serde_json::json;
 
@@ -18,6 +19,7 @@ use super::exit::{Exit, Failure, Usage};
 use super::output::{self, Format, Table, TableCell, Tone, text};
 use super::secret_text::shown_value;
 use super::session::{Session, runtime};
+use crate::client::internal::prepare_login;
 use crate::client::{Admin, ClientConfig, ClientKind};
 
 /// How long `create` and `use` wait for the cluster of a profile with a guard.
@@ -32,7 +34,10 @@ fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
     let config = active(session, Some(name)).ok().and_then(|it| ClientConfig::builder(ClientKind::Admin).profile_from(it).build().ok());
     let runtime = runtime()?;
     let met = config.is_some_and(|config| {
-        runtime.block_on(async { matches!(tokio::time::timeout(MEET_WITHIN, Admin::connect(&config)).await, Ok(Ok(_))) })
+        // A command may ask for a passphrase, and must not outlive this call at the terminal.
+        runtime.block_on(async {
+            prepare_login(&config).await.is_ok() && matches!(tokio::time::timeout(MEET_WITHIN, Admin::connect(&config)).await, Ok(Ok(_)))
+        })
     });
     runtime.shutdown_background();
     if !met && !session.quiet() {
@@ -73,6 +78,8 @@ pub(super) fn command() -> Command {
             value("bootstrap-server", "HOST:PORT,...", "The brokers to connect to first"),
             file("command-config", "Properties file with client settings, read again at each call"),
             value("command-property", "NAME=VALUE", "A client property, which overrides the file's; may be repeated"),
+            value("password-command", "COMMAND", "A program that prints the password of sasl.username"),
+            value("token-command", "COMMAND", "A program that prints a token for OAUTHBEARER"),
             flag("read-only", "Refuse whatever would change the cluster"),
             flag("ask-first", "Ask before anything is changed; scripts need --yes"),
         ])
@@ -83,6 +90,8 @@ pub(super) fn command() -> Command {
             "Examples:\n  \
              ottla profile create prod --bootstrap-server kafka1:9092,kafka2:9092 --read-only\n  \
              ottla profile create test --bootstrap-server localhost:9092 --schema-registry http://localhost:8081\n  \
+             ottla profile create cloud --bootstrap-server kafka:9093 \\\n    \
+             --token-command 'oidc-token kafka'\n  \
              ottla profile use prod\n  \
              kafka-topics --list --profile prod",
         );
@@ -105,7 +114,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if let Some(extra) = words.next() {
         return Err(Usage(format!("unexpected argument '{extra}'")).into());
     }
-    let of_create = ["bootstrap-server", "command-config", "command-property", "read-only", "ask-first"];
+    let of_create =
+        ["bootstrap-server", "command-config", "command-property", "password-command", "token-command", "read-only", "ask-first"];
     if let Some(flag) = of_create.iter().chain(&schema_registry::FLAGS).find(|flag| action != "create" && options.has(flag)) {
         return Err(Usage(format!("--{flag} works only with create; to change a profile, create it again")).into());
     }
@@ -174,7 +184,8 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
         Some(path) => Some(std::path::absolute(path)?.to_string_lossy().into_owned()),
         None => None,
     };
-    let entry = Entry { file, properties, read_only: options.has("read-only"), ask_first: options.has("ask-first") };
+    let mut entry = Entry { file, properties, read_only: options.has("read-only"), ask_first: options.has("ask-first") };
+    add_commands(options, &mut entry)?;
     // This reports mistakes now, and not only when the profile is first used.
     let merged = entry.merged()?;
     if !is_only_registry(&merged) {
@@ -194,6 +205,34 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
         session.warn(format_args!("created; 'ottla profile use {name}' makes it the one that all tools use"));
     }
     meet(session, name, profiles.get(name)?)
+}
+
+/// Adds the properties for `--password-command` and `--token-command`, and those that they imply.
+fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
+    for (flag, key) in [("password-command", PASSWORD_COMMAND), ("token-command", TOKEN_COMMAND)] {
+        let Some(line) = options.value(flag)? else { continue };
+        let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
+        // The tools will run in other directories, where the same path would be another program.
+        if words[0].contains('/') && !words[0].starts_with('/') {
+            return Err(Usage(format!("--{flag} has a relative path, which changes with the directory; give the whole path")).into());
+        }
+        let given = entry.merged()?;
+        if !given.contains_key("sasl.mechanism") && !given.contains_key("sasl.mechanisms") {
+            if key == PASSWORD_COMMAND {
+                return Err(
+                    Usage(format!("--{flag} needs a mechanism; add --command-property sasl.mechanism=SCRAM-SHA-512, or PLAIN")).into()
+                );
+            }
+            entry.properties.insert("sasl.mechanism".to_owned(), "OAUTHBEARER".to_owned());
+        }
+        match given.get("security.protocol") {
+            None => drop(entry.properties.insert("security.protocol".to_owned(), "SASL_SSL".to_owned())),
+            Some(protocol) if protocol.trim().to_uppercase().starts_with("SASL_") => {}
+            Some(_) => return Err(Usage(format!("--{flag} needs security.protocol=SASL_SSL or SASL_PLAINTEXT")).into()),
+        }
+        entry.properties.insert(key.to_owned(), line.to_owned());
+    }
+    Ok(())
 }
 
 fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, String> {

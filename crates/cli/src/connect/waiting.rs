@@ -116,7 +116,10 @@ pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, l
         let late = |_| Err(ClientError::TimedOut { call: "connect", timeout: limit, last: None }.into());
         timeout_at(began + limit.max(FIRST_ATTEMPT) + GRACE, C::open(config)).await.unwrap_or_else(late)
     };
-    let mut outcome = session.with_progress(&format!("Connecting to {}", super::describe_servers(config)), first).await;
+    let mut outcome = match get_secret(config, limit.map(|limit| began + limit.max(FIRST_ATTEMPT))).await {
+        Ok(()) => session.with_progress(&format!("Connecting to {}", super::describe_servers(config)), first).await,
+        Err(error) => Err(error.into()),
+    };
     let (mut pause, mut is_told) = (FIRST_PAUSE, session.quiet());
     loop {
         let Some(cause) = outcome.as_ref().err().and_then(C::cause).filter(|cause| may_pass(session, cause)) else { return outcome };
@@ -153,6 +156,15 @@ pub async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig,
         Err(error) if C::cause(&error).is_some_and(|cause| may_pass(session, cause)) => C::open(&config.connecting_later()).await,
         outcome => outcome,
     }
+}
+
+/// Runs the command of a login before a spinner can overwrite its question at the terminal.
+fn get_secret(config: &ClientConfig, deadline: Option<Instant>) -> Boxed<'_, Result<(), ClientError>> {
+    Box::pin(async move {
+        let prepared = crate::client::internal::prepare_login(config);
+        let Some(deadline) = deadline else { return Ok(prepared.await?) };
+        Ok(timeout_at(deadline, prepared).await.unwrap_or(Ok(()))?)
+    })
 }
 
 /// Returns the configuration with the limit that `--timeout` sets for each call.

@@ -109,6 +109,9 @@ impl Cluster {
     /// (5 s, or `socket.connection.setup.timeout.ms` if it is set), the error names every address
     /// and its reason. `client_id` is used if `client.id` is not set.
     pub async fn connect(config: &ClientConfig, client_id: &str) -> Result<Cluster, ClientError> {
+        if !config.connects_later() {
+            crate::conn::login::prepare(config).await.map_err(ClientError::Connect)?;
+        }
         let pool = Pool::new(config, client_id);
         let mut bootstrap = config.bootstrap_servers().iter().map(|server| (server.host.clone(), server.port)).collect();
         if config.string("client.dns.lookup") == Some("resolve_canonical_bootstrap_servers_only") {

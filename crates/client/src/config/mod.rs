@@ -30,6 +30,7 @@ use crate::common::suggest;
 use crate::credentials::Credentials;
 use crate::guard::ChangeGuard;
 use crate::protocol::api_key::ApiKey;
+use crate::security::internal::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
 use crate::security::settings::Settings;
 
 /// The time limit for the first connection if `socket.connection.setup.timeout.ms` is not set.
@@ -168,9 +169,9 @@ pub struct Profile {
 /// Names of librdkafka, each with the property of Kafka that has the same meaning.
 const ALIASES: &[(&str, &str)] = &[("metadata.broker.list", "bootstrap.servers"), ("sasl.mechanisms", "sasl.mechanism")];
 
-/// Names of librdkafka that correspond to no single property of Kafka. The code for TLS and logins
-/// reads them.
-const KNOWN_ELSEWHERE: &[&str] = &["sasl.password", "sasl.username"];
+/// Names of librdkafka and of ottla that correspond to no single property of Kafka. The code for TLS
+/// and logins reads them.
+const KNOWN_ELSEWHERE: &[&str] = &["sasl.password", "sasl.username", PASSWORD_COMMAND, TOKEN_COMMAND, COMMAND_TIMEOUT, COMMAND_REUSE];
 
 impl ClientConfigBuilder {
     /// Prepares the properties of a [`ShareConsumer`](crate::share_consumer::ShareConsumer): those
@@ -500,7 +501,10 @@ impl ClientConfig {
 /// Returns a warning with the keys that no client knows, each with the known key that was probably
 /// meant.
 fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
-    let with_hint = |key: &str| match suggest::closest(key, definitions::DEFINITIONS.iter().map(|definition| definition.name)) {
+    let with_hint = |key: &str| match suggest::closest(
+        key,
+        definitions::DEFINITIONS.iter().map(|definition| definition.name).chain(KNOWN_ELSEWHERE.iter().copied()),
+    ) {
         Some(near) => format!("{key} (did you mean {near}?)"),
         None => key.to_owned(),
     };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{ConfigError, Source};
 use crate::common::config_providers::{self, ProviderError};
+use crate::security::internal::take_commands;
 
 /// Replaces the references in all values, and returns those behind which certificates may be renewed.
 /// One that stays in a key that `matters` is an error.
@@ -16,12 +17,14 @@ pub(super) fn resolve(
         return Ok(BTreeMap::new());
     }
     let mut texts = values.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
+    let commands = take_commands(&mut texts).map_err(|error| ConfigError::rule("config.providers", error.0))?;
     let references = config_providers::renewable(&texts);
     config_providers::resolve_strictly(&mut texts, matters).map_err(|error| match error {
         ProviderError::NoClass { key } => ConfigError::Missing { key },
         ProviderError::Invalid { key, value, reason } => ConfigError::Invalid { key, value, reason },
         ProviderError::Failed { ref key, .. } => ConfigError::rule(key, error.to_string()),
     })?;
+    texts.extend(commands);
     for (key, (value, _)) in values.iter_mut() {
         *value = texts.remove(key).unwrap_or_default();
     }

@@ -8,17 +8,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::errors::{AuthenticationError, Disconnect};
+use super::errors::{AuthenticationError, ConnectFailure, ConnectFailures, Disconnect};
 use super::writer::Writer;
 use super::{ServedApis, decode_response};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::random::Random;
+use crate::config::ClientConfig;
 use crate::credentials::{GSSAPI, Mechanism};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use crate::security::internal::{NoLogin, begin_login};
+use crate::security::internal::{NoLogin, begin_login, prepare_login};
 use crate::security::sasl::SaslClient;
 
 /// Brokers refuse a connection that logs in again more often than this.
@@ -92,6 +93,16 @@ impl Session {
             }
         }
     }
+}
+
+/// Gets the client's secret before the first connection, because a command that asks the user for a
+/// passphrase takes longer than a connection may.
+pub async fn prepare(config: &ClientConfig) -> Result<(), ConnectFailures> {
+    let Some(Mechanism::Supported(client)) = &config.credentials().mechanism else { return Ok(()) };
+    prepare_login(client, SystemClock::new().now_ms()).await.map_err(|reason| {
+        let server = config.bootstrap_servers().first().map(ToString::to_string).unwrap_or_default();
+        ConnectFailures { failures: vec![ConnectFailure { server, address: None, error: Disconnect::Io(reason).into() }] }
+    })
 }
 
 fn disconnect(NoLogin { reason, is_final }: NoLogin) -> Disconnect {

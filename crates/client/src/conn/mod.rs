@@ -20,7 +20,7 @@
 
 mod errors;
 mod frames;
-mod login;
+pub(crate) mod login;
 mod tls;
 mod writer;
 

@@ -17,6 +17,7 @@ pub(crate) const PROPERTY: &str = "sasl.jaas.config";
 pub(crate) const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 pub(crate) const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 pub(crate) const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+pub(crate) const IAM_MODULE: &str = "software.amazon.msk.auth.iam.IAMLoginModule";
 
 /// Returns the path and the text of the JAAS file, if the options name one.
 fn read_file(java_options: &JavaOptions) -> Result<Option<(std::path::PathBuf, String)>, SettingError> {
@@ -80,7 +81,7 @@ impl JaasContext {
 
     fn new(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
         modules.iter().try_for_each(|module| java_properties::check_login_module(&module.class))?;
-        match modules.iter().find(|module| ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE].contains(&module.class.as_str())) {
+        match modules.iter().find(|module| ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE, IAM_MODULE].contains(&module.class.as_str())) {
             Some(other) => {
                 Err(format!("ottla cannot run the Java class {:?}; use {PLAIN_MODULE}, {SCRAM_MODULE} or {OAUTH_MODULE}", other.class))
             }

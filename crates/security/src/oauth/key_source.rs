@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::http::Endpoint;
+use super::issuer;
 use super::jwks::{ALGORITHMS, Jwks};
 use super::jwt::Jwt;
+use crate::http::Endpoint;
 use crate::jaas::LoginModule;
 use crate::settings::{SettingError, Settings};
 use crate::{java_properties, text_file};
@@ -24,35 +25,51 @@ pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The least time between two reloads that tokens or failures cause.
 const PAUSE: Duration = Duration::from_secs(10);
 
+#[derive(Clone, Copy)]
+pub(super) struct Timing {
+    pub(super) interval: Duration,
+    /// The least time between two reloads.
+    pub(super) pause: Duration,
+    /// Keys that could not be reloaded for this long are no longer trusted.
+    pub(super) max_age: Duration,
+}
+
 pub(super) struct KeySource {
-    keys: watch::Receiver<Jwks>,
+    /// The keys, and when they were loaded.
+    keys: watch::Receiver<(Jwks, Instant)>,
+    max_age: Duration,
     reload: Arc<Notify>,
     task: JoinHandle<()>,
 }
 
 impl KeySource {
     pub(super) async fn start(settings: &Settings, module: &LoginModule) -> Result<KeySource, SettingError> {
-        java_properties::check_allowed(settings, JWKS_URL, java_properties::ALLOWED_URLS)?;
-        let location = match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
-            Some(path) => Location::File(path),
-            None => Location::Http(Box::new(Endpoint::new(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?)),
-        };
+        let location = Location::new(settings, module)?;
         const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
         let interval = Duration::from_millis(settings.number(REFRESH, 3_600_000)?);
         if interval.is_zero() {
             return Err(settings.error(REFRESH, "must be at least 1"));
         }
-        let keys = location.load().await.map_err(|problem| settings.error(JWKS_URL, problem))?;
+        let timing = Timing { interval, pause: PAUSE, max_age: Duration::MAX };
+        KeySource::load(location, timing).await.map_err(|problem| settings.error(JWKS_URL, problem))
+    }
+
+    pub(super) async fn load(location: Location, timing: Timing) -> Result<KeySource, String> {
+        let keys = location.load().await?;
         if keys.is_empty() {
-            return Err(settings.error(JWKS_URL, format!("the JWKS has no key for {ALGORITHMS}; an RSA key needs at least 2048 bits")));
+            return Err(format!("the JWKS has no key for {ALGORITHMS}; an RSA key needs at least 2048 bits"));
         }
-        let (sender, keys) = watch::channel(keys);
+        let (sender, keys) = watch::channel((keys, Instant::now()));
         let reload = Arc::new(Notify::new());
-        Ok(KeySource { keys, task: tokio::spawn(refresh(location, interval, reload.clone(), sender)), reload })
+        Ok(KeySource { keys, max_age: timing.max_age, task: tokio::spawn(refresh(location, timing, reload.clone(), sender)), reload })
     }
 
     pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), String> {
-        self.keys.borrow().verify(jwt).inspect_err(|_| self.reload.notify_one())
+        let (keys, loaded_at) = &*self.keys.borrow();
+        if loaded_at.elapsed() > self.max_age {
+            return Err(format!("the issuer's keys have expired, because they could not be reloaded for {} s", self.max_age.as_secs()));
+        }
+        keys.verify(jwt).inspect_err(|_| self.reload.notify_one())
     }
 }
 
@@ -62,14 +79,14 @@ impl Drop for KeySource {
     }
 }
 
-async fn refresh(location: Location, interval: Duration, reload: Arc<Notify>, keys: watch::Sender<Jwks>) {
-    let pause = PAUSE.min(interval);
+async fn refresh(location: Location, timing: Timing, reload: Arc<Notify>, keys: watch::Sender<(Jwks, Instant)>) {
+    let (interval, pause) = (timing.interval, timing.pause.min(timing.interval));
     let mut wait = interval;
     loop {
         let _ = timeout(wait, reload.notified()).await;
         wait = match location.load().await {
             Ok(loaded) => {
-                keys.send_replace(loaded);
+                keys.send_replace((loaded, Instant::now()));
                 interval - pause
             }
             Err(problem) => {
@@ -81,12 +98,20 @@ async fn refresh(location: Location, interval: Duration, reload: Arc<Notify>, ke
     }
 }
 
-enum Location {
+pub(super) enum Location {
     File(PathBuf),
     Http(Box<Endpoint>),
 }
 
 impl Location {
+    pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<Location, SettingError> {
+        java_properties::check_allowed(settings, JWKS_URL, java_properties::ALLOWED_URLS)?;
+        Ok(match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
+            Some(path) => Location::File(path),
+            None => Location::Http(Box::new(issuer::endpoint(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?)),
+        })
+    }
+
     async fn load(&self) -> Result<Jwks, String> {
         let (name, text) = match self {
             Location::File(path) => (path.display().to_string(), text_file::read(path)?),

@@ -1,7 +1,7 @@
 //! The tokens of OAUTHBEARER: how a client gets one, and how a broker checks it.
 
 mod assertion;
-mod http;
+mod issuer;
 pub mod jwks;
 pub mod jwt;
 mod key_source;
@@ -12,3 +12,5 @@ mod tests;
 pub(crate) mod token_source;
 mod unsecured;
 pub(crate) mod validator;
+
+pub(crate) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";

@@ -4,27 +4,36 @@
 //! Differs: the client leaves it to the broker to judge the token, which need not even be a JWT.
 //! librdkafka's names for the client's id and secret work too.
 
+use std::path::PathBuf;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
 
 use super::assertion::Assertion;
-use super::http::{Endpoint, Form, url_encode};
 use super::jwt::Jwt;
+use super::{TOKEN_URL, issuer};
+use crate::http::{Endpoint, Form};
 use crate::jaas::LoginModule;
 use crate::java_class::{JWT_BEARER_RETRIEVER, JWT_RETRIEVER};
+use crate::percent::form_encode;
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
+use crate::text_file;
 
-pub(super) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+pub(super) const JWT_BEARER_ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
 
 pub(super) struct Retriever {
-    endpoint: Endpoint,
+    pub(super) endpoint: Endpoint,
     /// What all requests have in common.
-    form: Form,
+    pub(super) form: Form,
     /// The field that carries an assertion, and where that comes from.
-    assertion: Option<(&'static str, Assertion)>,
+    pub(super) assertion: Option<(&'static str, Assertion)>,
+    /// A field whose value each request reads from a file.
+    pub(super) file: Option<(&'static str, PathBuf)>,
+    /// No token is used for longer than this.
+    pub(super) max_lifetime_ms: i64,
 }
 
 pub(super) struct Token {
@@ -34,15 +43,15 @@ pub(super) struct Token {
 
 impl Retriever {
     pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<Retriever, SettingError> {
-        let endpoint = Endpoint::new(settings, module, TOKEN_URL, "sasl.login")?;
+        let endpoint = issuer::endpoint(settings, module, TOKEN_URL, "sasl.login")?;
         let client_id = settings.text(CLIENT_ID).or(module.text("clientId")).or(settings.text("sasl.oauthbearer.client.id"));
-        let mut form = Form { authorization: None, fields: vec![("grant_type", "client_credentials".to_owned())] };
-        let mut encode: fn(&str) -> String = url_encode;
+        let mut form = Form { headers: Vec::new(), fields: vec![("grant_type", "client_credentials".to_owned())] };
+        let mut encode: fn(&str) -> String = form_encode;
         let assertion = if JWT_RETRIEVER.read(settings)? == Some(JWT_BEARER_RETRIEVER) {
             form.fields = vec![("grant_type", encode("urn:ietf:params:oauth:grant-type:jwt-bearer"))];
             Some(("assertion", Assertion::new(settings)?))
         } else if Assertion::is_configured(settings) {
-            form.fields.push(("client_assertion_type", encode("urn:ietf:params:oauth:client-assertion-type:jwt-bearer")));
+            form.fields.push(("client_assertion_type", encode(JWT_BEARER_ASSERTION)));
             form.fields.extend(client_id.map(|id| ("client_id", encode(id))));
             Some(("client_assertion", Assertion::new(settings)?))
         } else {
@@ -53,30 +62,47 @@ impl Retriever {
             let secret = settings.text(CLIENT_SECRET).or(module.text("clientSecret"));
             let credentials = client_id.zip(secret.or(settings.text("sasl.oauthbearer.client.secret")));
             let (id, secret) = credentials.ok_or_else(|| settings.error(TOKEN_URL, format!("also set {CLIENT_ID} and {CLIENT_SECRET}")))?;
-            form.authorization = Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", encode(id), encode(secret)))));
+            form.headers.push(basic(&encode(id), &encode(secret)));
             None
         };
         form.fields.extend(settings.text("sasl.oauthbearer.scope").or(module.text("scope")).map(|scope| ("scope", encode(scope))));
-        form.fields.extend(module.text("oauth.audience").map(|audience| ("audience", url_encode(audience))));
-        Ok(Retriever { endpoint, form, assertion })
+        form.fields.extend(module.text("oauth.audience").map(|audience| ("audience", form_encode(audience))));
+        Ok(Retriever { endpoint, form, assertion, file: None, max_lifetime_ms: i64::MAX })
     }
 
     pub(super) async fn retrieve(&self, now_ms: i64) -> Result<Token, String> {
         let mut form = self.form.clone();
         if let Some((field, assertion)) = &self.assertion {
-            form.fields.push((field, url_encode(assertion.create(now_ms)?.expose())));
+            form.fields.push((field, form_encode(assertion.create(now_ms)?.expose())));
+        }
+        if let Some((field, path)) = &self.file {
+            form.fields.push((field, form_encode(text_file::read(path)?.trim())));
         }
         let body = self.endpoint.fetch(Some(&form)).await.map_err(|problem| format!("cannot get a token from {problem}"))?;
-        parse_response(&body, now_ms).ok_or_else(|| format!("the response of {} has no access_token: check {TOKEN_URL}", self.endpoint))
+        let token = parse_response(&body, now_ms, 0);
+        let token = token.ok_or_else(|| format!("the response of {} has no access_token: check {TOKEN_URL}", self.endpoint))?;
+        Ok(Token { expires_at_ms: token.expires_at_ms.min(now_ms.saturating_add(self.max_lifetime_ms)), ..token })
     }
 }
 
-/// A token whose lifetime is unknown serves for one login.
-fn parse_response(body: &str, now_ms: i64) -> Option<Token> {
+/// Returns the header for a client's id and secret.
+pub(super) fn basic(id: &str, secret: &str) -> (&'static str, String) {
+    ("authorization", format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))))
+}
+
+/// A token whose lifetime is unknown gets `default_lifetime_ms`.
+pub(super) fn parse_response(body: &str, now_ms: i64, default_lifetime_ms: i64) -> Option<Token> {
     let json: Value = serde_json::from_str(body).ok()?;
     let value =
         ["access_token", "id_token"].iter().filter_map(|name| json[name].as_str()).map(str::trim).find(|value| !value.is_empty())?;
-    let claimed = Jwt::parse(value).and_then(|jwt| jwt.time_ms("exp")).unwrap_or_default();
-    let announced = now_ms.saturating_add(json["expires_in"].as_i64().unwrap_or(0).max(0).saturating_mul(1000));
-    Some(Token { value: Secret::new(value), expires_at_ms: claimed.unwrap_or(announced) })
+    let lifetime_ms = json["expires_in"].as_i64().map_or(default_lifetime_ms, |seconds| seconds.max(0).saturating_mul(1000));
+    Some(Token::new(value, now_ms.saturating_add(lifetime_ms)))
+}
+
+impl Token {
+    /// The claim `exp` of a JWT takes precedence over `expires_at_ms`.
+    pub(super) fn new(value: &str, expires_at_ms: i64) -> Token {
+        let claimed = Jwt::parse(value).and_then(|jwt| jwt.time_ms("exp")).unwrap_or_default();
+        Token { value: Secret::new(value), expires_at_ms: claimed.unwrap_or(expires_at_ms) }
+    }
 }

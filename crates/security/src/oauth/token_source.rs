@@ -5,15 +5,14 @@
 //! finds a token due renews it; Kafka has a thread for that.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use tokio::sync::Mutex;
-use tokio::time::timeout;
-
-use super::retriever::{Retriever, TOKEN_URL, Token};
+use super::TOKEN_URL;
+use super::retriever::{self, Retriever, Token};
 use super::unsecured::UnsecuredLogin;
+use crate::command::{SecretCommand, TOKEN_COMMAND};
 use crate::jaas::{self, LoginModule};
 use crate::java_class::{JWT_RETRIEVER, JWT_VALIDATOR, LOGIN_HANDLER, UNSECURED_LOGIN};
+use crate::renewal::{Lease, Renewing};
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_properties, os_random, text_file};
@@ -21,27 +20,42 @@ use crate::{java_properties, os_random, text_file};
 /// librdkafka's choice between a token endpoint and a callback.
 const METHOD: &str = "sasl.oauthbearer.method";
 
-/// How long a client keeps to its old token after it has failed to get a new one.
-const RETRY_RENEWAL_MS: i64 = 10_000;
-
-/// The longest that a login waits for a new token while the old one is still valid.
-const MAX_RENEWAL_WAIT_MS: u64 = 5_000;
-
 pub(crate) struct TokenSource(Source);
 
 enum Source {
     Unsecured(UnsecuredLogin),
     /// Another program renews this file, so each login reads it.
     File(PathBuf),
-    Issuer(Box<Cache>),
+    Fixed(Secret),
+    Renewed(Box<Cache>),
 }
 
 impl TokenSource {
     pub(crate) fn new(settings: &Settings, module: &LoginModule) -> Result<TokenSource, SettingError> {
+        TokenSource::with(settings, module, &|| Retriever::new(settings, module))
+    }
+
+    pub(super) fn fixed(token: Secret) -> TokenSource {
+        TokenSource(Source::Fixed(token))
+    }
+
+    /// Calls `retriever` if the tokens come from an issuer.
+    pub(super) fn with(
+        settings: &Settings,
+        module: &LoginModule,
+        retriever: &dyn Fn() -> Result<Retriever, SettingError>,
+    ) -> Result<TokenSource, SettingError> {
         JWT_RETRIEVER.read(settings)?;
         JWT_VALIDATOR.read(settings)?;
         let has_unsecured_options = module.below("unsecuredLogin").next().is_some();
-        if LOGIN_HANDLER.read(settings)?.map_or(has_unsecured_options, |class| class == UNSECURED_LOGIN) {
+        let is_unsecured = LOGIN_HANDLER.read(settings)?.map_or(has_unsecured_options, |class| class == UNSECURED_LOGIN);
+        if let Some(command) = SecretCommand::new(settings, TOKEN_COMMAND)? {
+            if is_unsecured || settings.text(TOKEN_URL).is_some() {
+                return Err(settings.error(TOKEN_COMMAND, format!("remove it, or else {TOKEN_URL} and the options for unsigned tokens")));
+            }
+            return Ok(TokenSource(Cache::source(Origin::Command(command), settings)?));
+        }
+        if is_unsecured {
             let login = UnsecuredLogin::new(module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
             return Ok(TokenSource(Source::Unsecured(login)));
         }
@@ -53,65 +67,81 @@ impl TokenSource {
             return Err(settings.error(METHOD, format!("{method} is not supported: use oidc")));
         }
         let url = settings.text(TOKEN_URL);
-        let url =
-            url.ok_or_else(|| SettingError(format!("OAUTHBEARER needs a token: set {TOKEN_URL} to the issuer's URL or to file:/PATH")))?;
+        let url = url.ok_or_else(|| {
+            SettingError(format!("OAUTHBEARER needs a token: set {TOKEN_URL} to the issuer's URL or to file:/PATH, or {TOKEN_COMMAND}"))
+        })?;
         Ok(TokenSource(match text_file::path_of_url(url) {
             Some(path) => {
                 text_file::read(&path).map_err(|problem| settings.error(TOKEN_URL, problem))?;
                 Source::File(path)
             }
-            None => Source::Issuer(Box::new(Cache {
-                retriever: Retriever::new(settings, module)?,
-                schedule: Schedule::new(settings)?,
-                held: Mutex::default(),
-            })),
+            None => Cache::source(Origin::Issuer(Box::new(retriever()?)), settings)?,
         }))
+    }
+
+    /// Returns whether getting a token, or learning why there is none, may take longer than a
+    /// connection waits.
+    pub(crate) fn is_slow(&self) -> bool {
+        let Source::Renewed(cache) = &self.0 else { return false };
+        match &cache.origin {
+            Origin::Issuer(retriever) => retriever.endpoint.has_proxy(),
+            Origin::Command(_) => true,
+        }
     }
 
     pub(crate) async fn token(&self, now_ms: i64) -> Result<Secret, String> {
         match &self.0 {
             Source::Unsecured(login) => Ok(login.token(now_ms)),
             Source::File(path) => Ok(Secret::new(text_file::read(path)?.trim())),
-            Source::Issuer(cache) => cache.token(now_ms).await,
+            Source::Fixed(token) => Ok(token.clone()),
+            Source::Renewed(cache) => cache.held.get(now_ms, Box::pin(cache.fetch(now_ms))).await,
         }
     }
 }
 
 struct Cache {
-    retriever: Retriever,
+    origin: Origin,
     schedule: Schedule,
-    /// Stays locked during a request, so that simultaneous logins share its token.
-    held: Mutex<Option<Held>>,
+    held: Renewing<Secret>,
 }
 
-struct Held {
-    token: Token,
-    renew_at_ms: i64,
+enum Origin {
+    Issuer(Box<Retriever>),
+    Command(SecretCommand),
 }
 
 impl Cache {
-    async fn token(&self, now_ms: i64) -> Result<Secret, String> {
-        let mut held = self.held.lock().await;
-        let Some(valid) = held.as_mut().filter(|held| now_ms < held.token.expires_at_ms) else {
-            return Ok(held.insert(self.retrieve(now_ms).await?).token.value.clone());
-        };
-        if now_ms >= valid.renew_at_ms {
-            let wait = Duration::from_millis(MAX_RENEWAL_WAIT_MS.min(valid.token.expires_at_ms.abs_diff(now_ms)));
-            valid.renew_at_ms = now_ms + RETRY_RENEWAL_MS;
-            match timeout(wait, self.retrieve(now_ms)).await.unwrap_or_else(|_| Err("the issuer is slow or cannot be reached".to_owned())) {
-                Ok(renewed) => *valid = renewed,
-                Err(problem) => tracing::warn!("Cannot renew the OAuth token, so the previous one stays in use: {problem}"),
-            }
-        }
-        Ok(valid.token.value.clone())
+    fn source(origin: Origin, settings: &Settings) -> Result<Source, SettingError> {
+        Ok(Source::Renewed(Box::new(Cache { origin, schedule: Schedule::new(settings)?, held: Renewing::new("OAuth token") })))
     }
 
-    async fn retrieve(&self, now_ms: i64) -> Result<Held, String> {
-        let token = self.retriever.retrieve(now_ms).await?;
+    async fn fetch(&self, now_ms: i64) -> Result<Lease<Secret>, String> {
+        let Token { value, expires_at_ms } = match &self.origin {
+            Origin::Issuer(retriever) => retriever.retrieve(now_ms).await?,
+            Origin::Command(command) => run(command, now_ms).await?,
+        };
         let [chance] = os_random::bytes()?;
-        let delay_ms = self.schedule.delay_ms(token.expires_at_ms.saturating_sub(now_ms), f64::from(chance) / 256.0);
-        Ok(Held { token, renew_at_ms: now_ms.saturating_add(delay_ms) })
+        let delay_ms = self.schedule.delay_ms(expires_at_ms.saturating_sub(now_ms), f64::from(chance) / 256.0);
+        Ok(Lease { value, renew_at_ms: now_ms.saturating_add(delay_ms), expires_at_ms })
     }
+}
+
+/// A command prints a token alone, or the JSON response of an issuer.
+async fn run(command: &SecretCommand, now_ms: i64) -> Result<Token, String> {
+    let output = command.output().await?;
+    let text = output.expose().trim();
+    let token = retriever::parse_response(text, now_ms, command.reuse_ms);
+    let token = token.unwrap_or_else(|| Token::new(text, now_ms.saturating_add(command.reuse_ms)));
+    match is_token(token.value.expose()) {
+        true => Ok(token),
+        false => Err(command.printed("neither a token alone nor JSON with an access_token")),
+    }
+}
+
+/// Returns whether `text` has the characters that RFC 6750 allows in a token.
+pub(crate) fn is_token(text: &str) -> bool {
+    let text = text.trim_end_matches('=');
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_~+/.".contains(&byte))
 }
 
 /// The properties `sasl.login.refresh.*`.

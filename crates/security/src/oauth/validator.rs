@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::jwt::Jwt;
 use super::key_source::{JWKS_URL, KeySource};
+use super::strimzi;
 use crate::jaas::{self, LoginModule};
 use crate::java_class::{self, JWT_VALIDATOR, SERVER_HANDLER, UNSECURED_VALIDATOR};
 use crate::quote::quote;
@@ -46,6 +47,7 @@ pub(crate) struct Validator {
 enum Rules {
     Signed(Signed),
     Unsecured(Unsecured),
+    Strimzi(strimzi::broker::Rules),
 }
 
 struct Signed {
@@ -62,6 +64,10 @@ struct Unsecured {
 impl Validator {
     pub(crate) async fn new(settings: &Settings, module: &LoginModule) -> Result<Validator, SettingError> {
         JWT_VALIDATOR.read(settings)?;
+        if strimzi::broker::is_named(settings) {
+            let rules = Rules::Strimzi(strimzi::broker::Rules::new(settings, module).await?);
+            return Ok(Validator { subject_claim: String::new(), clock_skew_ms: 0, rules });
+        }
         if SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
             return Validator::unsecured(module).map_err(|problem| settings.error(jaas::PROPERTY, problem));
         }
@@ -102,6 +108,7 @@ impl Validator {
         let start_claim = match &self.rules {
             Rules::Signed(rules) => rules.check(&jwt).map(|()| "nbf")?,
             Rules::Unsecured(rules) => rules.check(&jwt).map(|()| "iat")?,
+            Rules::Strimzi(rules) => return Ok(rules.check(&jwt, now_ms).map(|(name, expires_at_ms)| Bearer { name, expires_at_ms })?),
         };
         let name = jwt.claim(&self.subject_claim).and_then(Value::as_str).map(|name| name.trim_matches(|c| c <= ' '));
         let name = name.filter(|name| !name.is_empty()).ok_or_else(|| missing(&self.subject_claim))?;

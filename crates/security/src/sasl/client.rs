@@ -6,13 +6,17 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::mechanism::{GSSAPI, Mechanism};
+use super::msk_iam::{self, MskIam};
 use super::no_login::NoLogin;
+use super::password_command::{Password, PasswordCommand};
 use super::scram::client::{ScramClient, ScramExchange};
 use super::{oauthbearer, plain};
+use crate::command::{self, PASSWORD_COMMAND, TOKEN_COMMAND};
 use crate::jaas::{self, JaasContext, LoginModule};
 use crate::oauth::strimzi;
 use crate::oauth::token_source::TokenSource;
 use crate::quote::quote;
+use crate::renewal::Fetching;
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_class, os_random};
@@ -20,7 +24,7 @@ use crate::{java_class, os_random};
 /// Logs in to brokers. All connections of a client share one, and with it the keys or the token.
 #[derive(Clone)]
 pub struct SaslClient {
-    mechanism: Mechanism,
+    mechanism: &'static str,
     credentials: Credentials,
 }
 
@@ -29,13 +33,23 @@ enum Credentials {
     Plain { user: String, password: Secret },
     Scram(Arc<ScramClient>),
     OAuthBearer { tokens: Arc<TokenSource>, extensions: Secret },
+    PasswordCommand(Arc<PasswordCommand>),
+    MskIam(Arc<MskIam>),
 }
 
 impl SaslClient {
     /// Reads a client's properties. It does not use the network.
     pub fn new(settings: &Settings) -> Result<SaslClient, SettingError> {
         let name = settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).unwrap_or(GSSAPI);
+        if let Some(iam) = MskIam::new(settings, name)? {
+            let mechanism = if name == msk_iam::MECHANISM { msk_iam::MECHANISM } else { Mechanism::OAuthBearer.name() };
+            return Ok(SaslClient { mechanism, credentials: Credentials::MskIam(Arc::new(iam)) });
+        }
         let mechanism = Mechanism::parse(name).map_err(|problem| settings.error("sasl.mechanism", problem))?;
+        if let Some(login) = password_command(mechanism, settings)? {
+            check_classes(settings, false)?;
+            return Ok(SaslClient { mechanism: mechanism.name(), credentials: Credentials::PasswordCommand(Arc::new(login)) });
+        }
         let context = match librdkafka_login(settings)? {
             Some(module) => JaasContext { modules: vec![module] },
             None => JaasContext::of_client(settings)?,
@@ -46,20 +60,15 @@ impl SaslClient {
     /// Reads how a node logs in to `listener` of other nodes, from its properties for that listener.
     pub fn of_node(settings: &Settings, listener: &str, mechanism: &str) -> Result<SaslClient, SettingError> {
         let settings = settings.of_mechanism(mechanism);
+        command::refuse_in_node(&settings)?;
         let mechanism = Mechanism::parse(mechanism)
             .map_err(|problem| SettingError(format!("the SASL mechanism between nodes on listener {listener}: {problem}")))?;
         SaslClient::with(mechanism, &settings, &JaasContext::of_listener(&settings, listener)?)
     }
 
     fn with(mechanism: Mechanism, settings: &Settings, context: &JaasContext) -> Result<SaslClient, SettingError> {
-        if let Some((settings, module)) = strimzi::translated(settings, &context.module(jaas::OAUTH_MODULE))?
-            && matches!(mechanism, Mechanism::OAuthBearer)
-        {
-            return SaslClient::with(mechanism, &settings, &JaasContext { modules: vec![module] });
-        }
-        for property in [java_class::CLIENT_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
-            property.read(settings)?;
-        }
+        let is_strimzi = mechanism == Mechanism::OAuthBearer && strimzi::client::is_named(settings);
+        check_classes(settings, is_strimzi)?;
         let credentials = match mechanism {
             Mechanism::Plain => {
                 let Account { user, password, .. } = Account::find(settings, context, jaas::PLAIN_MODULE)?;
@@ -71,15 +80,30 @@ impl SaslClient {
             }
             Mechanism::OAuthBearer => {
                 let module = context.module(jaas::OAUTH_MODULE);
+                let (tokens, module) =
+                    if is_strimzi { strimzi::client::tokens(settings, &module)? } else { (TokenSource::new(settings, &module)?, module) };
                 let extensions = oauthbearer::extensions(&module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
-                Credentials::OAuthBearer { tokens: Arc::new(TokenSource::new(settings, &module)?), extensions }
+                Credentials::OAuthBearer { tokens: Arc::new(tokens), extensions }
             }
         };
-        Ok(SaslClient { mechanism, credentials })
+        Ok(SaslClient { mechanism: mechanism.name(), credentials })
     }
 
     pub fn mechanism(&self) -> &'static str {
-        self.mechanism.name()
+        self.mechanism
+    }
+
+    /// Gets the secret now if that may take longer than a connection waits, as a command does that
+    /// asks for a passphrase.
+    pub(crate) fn prepare(&self, now_ms: i64) -> Fetching<'_, ()> {
+        Box::pin(async move {
+            match &self.credentials {
+                Credentials::PasswordCommand(command) => command.password(now_ms).await.map(drop),
+                Credentials::OAuthBearer { tokens, .. } if tokens.is_slow() => tokens.token(now_ms).await.map(drop),
+                Credentials::MskIam(iam) => iam.credentials(now_ms).await.map(drop),
+                _ => Ok(()),
+            }
+        })
     }
 
     /// Begins a login and returns its first message. OAUTHBEARER may have to fetch a token for it.
@@ -89,7 +113,7 @@ impl SaslClient {
     }
 
     /// `host` is the broker's name as the client was given it, or empty if it is not known.
-    pub(crate) async fn begin_at(&self, _host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
+    pub(crate) async fn begin_at(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
         let (state, message) = match &self.credentials {
             Credentials::Plain { user, password } => (State::SentPassword, plain::client_message(user, password)),
             Credentials::Scram(client) => {
@@ -100,6 +124,15 @@ impl SaslClient {
                 // The box keeps the HTTP client out of the future of every connection.
                 (State::SentToken, oauthbearer::client_message(&Box::pin(tokens.token(now_ms)).await?, extensions)?)
             }
+            Credentials::PasswordCommand(command) => match command.password(now_ms).await? {
+                Password::Plain { user, password } => (State::SentPassword, plain::client_message(&user, &password)),
+                Password::Scram(client) => {
+                    let (exchange, message) = client.begin(os_random::nonce()?);
+                    (State::Scram(exchange), message)
+                }
+            },
+            Credentials::MskIam(iam) if self.mechanism == msk_iam::MECHANISM => (State::SentSignature, iam.message(host, now_ms).await?),
+            Credentials::MskIam(iam) => (State::SentToken, oauthbearer::client_message(&iam.token(host, now_ms).await?, &Secret::new(""))?),
         };
         Ok((ClientExchange(state), message))
     }
@@ -109,6 +142,23 @@ impl fmt::Debug for SaslClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("SaslClient").field(&self.mechanism()).finish()
     }
+}
+
+/// Refuses Java classes whose work ottla does not do.
+fn check_classes(settings: &Settings, is_strimzi: bool) -> Result<(), SettingError> {
+    let properties = [java_class::CLIENT_HANDLER, java_class::LOGIN];
+    properties.into_iter().chain((!is_strimzi).then_some(java_class::LOGIN_HANDLER)).try_for_each(|it| it.read(settings).map(drop))
+}
+
+/// Returns the login by `sasl.password.command`, and refuses a command that `mechanism` cannot use.
+fn password_command(mechanism: Mechanism, settings: &Settings) -> Result<Option<PasswordCommand>, SettingError> {
+    let (used, scram) = match mechanism {
+        Mechanism::Plain => (Some(PASSWORD_COMMAND), None),
+        Mechanism::Scram(scram) => (Some(PASSWORD_COMMAND), Some(scram)),
+        _ => ((mechanism == Mechanism::OAuthBearer && !strimzi::client::is_named(settings)).then_some(TOKEN_COMMAND), None),
+    };
+    command::refuse_unused(settings, used)?;
+    PasswordCommand::new(settings, scram)
 }
 
 /// Returns `sasl.username` and `sasl.password` as a login module, unless there is JAAS text.
@@ -153,6 +203,7 @@ pub struct ClientExchange(State);
 enum State {
     SentPassword,
     Scram(ScramExchange),
+    SentSignature,
     SentToken,
     TokenRefused(String),
 }
@@ -166,6 +217,7 @@ impl ClientExchange {
                 self.0 = State::TokenRefused(quote(&String::from_utf8_lossy(reply)));
                 Ok(Some(oauthbearer::SEPARATOR.into()))
             }
+            State::SentSignature => msk_iam::check_reply(reply).map(|()| None),
             State::SentPassword | State::SentToken => Ok(None),
             State::TokenRefused(status) => Err(format!("the broker refused the token: {status}")),
         }

@@ -1,4 +1,5 @@
-//! Both halves of a SASL login with PLAIN, SCRAM or OAUTHBEARER.
+//! Both halves of a SASL login with PLAIN, SCRAM or OAUTHBEARER, and the client's half with
+//! AWS_MSK_IAM.
 //!
 //! An exchange takes a message and returns the next one. The broker and the client carry the
 //! messages in SaslAuthenticate requests.
@@ -6,8 +7,10 @@
 mod client;
 mod gs2;
 mod mechanism;
+mod msk_iam;
 pub(crate) mod no_login;
 mod oauthbearer;
+mod password_command;
 mod plain;
 mod scram;
 mod server;

@@ -10,6 +10,7 @@ use super::gs2;
 use super::mechanism::Mechanism;
 use super::step::{Login, Refusal, check_authorization_id};
 use crate::jaas::LoginModule;
+use crate::oauth::token_source::is_token;
 use crate::oauth::validator::Validator;
 use crate::secret::Secret;
 
@@ -74,9 +75,4 @@ fn parse(message: &[u8]) -> Option<(String, &str)> {
 
 fn attribute(text: &str) -> Option<(&str, &str)> {
     gs2::attribute(text).filter(|(_, value)| value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t\r\n".contains(&byte)))
-}
-
-fn is_token(text: &str) -> bool {
-    let text = text.trim_end_matches('=');
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_~+/.".contains(&byte))
 }

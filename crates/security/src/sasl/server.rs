@@ -13,9 +13,10 @@ use super::step::{Refusal, Step};
 use super::users::Users;
 use crate::delegation_token::TokenKey;
 use crate::jaas::{self, JaasContext};
+use crate::oauth::strimzi;
 use crate::oauth::validator::Validator;
 use crate::settings::{SettingError, Settings};
-use crate::{java_class, os_random};
+use crate::{command, java_class, os_random};
 
 const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 
@@ -53,8 +54,12 @@ impl SaslServer {
     }
 
     async fn checker(&mut self, mechanism: Mechanism, settings: &Settings, listener: &str) -> Result<Checker, SettingError> {
-        for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
-            property.read(settings)?;
+        command::refuse_in_node(settings)?;
+        // Strimzi's validator checks the classes beside it.
+        if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_named(settings) {
+            for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
+                property.read(settings)?;
+            }
         }
         let context = JaasContext::of_listener(settings, listener)?;
         let property = settings.prefixed(jaas::PROPERTY);

@@ -42,6 +42,8 @@ const LONGEST: usize = 1000;
 pub(super) fn run(session: &mut Session, args: &[OsString]) -> anyhow::Result<Exit> {
     let words: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
     let [kind, line] = words[..] else { return Ok(Exit::FAILURE) };
+    // A command for a secret may ask for a passphrase or a fingerprint, which a tab key must not cause.
+    ottla_security::internal::forbid_commands();
     let line = Line::parse(line, session.variables());
     let entity_type = entity_type(&line);
     // In a list, only the item after the last comma is completed.

@@ -8,9 +8,9 @@ use super::issuer::Issuer;
 use super::{DATA, JWKS};
 use crate::jaas::OAUTH_MODULE;
 use crate::java_class::{JWT_BEARER_RETRIEVER, JWT_RETRIEVER, full_name};
+use crate::oauth::TOKEN_URL;
 use crate::oauth::jwks::Jwks;
 use crate::oauth::jwt::{self, Jwt};
-use crate::oauth::retriever::TOKEN_URL;
 use crate::sasl::{self, SaslClient};
 
 const OPAQUE: (u16, &str) = (200, r#"{"access_token":"opaque","expires_in":100}"#);

@@ -1,0 +1,107 @@
+//! Reads the profiles in `~/.aws/config` and `~/.aws/credentials`. Source: "Shared config and
+//! credentials files" in the AWS SDKs and Tools Reference Guide.
+//!
+//! Errors give the number of a line and never its text, which may be a key.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use crate::environment::variable;
+use crate::{java_properties, text_file};
+
+/// The settings of one profile, by their names in lower case.
+pub(crate) type AwsProfile = BTreeMap<String, String>;
+
+pub(crate) struct Profiles {
+    by_name: BTreeMap<String, AwsProfile>,
+    /// The paths of the files, for messages.
+    pub(crate) files: String,
+}
+
+impl Profiles {
+    /// A file that does not exist counts as empty. The credentials file takes precedence.
+    pub(crate) fn load() -> Result<Profiles, String> {
+        let (mut by_name, mut files) = (BTreeMap::<String, AwsProfile>::new(), Vec::new());
+        for (name, usual, is_config) in
+            [("AWS_CONFIG_FILE", "~/.aws/config", true), ("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", false)]
+        {
+            let written = variable(name).unwrap_or_else(|| usual.to_owned());
+            let path = match (written.strip_prefix("~/"), std::env::home_dir()) {
+                (Some(rest), Some(home)) => home.join(rest),
+                _ => PathBuf::from(written),
+            };
+            files.push(path.display().to_string());
+            if path.try_exists().is_ok_and(|exists| !exists) {
+                continue;
+            }
+            let parsed = parse_aws_profiles(&text_file::read(&path)?, is_config);
+            for (name, profile) in parsed.map_err(|problem| format!("{}: {problem}", path.display()))? {
+                by_name.entry(name).or_default().extend(profile);
+            }
+        }
+        Ok(Profiles { by_name, files: files.join(" and ") })
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&AwsProfile> {
+        self.by_name.get(name)
+    }
+
+    /// Returns the first of `variables` that is set, or else `key` of the profile: the one that
+    /// `chosen` names, or that of `AWS_PROFILE`, or the default one.
+    pub(crate) fn setting(&self, chosen: Option<&str>, variables: &[&str], key: &str) -> Option<String> {
+        let name = chosen.map(str::to_owned).or_else(chosen_by_environment);
+        variables.iter().find_map(|name| variable(name)).or_else(|| value(self.get(name.as_deref().unwrap_or("default"))?, key))
+    }
+}
+
+/// Returns the name of the profile that Java's options or a variable choose.
+pub(crate) fn chosen_by_environment() -> Option<String> {
+    let of_java = java_properties::get("aws.profile").ok().flatten().map(|option| option.value.clone());
+    of_java.or_else(|| variable("AWS_PROFILE")).or_else(|| variable("AWS_DEFAULT_PROFILE"))
+}
+
+/// Returns a setting unless it is empty.
+pub(crate) fn value(profile: &AwsProfile, key: &str) -> Option<String> {
+    profile.get(key).filter(|value| !value.is_empty()).cloned()
+}
+
+/// Parses one of the two files. In the config file, sections are called `[profile NAME]`.
+pub fn parse_aws_profiles(text: &str, is_config: bool) -> Result<BTreeMap<String, AwsProfile>, String> {
+    let mut sections = BTreeMap::<String, AwsProfile>::new();
+    let (mut section, mut indent_of_setting) = (None, None);
+    for (number, whole) in (1..).zip(text.lines()) {
+        let line = without_comment(whole).trim();
+        let indent = whole.len() - whole.trim_start().len();
+        // A line that is indented below a setting belongs to that setting, as those below `s3 =` do.
+        if line.is_empty() || (indent_of_setting.is_some_and(|above| indent > above) && !line.starts_with('[')) {
+            continue;
+        }
+        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
+            (section, indent_of_setting) = (Some(sections.entry(name).or_default()), None);
+            continue;
+        }
+        let (Some(section), Some((key, value))) = (section.as_mut(), line.split_once('=')) else {
+            return Err(format!("line {number} is neither a [section] nor NAME = VALUE within one"));
+        };
+        section.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
+        indent_of_setting = Some(indent);
+    }
+    if !is_config {
+        return Ok(sections);
+    }
+    let mut profiles = BTreeMap::new();
+    // `profile default` sorts after `default`, and replaces it.
+    for (name, profile) in sections {
+        if let Some(name) = name.strip_prefix("profile ").or((name == "default").then_some("default")) {
+            profiles.insert(name.trim_matches(['"', '\'']).to_owned(), profile);
+        }
+    }
+    Ok(profiles)
+}
+
+/// A comment begins with `#` or `;`, at the start of the line or after white space.
+fn without_comment(line: &str) -> &str {
+    let mut marks = line.match_indices(['#', ';']).map(|(at, _)| &line[..at]);
+    marks.find(|before| before.is_empty() || before.ends_with([' ', '\t'])).unwrap_or(line)
+}

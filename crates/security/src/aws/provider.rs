@@ -1,0 +1,105 @@
+//! Provides the credentials of one identity, and renews them before they expire.
+//!
+//! Each renewal reads the variables and the files again, because other programs rewrite the files.
+
+use std::time::Duration;
+
+use super::credentials::AwsCredentials;
+use super::profiles::Profiles;
+use super::source::{First, Role, Source};
+use super::sts::{Sts, StsOptions};
+use crate::command::runner::{self, Runner};
+use crate::renewal::{Fetching, Lease, Renewing};
+use crate::text_file;
+
+/// Whose credentials the user wants.
+pub(crate) enum Identity {
+    /// That of the variables or of the usual profile.
+    Usual,
+    Profile(String),
+    /// Without `keys`, the usual identity assumes the role.
+    Role {
+        role: Role,
+        keys: Option<AwsCredentials>,
+    },
+}
+
+pub(crate) struct Provider {
+    identity: Identity,
+    sts: StsOptions,
+    /// Whether the log, at the level debug, gets the ARN of new credentials.
+    logs_caller: bool,
+    runner: Runner,
+    held: Renewing<AwsCredentials>,
+}
+
+impl Provider {
+    /// `process_limit` is how long a `credential_process` may run. Nothing is read yet.
+    pub(crate) fn new(identity: Identity, sts: StsOptions, logs_caller: bool, process_limit: Duration) -> Provider {
+        Provider { identity, sts, logs_caller, runner: Runner::new(process_limit), held: Renewing::new("key for AWS") }
+    }
+
+    pub(crate) fn credentials(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
+        Box::pin(self.held.get(now_ms, Box::pin(self.fetch(now_ms))))
+    }
+
+    /// Returns the region of the user's variables or of the identity's profile.
+    pub(crate) fn region(&self) -> Result<Option<String>, String> {
+        super::region::configured(&Profiles::load()?, self.profile())
+    }
+
+    fn profile(&self) -> Option<&str> {
+        if let Identity::Profile(name) = &self.identity { Some(name) } else { None }
+    }
+
+    fn source(&self, profiles: &Profiles) -> Result<Source, String> {
+        match &self.identity {
+            Identity::Usual => Source::usual(profiles),
+            Identity::Profile(name) => Source::of_profile(profiles, name),
+            Identity::Role { role, keys } => {
+                let mut source = keys.clone().map_or_else(|| Source::usual(profiles), |keys| Ok(First::Keys(keys).into()))?;
+                source.roles.push(role.clone());
+                Ok(source)
+            }
+        }
+    }
+
+    async fn fetch(&self, now_ms: i64) -> Result<Lease<AwsCredentials>, String> {
+        let profiles = Profiles::load()?;
+        let Source { first, roles } = self.source(&profiles)?;
+        let sts = || Sts::new(&self.sts, &profiles, self.profile(), now_ms);
+        let mut credentials = match &first {
+            First::Keys(keys) => keys.clone(),
+            First::Process(words) => self.run(words, now_ms).await.map_err(|problem| format!("credential_process: {problem}"))?,
+            First::WebIdentity { role, token_file } => {
+                sts()?.assume_role_with_web_identity(role, text_file::read(token_file)?.trim()).await?
+            }
+        };
+        for role in &roles {
+            credentials = sts()?.assume_role(role, &credentials).await?;
+        }
+        if self.logs_caller && tracing::enabled!(tracing::Level::DEBUG) {
+            match async { sts()?.caller_identity(&credentials).await }.await {
+                Ok(arn) => tracing::debug!("The identity of the credentials is {}", arn.escape_debug()),
+                Err(problem) => tracing::warn!("Cannot find the identity of the credentials: {problem}"),
+            }
+        }
+        let renew_at_ms = match (credentials.expires_at_ms, first) {
+            // This is before the 85% of its session at which a connection logs in again.
+            (Some(expires_at_ms), _) => now_ms.saturating_add(expires_at_ms.saturating_sub(now_ms) / 5 * 4),
+            // Keys in a file may be temporary without saying so, and reading them costs little.
+            (None, First::Keys(_)) => now_ms,
+            (None, _) => i64::MAX,
+        };
+        Ok(Lease { renew_at_ms, expires_at_ms: credentials.expires_at_ms.unwrap_or(i64::MAX), value: credentials })
+    }
+
+    async fn run(&self, words: &[String], now_ms: i64) -> Result<AwsCredentials, String> {
+        let printed = |what: &str| format!("{} printed {what}", runner::name(words));
+        let credentials = AwsCredentials::of_process(self.runner.output(words).await?.expose()).map_err(printed)?;
+        match credentials.expires_at_ms.filter(|expires_at_ms| *expires_at_ms <= now_ms) {
+            Some(at_ms) => Err(printed(&format!("credentials that expired {} s ago: log in again", now_ms.abs_diff(at_ms) / 1000))),
+            None => Ok(credentials),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Decides where credentials come from, in the order of AWS's library for MSK: variables, Java's
+//! options, a web identity, and the profile.
+//!
+//! Invariant: the first source that is set up is the only one. If it fails, or is of a kind that is
+//! not supported, that is an error. The SDK for Java would go on to another identity.
+
+use std::path::PathBuf;
+
+use super::credentials::AwsCredentials;
+use super::profiles::{self, AwsProfile, Profiles};
+use crate::command::words::split_command;
+use crate::environment::variable;
+use crate::java_properties;
+use crate::quote::quote;
+
+/// The most profiles in a chain of `source_profile`.
+const MAX_CHAIN: usize = 16;
+/// It stays the same at each renewal, because a server may see a new name as another principal.
+const SESSION_NAME: &str = "ottla";
+const EXPORT: &str = "credential_process = aws configure export-credentials --format process";
+
+/// The first credentials, and the roles that are assumed from them one after the other.
+pub(crate) struct Source {
+    pub(crate) first: First,
+    pub(crate) roles: Vec<Role>,
+}
+
+pub(crate) enum First {
+    Keys(AwsCredentials),
+    Process(Vec<String>),
+    WebIdentity { role: Role, token_file: PathBuf },
+}
+
+#[derive(Clone)]
+pub(crate) struct Role {
+    pub(crate) arn: String,
+    pub(crate) session_name: String,
+    pub(crate) external_id: Option<String>,
+    pub(crate) duration_seconds: Option<String>,
+}
+
+impl From<First> for Source {
+    fn from(first: First) -> Source {
+        Source { first, roles: Vec::new() }
+    }
+}
+
+impl Source {
+    /// Returns the source for a user who names none.
+    pub(crate) fn usual(profiles: &Profiles) -> Result<Source, String> {
+        let java = java_properties::all().map_err(|error| error.0)?;
+        let option = |name: &str| java.get(name).map(|option| option.value.clone()).filter(|value| !value.is_empty());
+        if let Some(keys) = keys_of_variables()? {
+            return Ok(First::Keys(keys).into());
+        }
+        if let Some(keys) = AwsCredentials::named(["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"], &option)? {
+            return Ok(First::Keys(keys).into());
+        }
+        if let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
+            let arn = variable("AWS_ROLE_ARN").ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set without AWS_ROLE_ARN: set both")?;
+            let session_name = variable("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION_NAME.to_owned());
+            let role = Role { arn, session_name, external_id: None, duration_seconds: None };
+            return Ok(First::WebIdentity { role, token_file: token_file.into() }.into());
+        }
+        if let Some(name) = profiles::chosen_by_environment() {
+            return Source::of_profile(profiles, &name);
+        }
+        if profiles.get("default").is_some_and(has_credentials) {
+            return Source::of_profile(profiles, "default");
+        }
+        let of_container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
+        Err(match of_container.into_iter().find(|name| variable(name).is_some()) {
+            Some(name) => format!("the container role of {name} is not supported: use a profile with {EXPORT}"),
+            None => format!(
+                "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; \
+                 an instance role needs a profile with {EXPORT}"
+            ),
+        })
+    }
+
+    pub(crate) fn of_profile(profiles: &Profiles, name: &str) -> Result<Source, String> {
+        let (mut name, mut roles) = (name.to_owned(), Vec::new());
+        for _ in 0..MAX_CHAIN {
+            let profile = profiles.get(&name).ok_or_else(|| format!("there is no AWS profile {} in {}", quote(&name), profiles.files))?;
+            match step(&name, profile, &mut roles).map_err(|problem| format!("the AWS profile {}: {problem}", quote(&name)))? {
+                Step::End(first) => return Ok(Source { first, roles: roles.into_iter().rev().collect() }),
+                Step::Next(source) => name = source,
+            }
+        }
+        Err(format!("the source_profile of the AWS profile {} leads in a circle, or through over {MAX_CHAIN} profiles", quote(&name)))
+    }
+}
+
+enum Step {
+    End(First),
+    /// The name of the source profile.
+    Next(String),
+}
+
+/// Reads one profile of a chain, and adds its role to `roles`.
+fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<Step, String> {
+    let value = |key: &str| profiles::value(profile, key);
+    let unsupported = |what: &str| format!("{what} is not supported: use another profile with {EXPORT} --profile {}", name.escape_debug());
+    let keys = || AwsCredentials::named(["aws_access_key_id", "aws_secret_access_key", "aws_session_token"], &value);
+    let Some(arn) = value("role_arn") else {
+        if let Some(line) = value("credential_process") {
+            return Ok(Step::End(First::Process(split_command(&line).map_err(|problem| format!("credential_process: {problem}"))?)));
+        }
+        // Keys beside a login by SSO are usually left over, and may be those of another identity.
+        if let Some(key) = BY_BROWSER.into_iter().find(|key| value(key).is_some()) {
+            return Err(unsupported(&format!("the login of {key}")));
+        }
+        return Ok(Step::End(First::Keys(keys()?.ok_or("it has no credentials: add aws_access_key_id, role_arn or credential_process")?)));
+    };
+    if value("mfa_serial").is_some() {
+        return Err(unsupported("mfa_serial"));
+    }
+    let session_name = value("role_session_name").unwrap_or_else(|| SESSION_NAME.to_owned());
+    let role = Role { arn, session_name, external_id: value("external_id"), duration_seconds: value("duration_seconds") };
+    if let Some(token_file) = value("web_identity_token_file") {
+        return Ok(Step::End(First::WebIdentity { role, token_file: token_file.into() }));
+    }
+    roles.push(role);
+    let keys = match (value("source_profile"), value("credential_source")) {
+        (Some(source), None) if source != name => return Ok(Step::Next(source)),
+        (Some(_), None) => keys()?.ok_or("it is its own source_profile, but has no aws_access_key_id")?,
+        (None, Some(source)) if source.eq_ignore_ascii_case("Environment") => {
+            keys_of_variables()?.ok_or("credential_source is Environment, but AWS_ACCESS_KEY_ID is not set")?
+        }
+        (None, Some(source)) => return Err(unsupported(&format!("the credential_source {}", quote(&source)))),
+        _ => return Err("role_arn needs either source_profile or credential_source".to_owned()),
+    };
+    Ok(Step::End(First::Keys(keys)))
+}
+
+/// The settings of the logins that the AWS CLI does in a browser.
+const BY_BROWSER: [&str; 4] = ["sso_session", "sso_start_url", "sso_account_id", "login_session"];
+
+fn has_credentials(profile: &AwsProfile) -> bool {
+    let others = ["role_arn", "credential_process", "aws_access_key_id", "aws_secret_access_key"];
+    BY_BROWSER.iter().chain(&others).any(|key| profiles::value(profile, key).is_some())
+}
+
+fn keys_of_variables() -> Result<Option<AwsCredentials>, String> {
+    AwsCredentials::named(["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"], &variable)
+}

@@ -1,0 +1,129 @@
+//! Assumes roles at the Security Token Service. Source: the API Reference of AWS STS.
+
+use std::time::Duration;
+
+use super::credentials::AwsCredentials;
+use super::profiles::Profiles;
+use super::signature::{SignedRequest, Signer};
+use super::source::Role;
+use crate::http::{self, Endpoint, FORM_TYPE, Form, Patience};
+use crate::percent::uri_encode;
+use crate::settings::Settings;
+use crate::tls::ClientTls;
+
+/// The name that stands for the endpoint without a region.
+pub(crate) const GLOBAL: &str = "aws-global";
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Which endpoint is asked, and how often.
+pub(crate) struct StsOptions {
+    /// Without one, the user's usual region counts, or else the global endpoint.
+    pub(crate) region: Option<String>,
+    pub(crate) uses_fips: bool,
+    pub(crate) max_retries: u32,
+    pub(crate) max_backoff: Duration,
+}
+
+pub(super) struct Sts {
+    endpoint: Endpoint,
+    region: String,
+    now_ms: i64,
+}
+
+impl Sts {
+    /// `chosen` is the name of the profile, if the user has named one.
+    pub(super) fn new(options: &StsOptions, profiles: &Profiles, chosen: Option<&str>, now_ms: i64) -> Result<Sts, String> {
+        let region = options.region.clone().map_or_else(|| super::region::configured(profiles, chosen), |region| Ok(Some(region)))?;
+        let region = region.filter(|region| region != GLOBAL);
+        let wants_fips = profiles.setting(chosen, &["AWS_USE_FIPS_ENDPOINT"], "use_fips_endpoint");
+        let uses_fips = options.uses_fips || wants_fips.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let url = profiles.setting(chosen, &["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "endpoint_url");
+        let url = http::parse_url(&url.unwrap_or_else(|| sts_url(region.as_deref(), uses_fips))).filter(|url| url.query().is_none());
+        let url = url.ok_or("the endpoint of STS is not a URL: set AWS_ENDPOINT_URL_STS to https://HOST[:PORT]")?;
+        let trust: Settings =
+            profiles.setting(chosen, &["AWS_CA_BUNDLE"], "ca_bundle").map(|path| ("ssl.ca.location", path)).into_iter().collect();
+        let endpoint = Endpoint {
+            tls: http::is_secure(&url).then(|| ClientTls::new(&trust)).transpose().map_err(|error| format!("TLS to STS: {error}"))?,
+            url,
+            tls_advice: "AWS_CA_BUNDLE names the authorities for this URL",
+            accept: None,
+            patience: Patience {
+                connect_timeout: TIMEOUT,
+                read_timeout: TIMEOUT,
+                first_backoff: Duration::from_millis(250),
+                max_backoff: options.max_backoff,
+                max_retries: options.max_retries,
+                retry_for: Duration::MAX,
+            },
+            // The further lines of a message repeat the request, with its session token.
+            explain: |body| ["Code", "Message"].iter().filter_map(|name| Some(xml_text(body, name)?.lines().next()?.to_owned())).collect(),
+        };
+        Ok(Sts { endpoint, region: region.unwrap_or_else(|| "us-east-1".to_owned()), now_ms })
+    }
+
+    pub(super) async fn assume_role(&self, role: &Role, caller: &AwsCredentials) -> Result<AwsCredentials, String> {
+        self.assume(role, self.signed(role_form("AssumeRole", role, "ExternalId", role.external_id.as_deref()), caller)).await
+    }
+
+    /// The token proves who the caller is, so the request has no signature.
+    pub(super) async fn assume_role_with_web_identity(&self, role: &Role, token: &str) -> Result<AwsCredentials, String> {
+        self.assume(role, role_form("AssumeRoleWithWebIdentity", role, "WebIdentityToken", Some(token))).await
+    }
+
+    /// Returns the ARN of the user or the role to whom the credentials belong.
+    pub(super) async fn caller_identity(&self, caller: &AwsCredentials) -> Result<String, String> {
+        let body = self.endpoint.fetch(Some(&self.signed(form("GetCallerIdentity"), caller))).await?;
+        xml_text(&body, "Arn").ok_or_else(|| format!("the response of {} has no Arn", self.endpoint))
+    }
+
+    async fn assume(&self, role: &Role, form: Form) -> Result<AwsCredentials, String> {
+        let failed = |problem: String| format!("cannot assume the role {} at {problem}", role.arn.escape_debug());
+        let body = self.endpoint.fetch(Some(&form)).await.map_err(failed)?;
+        let credentials = AwsCredentials::of_fields(&|name| xml_text(&body, name));
+        credentials.map_err(|problem| failed(format!("{}: the response has {problem}", self.endpoint)))
+    }
+
+    fn signed(&self, form: Form, credentials: &AwsCredentials) -> Form {
+        let (url, body) = (&self.endpoint.url, form.body());
+        let headers = vec![("host", http::authority(url).to_owned()), ("content-type", FORM_TYPE.to_owned())];
+        let request = SignedRequest { method: "POST", path: url.path(), query: Vec::new(), headers, body: body.as_bytes() };
+        Form { headers: Signer { credentials, region: &self.region, service: "sts", now_ms: self.now_ms }.sign(request), ..form }
+    }
+}
+
+/// Returns AWS's own endpoint. Without a region it is the global one.
+pub fn sts_url(region: Option<&str>, uses_fips: bool) -> String {
+    let Some(region) = region.or(uses_fips.then_some("us-east-1")) else { return "https://sts.amazonaws.com".to_owned() };
+    // The usual endpoints of GovCloud are its FIPS endpoints.
+    let service = if uses_fips && !region.starts_with("us-gov-") { "sts-fips" } else { "sts" };
+    let domain = match region.split('-').next() {
+        Some("cn") => "amazonaws.com.cn",
+        Some("eusc") => "amazonaws.eu",
+        _ => "amazonaws.com",
+    };
+    format!("https://{service}.{region}.{domain}")
+}
+
+fn form(action: &str) -> Form {
+    Form { headers: Vec::new(), fields: vec![("Action", action.to_owned()), ("Version", "2011-06-15".to_owned())] }
+}
+
+fn role_form(action: &str, role: &Role, name: &'static str, value: Option<&str>) -> Form {
+    let fields = [
+        ("RoleArn", Some(role.arn.as_str())),
+        ("RoleSessionName", Some(role.session_name.as_str())),
+        ("DurationSeconds", role.duration_seconds.as_deref()),
+        (name, value),
+    ];
+    let mut form = form(action);
+    form.fields.extend(fields.into_iter().filter_map(|(name, value)| Some((name, uri_encode(value?)))));
+    form
+}
+
+/// Returns the text of the first element `name`. In the responses of STS, the elements that matter
+/// occur once, and have neither attributes nor children.
+pub fn xml_text(body: &str, name: &str) -> Option<String> {
+    let (text, _) = body.split_once(&format!("<{name}>"))?.1.split_once('<')?;
+    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
+    Some(entities.iter().fold(text.trim().to_owned(), |text, (entity, character)| text.replace(entity, character)))
+}

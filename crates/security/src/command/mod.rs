@@ -1,0 +1,102 @@
+//! Takes a password or a token from the output of a program.
+//!
+//! Invariant: only the user who starts a client chooses a program. Code that takes properties from
+//! somebody else calls [`refuse_command`] for each, and no config provider fills in a command.
+
+pub(crate) mod runner;
+pub(crate) mod words;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use self::runner::Runner;
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+
+pub const PASSWORD_COMMAND: &str = "sasl.password.command";
+pub const TOKEN_COMMAND: &str = "sasl.oauthbearer.token.command";
+pub const COMMAND_TIMEOUT: &str = "sasl.login.command.timeout.ms";
+pub const COMMAND_REUSE: &str = "sasl.login.command.reuse.ms";
+
+const COMMANDS: [&str; 2] = [PASSWORD_COMMAND, TOKEN_COMMAND];
+
+/// Returns whether the value of this property is run, whatever prefix its name has.
+pub fn is_command(name: &str) -> bool {
+    COMMANDS.iter().any(|command| name.trim().ends_with(command))
+}
+
+/// Refuses a property that runs a program. It is for the properties of a node, of a request, and of
+/// anything else that somebody can set over the network.
+pub fn refuse_command(name: &str) -> Result<(), String> {
+    match is_command(name) {
+        true => Err(format!("{name} runs a program, which only a client's own properties may do: remove it")),
+        false => Ok(()),
+    }
+}
+
+/// Removes the commands from `properties` and returns them, so that config providers leave them as
+/// they are written. A reference to a provider is an error, because the people who can write a
+/// secret or a variable must not choose what runs.
+pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(String, String)>, SettingError> {
+    let commands: Vec<(String, String)> = properties.extract_if(.., |name, _| is_command(name)).collect();
+    for provider in properties.get("config.providers").into_iter().flat_map(|names| names.split(',')) {
+        if let Some((name, _)) = commands.iter().find(|(_, line)| line.contains(&format!("${{{}:", provider.trim()))) {
+            return Err(SettingError(format!("{name}: a config provider cannot choose what runs; write the command itself")));
+        }
+    }
+    Ok(commands)
+}
+
+/// Refuses every command but `used`, which is the one that the login reads.
+pub(crate) fn refuse_unused(settings: &Settings, used: Option<&str>) -> Result<(), SettingError> {
+    match COMMANDS.into_iter().find(|key| Some(*key) != used && settings.text(key).is_some()) {
+        Some(PASSWORD_COMMAND) => Err(settings.error(PASSWORD_COMMAND, "needs sasl.mechanism=PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")),
+        Some(key) => Err(settings.error(key, "needs sasl.mechanism=OAUTHBEARER, and no handler class of AWS or Strimzi")),
+        None => Ok(()),
+    }
+}
+
+/// Refuses the commands among a node's properties, since some of those can be set while it runs.
+pub(crate) fn refuse_in_node(settings: &Settings) -> Result<(), SettingError> {
+    let mut set = COMMANDS.into_iter().filter(|key| settings.text(key).is_some());
+    set.try_for_each(|key| refuse_command(&settings.name(key))).map_err(SettingError)
+}
+
+/// The command that a property names.
+pub(crate) struct SecretCommand {
+    key: &'static str,
+    words: Vec<String>,
+    runner: Runner,
+    /// How long an output is used if it does not say when it expires.
+    pub(crate) reuse_ms: i64,
+}
+
+impl SecretCommand {
+    /// Returns `None` if `key` is not set. Nothing runs yet.
+    pub(crate) fn new(settings: &Settings, key: &'static str) -> Result<Option<SecretCommand>, SettingError> {
+        let Some(line) = settings.text(key) else { return Ok(None) };
+        Ok(Some(SecretCommand {
+            key,
+            words: words::split_command(line).map_err(|problem| settings.error(key, problem))?,
+            runner: Runner::new(time_limit(settings)?),
+            reuse_ms: settings.number(COMMAND_REUSE, 180_000u32)?.into(),
+        }))
+    }
+
+    pub(crate) async fn output(&self) -> Result<Secret, String> {
+        self.runner.output(&self.words).await.map_err(|problem| format!("{}: {problem}", self.key))
+    }
+
+    /// Describes an output that cannot be used, without repeating it.
+    pub(crate) fn printed(&self, what: &str) -> String {
+        format!("{}: {} printed {what}", self.key, runner::name(&self.words))
+    }
+}
+
+/// Returns how long a command may run. The default leaves time to type a passphrase.
+pub(crate) fn time_limit(settings: &Settings) -> Result<Duration, SettingError> {
+    match settings.number(COMMAND_TIMEOUT, 45_000u32)? {
+        0 => Err(settings.error(COMMAND_TIMEOUT, "must be at least 1")),
+        millis => Ok(Duration::from_millis(millis.into())),
+    }
+}

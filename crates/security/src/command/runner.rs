@@ -1,0 +1,167 @@
+//! Runs a program for its output, with limits on time and size.
+//!
+//! The program gets no standard input, which may hold a producer's records. It can still ask for a
+//! passphrase at the terminal. A thread of its own waits for it, so a connection that gives up does
+//! not interrupt the user's typing, and the next connection gets the result.
+//!
+//! Invariant: no error contains the program's arguments or its standard output.
+
+use std::io::ErrorKind;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use ottla_wire::common::text;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::Command;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::quote::quote;
+use crate::secret::Secret;
+
+const MAX_OUTPUT_BYTES: usize = 1 << 20;
+/// How long the result of a run serves other clients of the process, and a failure all of them.
+const SHARE_FOR: Duration = Duration::from_secs(10);
+/// How long the pipes are read after the exit. An agent that the program started may keep them open.
+const DRAIN_FOR: Duration = Duration::from_millis(500);
+
+/// Holds `None` while the program runs.
+type Run = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
+
+/// The latest run of each command. A tool may have several clients, and should ask its user once.
+static RUNS: Mutex<Vec<(Vec<String>, Run)>> = Mutex::new(Vec::new());
+static IS_FORBIDDEN: AtomicBool = AtomicBool::new(false);
+
+/// Lets every command fail from now on. It is for a process that must neither wait nor ask the user
+/// anything, such as the completion of a shell.
+pub fn forbid_commands() {
+    IS_FORBIDDEN.store(true, Ordering::Relaxed);
+}
+
+/// Runs commands for one client.
+pub(crate) struct Runner {
+    limit: Duration,
+    /// The last run whose output the client has got. A client that asks again needs a newer one.
+    taken: Mutex<Option<Run>>,
+}
+
+impl Runner {
+    pub(crate) fn new(limit: Duration) -> Runner {
+        Runner { limit, taken: Mutex::default() }
+    }
+
+    /// Returns the standard output of a program that has succeeded.
+    pub(crate) async fn output(&self, words: &[String]) -> Result<Secret, String> {
+        let mut run = self.join_or_start(words)?;
+        let ended = run.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
+        let (_, output) = ended.ok_or_else(|| format!("cannot wait for {}", name(words)))?;
+        output.inspect(|_| *lock(&self.taken) = Some(run))
+    }
+
+    fn join_or_start(&self, words: &[String]) -> Result<Run, String> {
+        if IS_FORBIDDEN.load(Ordering::Relaxed) {
+            return Err(format!("{} may not run here", name(words)));
+        }
+        let (mut runs, taken) = (lock(&RUNS), lock(&self.taken));
+        runs.retain(|(_, run)| {
+            let is_recent = run.borrow().as_ref().is_none_or(|(ended_at, _)| ended_at.elapsed() < SHARE_FOR);
+            is_recent && !taken.as_ref().is_some_and(|taken| taken.same_channel(run))
+        });
+        if let Some((_, run)) = runs.iter().find(|(command, _)| command == words) {
+            return Ok(run.clone());
+        }
+        let (sender, run) = watch::channel(None);
+        let (command, limit) = (words.to_vec(), self.limit);
+        let wait = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let output = runtime.map_err(|error| cannot_run(&command, &error)).and_then(|it| it.block_on(execute(&command, limit)));
+            sender.send_replace(Some((Instant::now(), output)));
+        };
+        std::thread::Builder::new().name("command".to_owned()).spawn(wait).map_err(|error| cannot_run(words, &error))?;
+        runs.push((words.to_vec(), run.clone()));
+        Ok(run)
+    }
+}
+
+/// Returns the program's name for a message.
+pub(crate) fn name(words: &[String]) -> String {
+    quote(words.first().map_or("", String::as_str))
+}
+
+fn cannot_run(words: &[String], error: &std::io::Error) -> String {
+    match error.kind() {
+        ErrorKind::NotFound => format!("cannot find the program {}: install it, or give its whole path", name(words)),
+        _ => format!("cannot run {}: {error}", name(words)),
+    }
+}
+
+async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
+    let mut command = Command::new(words.first().map_or("", String::as_str));
+    command.args(words.iter().skip(1)).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().map_err(|error| cannot_run(words, &error))?;
+    let (mut output, mut errors) = (Vec::new(), Vec::new());
+    let pipes = (child.stdout.take(), child.stderr.take());
+    let too_much = || format!("printed more than {} MiB", MAX_OUTPUT_BYTES >> 20);
+    let work = async {
+        let reading = async { tokio::try_join!(read(pipes.0, &mut output), read(pipes.1, &mut errors)) };
+        let draining = async {
+            let _ = child.wait().await;
+            sleep(DRAIN_FOR).await;
+        };
+        tokio::select! {
+            biased;
+            read = reading => read.map(drop).map_err(|TooMuch| too_much())?,
+            () = draining => {}
+        }
+        let status = child.wait().await.map_err(|error| format!("was lost: {error}"))?;
+        match status.code() {
+            Some(0) => Ok(()),
+            Some(code) => Err(format!("failed with exit code {code}")),
+            None => Err(format!("was ended by {status}")),
+        }
+    };
+    let ended = timeout(limit, work).await.unwrap_or_else(|_| Err(format!("did not finish within {} ms", limit.as_millis())));
+    let output = text::decode(&output);
+    let Err(problem) = ended else { return Ok(Secret::new(output)) };
+    // The program may have ended already.
+    let _ = child.kill().await;
+    let said = last_line(&text::decode(&errors), &output, words).map(|line| format!(": {}", quote(&line)));
+    Err(format!("{} {problem}{}", name(words), said.unwrap_or_default()))
+}
+
+struct TooMuch;
+
+async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) -> Result<(), TooMuch> {
+    let Some(mut pipe) = pipe else { return Ok(()) };
+    while pipe.read_buf(bytes).await.is_ok_and(|count| count > 0) {
+        if bytes.len() > MAX_OUTPUT_BYTES {
+            return Err(TooMuch);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the last line of `errors`. A program may repeat its output there, as `sh -x` does, or an
+/// argument, so a word is hidden if it is part of the output or a long argument.
+fn last_line(errors: &str, output: &str, words: &[String]) -> Option<String> {
+    const HIDDEN: &str = "[hidden]";
+    let line = errors.rsplit(['\n', '\r']).map(str::trim).find(|line| !line.is_empty())?;
+    let mut line: String = line.chars().take(4096).collect();
+    let first = output.lines().next().unwrap_or_default().trim();
+    let arguments = words.iter().skip(1).map(String::as_str).filter(|word| word.len() >= 16);
+    for secret in arguments.chain([first]).filter(|secret| !secret.is_empty()) {
+        line = line.replace(secret, HIDDEN);
+    }
+    let is_separator = |c: char| c.is_whitespace() || "\"',:=".contains(c);
+    let shown = line.split_inclusive(is_separator).map(|piece| match piece.trim_end_matches(is_separator) {
+        word if word.len() >= 6 && output.contains(word) => piece.replacen(word, HIDDEN, 1),
+        _ => piece.to_owned(),
+    });
+    Some(shown.collect())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

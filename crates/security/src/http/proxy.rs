@@ -1,0 +1,144 @@
+//! Finds the proxy for a URL, in Java's options or else in the usual variables, and opens a tunnel
+//! through it with CONNECT. Sources: Java's `DefaultProxySelector`, and the manual of curl.
+
+use std::net::IpAddr;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hyper::Uri;
+use ottla_wire::common::java_options::JavaOptions;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::environment::variable;
+use crate::percent;
+use crate::secret::Secret;
+
+const MAX_HEAD_BYTES: usize = 16 << 10;
+/// The item of `NO_PROXY` that lets a proxy serve loopback too. It is Chromium's.
+const ALSO_LOOPBACK: &str = "<-loopback>";
+
+pub(super) struct Proxy {
+    /// The option or the variable that names it.
+    pub(super) source: String,
+    /// Whether it is tried before the direct way.
+    pub(super) is_preferred: bool,
+    /// A mistake here shows only if the direct way fails too, since the value may be for other programs.
+    server: Result<Server, &'static str>,
+}
+
+struct Server {
+    host: String,
+    port: u16,
+    /// `USER:PASSWORD`
+    login: Option<Secret>,
+}
+
+impl Proxy {
+    /// `scheme` is `http` or `https`. `host` has no brackets.
+    pub(super) fn find(scheme: &str, host: &str, port: u16, java: &JavaOptions) -> Option<Proxy> {
+        let option = |name: &str| java.get(&format!("{scheme}.{name}")).filter(|option| !option.value.is_empty());
+        if let Some(named) = option("proxyHost") {
+            let port = option("proxyPort").map_or(Ok(if scheme == "https" { 443 } else { 80 }), |port| port.value.parse());
+            let login = option("proxyUser").map(|user| format!("{}:{}", user.value, option("proxyPassword").map_or("", |it| &it.value)));
+            let server = port.map(|port| Server { host: named.value.clone(), port, login: login.map(Secret::new) });
+            let proxy = Proxy { source: named.to_string(), is_preferred: true, server: server.map_err(|_| "proxyPort is not a port") };
+            return (!is_non_proxy_host(java.get("http.nonProxyHosts").map(|list| list.value.as_str()), host)).then_some(proxy);
+        }
+        let either = |name: String| [name.clone(), name.to_uppercase()].into_iter().find_map(|name| Some((variable(&name)?, name)));
+        let (url, source) = either(format!("{scheme}_proxy"))?;
+        let exempt = either("no_proxy".to_owned()).map(|(list, _)| list).unwrap_or_default();
+        (!is_no_proxy_host(&exempt, host, port)).then(|| Proxy { source, is_preferred: false, server: Server::parse(&url) })
+    }
+
+    /// Returns a socket that leads to `host`.
+    pub(super) async fn tunnel(&self, host: &str, port: u16) -> Result<TcpStream, Refusal> {
+        let server = self.server.as_ref().map_err(|problem| Refusal { problem: (*problem).to_owned(), may_pass: false })?;
+        let broken = |error: std::io::Error| Refusal { problem: error.to_string(), may_pass: true };
+        let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let login = server.login.as_ref().map(|login| format!("Proxy-Authorization: Basic {}\r\n", BASE64_STANDARD.encode(login.expose())));
+        let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: ottla\r\n{}\r\n", login.unwrap_or_default());
+        let mut socket = TcpStream::connect((server.host.as_str(), server.port)).await.map_err(broken)?;
+        socket.write_all(request.as_bytes()).await.map_err(broken)?;
+        // The bytes after the head belong to the tunnel, so no buffer may read ahead.
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") && !head.ends_with(b"\n\n") && head.len() < MAX_HEAD_BYTES {
+            head.push(socket.read_u8().await.map_err(broken)?);
+        }
+        let head = String::from_utf8_lossy(&head);
+        let status =
+            head.strip_prefix("HTTP/1.").filter(|_| head.len() < MAX_HEAD_BYTES).and_then(|rest| rest.get(2..5)?.parse::<u16>().ok());
+        let problem = match status {
+            Some(200..300) => return Ok(socket),
+            Some(407) if server.login.is_some() => "the proxy answered 407: check its user and password".to_owned(),
+            Some(407) => "the proxy answered 407: give it a user and a password".to_owned(),
+            Some(status) => format!("the proxy answered {status} to CONNECT {target}"),
+            None => "the proxy does not speak HTTP: check its port".to_owned(),
+        };
+        Err(Refusal { problem, may_pass: status.is_some_and(|status| status >= 500) })
+    }
+}
+
+/// Why there is no tunnel.
+pub(super) struct Refusal {
+    pub(super) problem: String,
+    pub(super) may_pass: bool,
+}
+
+impl Server {
+    fn parse(url: &str) -> Result<Server, &'static str> {
+        const EXPECTED: &str = "expected http://[USER:PASSWORD@]HOST[:PORT]; SOCKS and TLS to a proxy are not supported";
+        let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+        let (login, address) = rest.rsplit_once('@').map_or((None, rest), |(login, address)| (Some(login), address));
+        let address = format!("http://{address}").parse::<Uri>().ok().filter(|_| scheme.eq_ignore_ascii_case("http"));
+        let (host, port) = address.as_ref().and_then(super::host_and_port).ok_or(EXPECTED)?;
+        let login = login.map(|login| Secret::new(percent::decode(login) + if login.contains(':') { "" } else { ":" }));
+        Ok(Server { host: host.to_owned(), port, login })
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    let is_local = |address: IpAddr| address.to_canonical().is_loopback() || address.is_unspecified();
+    host.parse().is_ok_and(is_local) || is_in_domain(host, "localhost")
+}
+
+fn is_in_domain(host: &str, domain: &str) -> bool {
+    let [host, domain] = [host, domain].map(|name| name.trim_matches('.').to_ascii_lowercase());
+    !domain.is_empty() && host.strip_suffix(&domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
+/// Applies `http.nonProxyHosts`. As in Java, only an empty list lets the proxy serve loopback.
+fn is_non_proxy_host(list: Option<&str>, host: &str) -> bool {
+    let name = host.to_ascii_lowercase();
+    let matches = |pattern: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+        (Some(_), Some(_)) => name.contains(pattern.trim_matches('*')),
+        (Some(end), None) => name.ends_with(end),
+        (None, Some(start)) => name.starts_with(start),
+        (None, None) => name == pattern.trim_matches(['[', ']']),
+    };
+    list != Some("") && (is_loopback(host) || list.unwrap_or_default().to_ascii_lowercase().split('|').any(matches))
+}
+
+/// Applies `NO_PROXY`, whose items are `*`, domains, addresses with or without a port, and networks.
+pub fn is_no_proxy_host(list: &str, host: &str, port: u16) -> bool {
+    let items = || list.split([',', ' ']).filter(|item| !item.is_empty());
+    let matches = |item: &str| {
+        let name = item.strip_suffix(&format!(":{port}")).filter(|_| item.parse::<IpAddr>().is_err()).unwrap_or(item);
+        let name = name.trim_matches(['[', ']']);
+        match host.parse::<IpAddr>() {
+            _ if item == "*" => true,
+            Ok(address) => is_in_network(address, name),
+            Err(_) => is_in_domain(host, name.trim_start_matches('*')),
+        }
+    };
+    (is_loopback(host) && !items().any(|item| item == ALSO_LOOPBACK)) || items().any(matches)
+}
+
+fn is_in_network(address: IpAddr, network: &str) -> bool {
+    let (start, length) = network.split_once('/').unwrap_or((network, "128"));
+    let same_bits = match (address, start.parse()) {
+        (IpAddr::V4(address), Ok(IpAddr::V4(start))) => (u128::from(address.to_bits() ^ start.to_bits()) << 96).leading_zeros(),
+        (IpAddr::V6(address), Ok(IpAddr::V6(start))) => (address.to_bits() ^ start.to_bits()).leading_zeros(),
+        _ => return false,
+    };
+    length.parse().is_ok_and(|length: u32| same_bits >= length)
+}

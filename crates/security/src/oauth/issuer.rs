@@ -1,0 +1,61 @@
+//! How an issuer is reached, by Kafka's properties.
+//!
+//! As in Kafka, the `ssl.*` options in the JAAS text apply to HTTPS, and the `ssl.*` properties do
+//! not. Sources: `HttpJwtRetriever`, `Retry`, `JaasOptionsUtils`.
+//!
+//! Differs: the timeouts are ten seconds unless they are set.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::http::{self, Endpoint, Patience};
+use crate::jaas::{self, LoginModule};
+use crate::java_properties;
+use crate::settings::{SettingError, Settings};
+use crate::tls::ClientTls;
+
+const DEFAULT_TIMEOUT_MS: u64 = 10_000;
+
+/// Reads the URL from `key`, and the backoff from the properties that begin with `retry_prefix`.
+pub(super) fn endpoint(settings: &Settings, module: &LoginModule, key: &str, retry_prefix: &str) -> Result<Endpoint, SettingError> {
+    let url = settings.text(key).and_then(http::parse_url);
+    let url = url.ok_or_else(|| settings.error(key, "expected https://HOST[:PORT]/PATH, http://HOST[:PORT]/PATH or file:/PATH"))?;
+    let tls = http::is_secure(&url).then(|| ClientTls::new(&tls_settings(module)?));
+    let millis = |key: &str, default| settings.number(key, default).map(Duration::from_millis);
+    // In Java, a timeout of zero never ends.
+    let limit = |key| millis(key, DEFAULT_TIMEOUT_MS).map(|limit| if limit.is_zero() { Duration::MAX } else { limit });
+    Ok(Endpoint {
+        url,
+        tls: tls.transpose().map_err(|problem| settings.error(jaas::PROPERTY, problem))?,
+        tls_advice: "ssl.* options for this URL go into sasl.jaas.config",
+        accept: Some("application/json, */*"),
+        patience: Patience {
+            connect_timeout: limit("sasl.login.connect.timeout.ms")?,
+            read_timeout: limit("sasl.login.read.timeout.ms")?,
+            first_backoff: millis(&format!("{retry_prefix}.retry.backoff.ms"), 100)?.max(Duration::from_millis(1)),
+            max_backoff: Duration::MAX,
+            max_retries: u32::MAX,
+            retry_for: millis(&format!("{retry_prefix}.retry.backoff.max.ms"), 10_000)?,
+        },
+        explain,
+    })
+}
+
+/// Java's properties for HTTPS count where the JAAS text has no `ssl.*` option.
+fn tls_settings(module: &LoginModule) -> Result<Settings, SettingError> {
+    if module.below("ssl.").any(|(key, _)| key != "crl.location") {
+        return Ok(module.below("").collect());
+    }
+    let options = java_properties::all()?;
+    let of_java = java_properties::OF_HTTPS.into_iter().filter_map(|(name, key)| Some((key, options.get(name)?.value.as_str())));
+    let mut settings: Settings = module.below("").collect();
+    of_java.for_each(|(key, value)| settings.set(key, value));
+    Ok(settings)
+}
+
+/// Returns the fields that RFC 6749 defines for an error.
+fn explain(body: &str) -> Vec<String> {
+    let json: Value = serde_json::from_str(body).unwrap_or_default();
+    ["error", "error_description"].iter().filter_map(|name| json[name].as_str()).map(str::to_owned).collect()
+}

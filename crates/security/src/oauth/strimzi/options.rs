@@ -1,0 +1,129 @@
+//! Collects Strimzi's options from their three places, and applies those that say how to reach the
+//! issuer. Names are without `oauth.` here.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::http::Endpoint;
+use crate::jaas::{self, LoginModule};
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+use crate::{environment, java_properties};
+
+/// The options that both handlers obey.
+const COMMON: &str = "client.id username.claim username.prefix fallback.username.claim fallback.username.prefix access.token.is.jwt \
+    ssl.truststore.location ssl.truststore.certificates ssl.truststore.password ssl.truststore.type \
+    ssl.endpoint.identification.algorithm connect.timeout.seconds read.timeout.seconds http.retries http.retry.pause.millis \
+    include.accept.header config.id enable.metrics";
+/// The options of a login. A broker's JAAS text has them too, for its logins to other nodes.
+pub(super) const OF_CLIENT: &str = "token.endpoint.uri client.secret client.credentials.grant.type access.token access.token.location \
+    refresh.token refresh.token.location password.grant.username password.grant.password client.assertion client.assertion.location \
+    client.assertion.type scope audience max.token.expiry.seconds";
+pub(super) const OF_BROKER: &str = "jwks.endpoint.uri jwks.refresh.seconds jwks.expiry.seconds jwks.refresh.min.pause.seconds \
+    valid.issuer.uri check.issuer check.audience check.access.token.type fail.fast jwks.ignore.key.use \
+    force.jsonpath.username.extraction";
+/// The validator's options that ottla cannot obey. They are listed so that their variables are found.
+pub(super) const REFUSED: &str = "introspection.endpoint.uri introspection.token.param.name userinfo.endpoint.uri valid.token.type \
+    custom.claim.check groups.claim groups.claim.delimiter server.bearer.token server.bearer.token.location \
+    validation.skip.type.check tokens.not.jwt";
+
+pub(super) const EXTENSION: &str = "sasl.extension.";
+
+pub(super) struct Options {
+    values: BTreeMap<String, String>,
+    /// The name of the JAAS property, for messages.
+    property: String,
+}
+
+impl Options {
+    /// Reads the JAAS text, and looks outside it for the common options and for those in `lists`.
+    pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside_wins: bool) -> Result<Options, SettingError> {
+        let mut options = Options { values: BTreeMap::new(), property: settings.name(jaas::PROPERTY) };
+        for (name, value) in module.below("oauth.") {
+            let is_known = [COMMON, OF_CLIENT, OF_BROKER, REFUSED].iter().any(|list| list.split(' ').any(|known| known == name));
+            if !is_known && !name.starts_with(EXTENSION) && !name.starts_with("ssl.truststore.") {
+                return Err(options.error(name, "is not supported: check its spelling, or remove it"));
+            }
+            options.values.insert(name.to_owned(), value.to_owned());
+        }
+        let java = java_properties::all()?;
+        for name in lists.iter().chain(&[COMMON]).flat_map(|list| list.split(' ')) {
+            let key = format!("oauth.{name}");
+            let value = java.get(&key).map(|option| option.value.clone());
+            let value =
+                value.or_else(|| environment::variable(&key.to_uppercase().replace('.', "_"))).or_else(|| environment::variable(&key));
+            if let Some(value) = value.filter(|_| outside_wins || !options.values.contains_key(name)) {
+                options.values.insert(name.to_owned(), value);
+            }
+        }
+        options.require("enable.metrics", false)?;
+        Ok(options)
+    }
+
+    pub(super) fn error(&self, name: &str, problem: &str) -> SettingError {
+        SettingError(format!("{}: Strimzi's option oauth.{} {problem}", self.property, name.escape_debug()))
+    }
+
+    /// Returns an option without the white space around it, unless it is empty.
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
+    /// Returns an option as it is written, for a password or a prefix.
+    pub(super) fn raw(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str)
+    }
+
+    pub(super) fn number(&self, name: &str) -> Result<Option<u32>, SettingError> {
+        self.text(name).map(|text| text.parse().map_err(|_| self.error(name, "is not a number"))).transpose()
+    }
+
+    pub(super) fn flag(&self, name: &str, default: bool) -> Result<bool, SettingError> {
+        match self.text(name).map(str::to_lowercase).as_deref() {
+            None => Ok(default),
+            Some("true" | "yes" | "y" | "1") => Ok(true),
+            Some("false" | "no" | "n" | "0") => Ok(false),
+            Some(_) => Err(self.error(name, "is neither true nor false")),
+        }
+    }
+
+    /// Refuses a flag unless it has Strimzi's default.
+    pub(super) fn require(&self, name: &str, default: bool) -> Result<(), SettingError> {
+        match self.flag(name, default)? == default {
+            true => Ok(()),
+            false => Err(self.error(name, &format!("is not supported unless it is {default}"))),
+        }
+    }
+
+    /// Returns the properties and the module with Kafka's names for the timeouts and for TLS.
+    pub(super) fn translated(&self, settings: &Settings, module: &LoginModule) -> Result<(Settings, LoginModule), SettingError> {
+        let (mut settings, mut module) = (settings.clone(), module.clone());
+        for kind in ["connect", "read"] {
+            if let Some(seconds) = self.number(&format!("{kind}.timeout.seconds"))? {
+                settings.set(&format!("sasl.login.{kind}.timeout.ms"), format!("{seconds}000"));
+            }
+        }
+        module.options.retain(|name, _| !name.starts_with("unsecuredLogin"));
+        for (name, value) in &self.values {
+            let extension = name.strip_prefix(EXTENSION).map(|extension| format!("extension_{extension}"));
+            if let Some(name) = extension.or_else(|| name.starts_with("ssl.").then(|| name.clone())) {
+                module.options.insert(name, Secret::new(value));
+            }
+        }
+        Ok((settings, module))
+    }
+
+    /// Applies the options for which Kafka has no property.
+    pub(super) fn adjust(&self, endpoint: &mut Endpoint) -> Result<(), SettingError> {
+        if !self.flag("include.accept.header", true)? {
+            endpoint.accept = None;
+        }
+        let (retries, pause) = (self.number("http.retries")?, self.number("http.retry.pause.millis")?);
+        if retries.or(pause).is_some() {
+            let (patience, pause) = (&mut endpoint.patience, Duration::from_millis(pause.unwrap_or(0).into()));
+            (patience.first_backoff, patience.max_backoff) = (pause, pause);
+            (patience.max_retries, patience.retry_for) = (retries.unwrap_or(0), Duration::MAX);
+        }
+        Ok(())
+    }
+}

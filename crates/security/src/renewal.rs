@@ -1,0 +1,53 @@
+//! Keeps a token or a key that expires, for all connections of a client. The first login that finds
+//! it due renews it.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+/// How long a client keeps to its old value after it has failed to get a new one.
+const RETRY_MS: i64 = 10_000;
+
+/// The longest that a login waits for a new value while the old one is still valid.
+const MAX_WAIT_MS: u64 = 5_000;
+
+/// A boxed future, so that the crates that await it need not compile it.
+pub(crate) type Fetching<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+
+pub(crate) struct Lease<T> {
+    pub(crate) value: T,
+    pub(crate) renew_at_ms: i64,
+    pub(crate) expires_at_ms: i64,
+}
+
+pub(crate) struct Renewing<T> {
+    /// What the log calls the value.
+    name: &'static str,
+    /// Stays locked during a renewal, so that simultaneous logins share its result.
+    held: Mutex<Option<Lease<T>>>,
+}
+
+impl<T: Clone> Renewing<T> {
+    pub(crate) fn new(name: &'static str) -> Renewing<T> {
+        Renewing { name, held: Mutex::default() }
+    }
+
+    /// Awaits `fetch` only if there is no value, or if it is due.
+    pub(crate) async fn get(&self, now_ms: i64, fetch: Fetching<'_, Lease<T>>) -> Result<T, String> {
+        let mut held = self.held.lock().await;
+        let Some(valid) = held.as_mut().filter(|held| now_ms < held.expires_at_ms) else {
+            return Ok(held.insert(fetch.await?).value.clone());
+        };
+        if now_ms >= valid.renew_at_ms {
+            let wait = Duration::from_millis(MAX_WAIT_MS.min(valid.expires_at_ms.abs_diff(now_ms)));
+            valid.renew_at_ms = now_ms + RETRY_MS;
+            match timeout(wait, fetch).await.unwrap_or_else(|_| Err("the issuer is slow or cannot be reached".to_owned())) {
+                Ok(renewed) => *valid = renewed,
+                Err(problem) => tracing::warn!("Cannot renew the {}, so the previous one stays in use: {problem}", self.name),
+            }
+        }
+        Ok(valid.value.clone())
+    }
+}

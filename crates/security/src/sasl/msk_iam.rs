@@ -1,0 +1,176 @@
+//! The login to Amazon MSK with IAM: a signed request for the action `kafka-cluster:Connect`. The
+//! mechanism AWS_MSK_IAM sends it as JSON, and OAUTHBEARER as a URL in base64. Source:
+//! aws-msk-iam-auth.
+//!
+//! Differs: a profile or a role that fails is an error, and never gives way to the usual
+//! credentials. The broker's host name gives the region with OAUTHBEARER too.
+
+use std::time::Duration;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use serde_json::{Value, json};
+
+use crate::aws::credentials::AwsCredentials;
+use crate::aws::provider::{Identity, Provider};
+use crate::aws::region;
+use crate::aws::signature::{self, Pairs, SignedRequest, Signer};
+use crate::aws::source::Role;
+use crate::aws::sts::{self, StsOptions};
+use crate::jaas::{self, JaasContext, LoginModule};
+use crate::java_class::{CLIENT_HANDLER, LOGIN, LOGIN_HANDLER};
+use crate::quote::quote;
+use crate::renewal::Fetching;
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+use crate::{command, oauth};
+
+pub(super) const MECHANISM: &str = "AWS_MSK_IAM";
+
+const HANDLER: &str = "software.amazon.msk.auth.iam.IAMClientCallbackHandler";
+const OAUTH_HANDLER: &str = "software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler";
+const VERSION: &str = "2020_10_22";
+const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
+const EXPIRES_SECONDS: u32 = 900;
+
+const KEYS: [&str; 3] = ["awsRoleAccessKeyId", "awsRoleSecretAccessKey", "awsRoleSessionToken"];
+const OF_ROLE: [&str; 5] = ["awsRoleSessionName", "awsRoleExternalId", KEYS[0], KEYS[1], KEYS[2]];
+const OTHER_OPTIONS: [&str; 8] = [
+    "awsProfileName",
+    "awsRoleArn",
+    "awsStsRegion",
+    "awsShouldUseFips",
+    "awsMaxRetries",
+    "awsMaxBackOffTimeMs",
+    "awsDebugCreds",
+    "awsAddDefaultProviders",
+];
+
+pub(super) struct MskIam(Provider);
+
+impl MskIam {
+    /// Returns `None` if the properties ask for another login.
+    pub(super) fn new(settings: &Settings, mechanism: &str) -> Result<Option<MskIam>, SettingError> {
+        let names = |class| [LOGIN_HANDLER.key, CLIENT_HANDLER.key].iter().any(|key| settings.text(key) == Some(class));
+        let handler = match mechanism {
+            MECHANISM => HANDLER,
+            "OAUTHBEARER" if names(OAUTH_HANDLER) => OAUTH_HANDLER,
+            _ if names(HANDLER) => return Err(settings.error("sasl.mechanism", format!("{HANDLER} needs {MECHANISM}"))),
+            _ => return Ok(None),
+        };
+        if mechanism == MECHANISM && names(OAUTH_HANDLER) {
+            return Err(settings.error("sasl.mechanism", format!("{OAUTH_HANDLER} needs OAUTHBEARER")));
+        }
+        for property in [LOGIN, LOGIN_HANDLER, CLIENT_HANDLER].iter().filter(|property| settings.text(property.key) != Some(handler)) {
+            property.read(settings)?;
+        }
+        command::refuse_unused(settings, None)?;
+        if handler == OAUTH_HANDLER && settings.text(oauth::TOKEN_URL).is_some() {
+            return Err(settings.error(oauth::TOKEN_URL, "the handler of AWS makes its own tokens: remove one of the two"));
+        }
+        let context = JaasContext::of_client(settings)?;
+        // Either module may have the options. To ignore those of the other could mean another identity.
+        let mut module = context.module(jaas::OAUTH_MODULE);
+        module.options.extend(context.module(jaas::IAM_MODULE).options);
+        let provider = provider(&module, command::time_limit(settings)?).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
+        Ok(Some(MskIam(provider)))
+    }
+
+    pub(super) fn credentials(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
+        self.0.credentials(now_ms)
+    }
+
+    /// Returns the message of AWS_MSK_IAM for the broker `host`.
+    pub(super) async fn message(&self, host: &str, now_ms: i64) -> Result<Vec<u8>, String> {
+        if host.is_empty() {
+            return Err(format!("{MECHANISM} signs the broker's host name, so only a connection of the client can begin this login"));
+        }
+        let mut message = json!({"version": VERSION, "host": host, "user-agent": USER_AGENT});
+        for (name, value) in self.presign(host, &self.region(host)?, now_ms).await? {
+            message[name.to_lowercase()] = value.into();
+        }
+        Ok(message.to_string().into_bytes())
+    }
+
+    /// Returns the token of OAUTHBEARER, which is valid for all brokers in the region of `host`.
+    pub(super) async fn token(&self, host: &str, now_ms: i64) -> Result<Secret, String> {
+        let region = self.region(host)?;
+        let host = format!("kafka.{region}.amazonaws.com");
+        let mut query = self.presign(&host, &region, now_ms).await?;
+        query.push(("User-Agent", USER_AGENT.to_owned()));
+        Ok(Secret::new(BASE64_URL_SAFE_NO_PAD.encode(format!("https://{host}/?{}", signature::query_string(&query)))))
+    }
+
+    fn region(&self, host: &str) -> Result<String, String> {
+        let region = region::region_of_host(host).map_or_else(|| self.0.region(), |region| Ok(Some(region)))?;
+        region.ok_or_else(|| "the broker's host name has no region of AWS: set AWS_REGION".to_owned())
+    }
+
+    async fn presign(&self, host: &str, region: &str, now_ms: i64) -> Result<Pairs, String> {
+        let credentials = &self.credentials(now_ms).await?;
+        let (query, headers) = (vec![("Action", "kafka-cluster:Connect".to_owned())], vec![("host", host.to_owned())]);
+        let request = SignedRequest { method: "GET", path: "/", query, headers, body: b"" };
+        Ok(Signer { credentials, region, service: "kafka-cluster", now_ms }.presign(request, EXPIRES_SECONDS))
+    }
+}
+
+/// Checks the broker's reply to the message of AWS_MSK_IAM.
+pub(super) fn check_reply(reply: &[u8]) -> Result<(), String> {
+    let json: Value = serde_json::from_slice(reply).unwrap_or_default();
+    match json["version"] == VERSION {
+        true => Ok(()),
+        false => Err(format!("the broker's reply is not that of {MECHANISM} {VERSION}: {}", quote(&String::from_utf8_lossy(reply)))),
+    }
+}
+
+fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, String> {
+    // A misspelt awsProfileName would leave the client with another identity.
+    let known = || OTHER_OPTIONS.into_iter().chain(OF_ROLE);
+    if let Some(name) = module.options.keys().find(|name| !known().any(|known| known == *name)) {
+        let advice = match ottla_wire::common::suggest::closest(name, known()) {
+            _ if name.contains("Region") && !name.contains("Sts") => "set AWS_REGION".to_owned(),
+            Some(near) => format!("did you mean {near}?"),
+            None => "remove it".to_owned(),
+        };
+        return Err(format!("the option {} is not supported: {advice}", quote(name)));
+    }
+    if let Some(name) =
+        ["awsProfileName", "awsRoleArn"].iter().find(|name| module.options.contains_key(**name) && module.text(name).is_none())
+    {
+        return Err(format!("{name} is empty: give it a value, or remove it to use the usual credentials"));
+    }
+    let options: Settings = module.below("").collect();
+    let flag = |name, default| options.boolean(name, default).map_err(|error| error.0);
+    let number = |name, default: u32| options.number(name, default).map_err(|error| error.0);
+    let identity = identity(module)?;
+    let is_usual = matches!(identity, Identity::Usual);
+    match (flag("awsAddDefaultProviders", is_usual)?, is_usual) {
+        (true, false) => return Err("awsAddDefaultProviders=true is not supported, because it falls back to another identity".to_owned()),
+        (false, true) => return Err("awsAddDefaultProviders=false needs awsProfileName or awsRoleArn".to_owned()),
+        _ => {}
+    }
+    let region = module.text("awsStsRegion").or(module.text("awsRoleArn").map(|_| sts::GLOBAL));
+    let sts = StsOptions {
+        region: region.map(|region| region::checked(region.to_owned())).transpose()?,
+        uses_fips: flag("awsShouldUseFips", false)?,
+        max_retries: number("awsMaxRetries", 3)?,
+        max_backoff: Duration::from_millis(number("awsMaxBackOffTimeMs", 5_000)?.into()),
+    };
+    Ok(Provider::new(identity, sts, flag("awsDebugCreds", false)?, process_limit))
+}
+
+fn identity(module: &LoginModule) -> Result<Identity, String> {
+    let text = |name: &str| module.text(name).map(str::to_owned);
+    match (text("awsProfileName"), text("awsRoleArn")) {
+        // With both, Java logs in as the profile, although most users expect the role.
+        (Some(_), Some(_)) => Err("awsProfileName and awsRoleArn name two identities: keep one, or give a profile a role_arn".to_owned()),
+        (None, Some(arn)) => {
+            let session_name = text("awsRoleSessionName").unwrap_or_else(|| "aws-msk-iam-auth".to_owned());
+            let role = Role { arn, session_name, external_id: text("awsRoleExternalId"), duration_seconds: None };
+            Ok(Identity::Role { role, keys: AwsCredentials::named(KEYS, &text)? })
+        }
+        (profile, None) => match OF_ROLE.into_iter().find(|name| text(name).is_some()) {
+            Some(name) => Err(format!("{name} needs awsRoleArn")),
+            None => Ok(profile.map_or(Identity::Usual, Identity::Profile)),
+        },
+    }
+}
