@@ -1,14 +1,21 @@
 //! TLS and logins over the wire: a real broker with secured listeners, and our client core and tools.
 
+mod aws_mock;
+mod commands;
 mod java_options;
 mod listeners;
+mod login_texts;
 mod logins;
+mod msk;
 mod oauth;
 mod paths;
+mod proxies;
 mod references;
 mod renewals;
+mod strimzi;
 mod tls;
 mod tokens;
+mod web;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -132,6 +139,21 @@ impl Secured {
     fn metric(&self, series: &str) -> f64 {
         crate::broker::metrics::value(self.logged("metrics on http://").trim_end_matches("/metrics"), series)
     }
+}
+
+/// Runs a call that must succeed, and returns its standard output.
+async fn succeeds(mut call: Call) -> String {
+    let output = call.output().await;
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+/// Runs a call that must fail with these words in its one line, and with no secret.
+async fn fails(mut call: Call, words: &str) {
+    let output = call.output().await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    let lines = said.lines().filter(|line| !line.starts_with("Try '")).count();
+    assert!(!output.status.success() && said.contains(words) && lines == 1 && !said.contains(SECRET), "not {words}: {said}");
 }
 
 fn serve(dir: &TempDir) -> Broker {

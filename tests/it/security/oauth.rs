@@ -8,18 +8,18 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::signature::{Ed25519KeyPair, KeyPair};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{PATIENCE, SECRET, Secured};
 
-struct Issuer {
-    url: String,
+pub(super) struct Issuer {
+    pub(super) url: String,
     /// The number of its only key.
     key: AtomicU8,
 }
 
 impl Issuer {
-    fn start() -> Arc<Issuer> {
+    pub(super) fn start() -> Arc<Issuer> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let issuer = Arc::new(Issuer { url: format!("http://{}", listener.local_addr().expect("bound")), key: AtomicU8::new(1) });
         let serving = Arc::clone(&issuer);
@@ -44,7 +44,7 @@ impl Issuer {
     }
 
     /// Starts a broker on which only the user `orders` has rights.
-    fn broker(&self) -> Secured {
+    pub(super) fn broker(&self) -> Secured {
         Secured::start(&format!(
             "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys\n\
              sasl.oauthbearer.expected.audience=kafka\nsuper.users=User:orders\n\
@@ -53,7 +53,7 @@ impl Issuer {
         ))
     }
 
-    fn client(&self, id: &str) -> String {
+    pub(super) fn client(&self, id: &str) -> String {
         format!(
             "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={}/token\n\
              sasl.oauthbearer.client.credentials.client.id={id}\nsasl.oauthbearer.client.credentials.client.secret={SECRET}",
@@ -70,16 +70,18 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-fn token(key: u8, audience: &str, seconds_left: i64) -> String {
+pub(super) fn token(key: u8, audience: &str, seconds_left: i64) -> String {
     let now = UNIX_EPOCH.elapsed().expect("a clock").as_secs().cast_signed();
-    let parts =
-        [json!({"alg": "EdDSA", "kid": key.to_string()}), json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left})];
-    let signed = parts.map(|part| encode(part.to_string())).join(".");
+    signed(key, &json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left}))
+}
+
+pub(super) fn signed(key: u8, claims: &Value) -> String {
+    let signed = [&json!({"alg": "EdDSA", "kid": key.to_string()}), claims].map(|part| encode(part.to_string())).join(".");
     format!("{signed}.{}", encode(key_pair(key).sign(signed.as_bytes())))
 }
 
 /// The properties of a client that has `token` in a file.
-fn holding(secured: &Secured, token: &str) -> String {
+pub(super) fn holding(secured: &Secured, token: &str) -> String {
     format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}", secured.write("token", token))
 }
 
@@ -127,17 +129,13 @@ async fn the_files_of_librdkafka_and_of_strimzis_handler_work() {
         "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url={url}\n\
          sasl.oauthbearer.client.id=orders\nsasl.oauthbearer.client.secret={SECRET}"
     );
-    let strimzi = |more: &str| {
-        format!(
-            "sasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class=io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler\n\
+    let strimzi = format!(
+        "sasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class=io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler\n\
              sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required oauth.client.id=\"orders\" \
-             oauth.client.secret=\"{SECRET}\" oauth.token.endpoint.uri=\"{url}\" {more};"
-        )
-    };
-    for properties in [librdkafka, strimzi("")] {
+             oauth.client.secret=\"{SECRET}\" oauth.token.endpoint.uri=\"{url}\";"
+    );
+    for properties in [librdkafka, strimzi] {
         let output = node.tool("SASL_SSL", &properties, "kafka-topics --list").output().await;
         assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     }
-    let refused = node.tool("SASL_SSL", &strimzi("oauth.refresh.token=\"x\""), "kafka-topics --list").output().await;
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("oauth.refresh.token is not supported"), "{refused:?}");
 }

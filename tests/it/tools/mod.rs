@@ -83,7 +83,8 @@ pub(crate) fn call(line: &str) -> Call {
     command.args(words).stdin(Stdio::null()).env("XDG_CONFIG_HOME", "/nonexistent");
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if text.starts_with("KAFKA_") || text.starts_with("CLICOLOR") || text == "NO_COLOR" {
+        let is_of_login = text.starts_with("AWS_") || text.starts_with("OAUTH_") || text.to_uppercase().ends_with("_PROXY");
+        if is_of_login || text.starts_with("KAFKA_") || text.starts_with("CLICOLOR") || text == "NO_COLOR" {
             command.env_remove(&name);
         }
     }

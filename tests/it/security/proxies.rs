@@ -1,0 +1,80 @@
+//! A proxy between a tool and its issuer. All three are on loopback, which is exempt unless a test
+//! says otherwise.
+
+use std::io::Write;
+use std::net::{Shutdown, TcpStream};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use ottla::security::internal::is_no_proxy_host;
+use tokio::net::TcpSocket;
+
+use super::oauth::Issuer;
+use super::web::Web;
+use super::{fails, succeeds};
+
+/// Starts a proxy that wants a login, and leads every tunnel to `target`.
+fn proxy(target: String) -> Web {
+    Web::serve(move |asked, mut client| {
+        if asked.header("proxy-authorization") != format!("Basic {}", BASE64_STANDARD.encode("ann:s3cret@")) {
+            return drop(client.write_all(b"HTTP/1.1 407 Who\r\n\r\n"));
+        }
+        let server = TcpStream::connect(&target).expect("connects");
+        client.write_all(b"HTTP/1.1 200 OK\r\nvia: test\r\n\r\n").expect("written");
+        for (from, to) in [(&client, &server), (&server, &client)] {
+            let (mut from, mut to) = (from.try_clone().expect("a socket"), to.try_clone().expect("a socket"));
+            std::thread::spawn(move || (std::io::copy(&mut from, &mut to), to.shutdown(Shutdown::Write)));
+        }
+    })
+}
+
+#[tokio::test]
+async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_where_it_can() {
+    let issuer = Issuer::start();
+    let (node, address) = (issuer.broker(), issuer.url.trim_start_matches("http://"));
+    let proxy = proxy(address.to_owned());
+    // A port that is bound and does not listen refuses connections, as a firewall would.
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    let closed = socket.local_addr().expect("bound").to_string();
+    let list = |at: &str| {
+        let properties = issuer.client("orders").replace(address, at) + "\nsasl.login.retry.backoff.max.ms=0";
+        node.tool("SASL_SSL", &properties, "kafka-topics --list")
+    };
+    let by_variable = |at: &str, url: &str| list(at).variable("HTTP_PROXY", url).variable("NO_PROXY", "<-loopback>");
+    let tunnels = || proxy.take().into_iter().map(|asked| asked.line).collect::<Vec<_>>();
+    let url = format!("http://ann:s3cret%40@{}/", proxy.address);
+
+    succeeds(by_variable(&closed, &url)).await;
+    assert_eq!(tunnels(), [format!("CONNECT {closed}")]);
+    for url in [proxy.address.as_str(), closed.as_str(), "socks5://s3cret@127.0.0.1:0", "%"] {
+        succeeds(by_variable(address, url)).await;
+    }
+    fails(by_variable(&closed, &proxy.address), "through the proxy of HTTP_PROXY: the proxy answered 407: give it a user").await;
+    fails(by_variable(&closed, "socks5://s3cret@127.0.0.1:0"), "SOCKS and TLS to a proxy are not supported").await;
+    tunnels();
+    fails(list(&closed).variable("HTTP_PROXY", &url), "refused").await;
+    fails(by_variable(&closed, &url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
+    fails(list(&closed).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused").await;
+
+    let options = format!("-Dhttp.proxyHost={} -Dhttp.proxyUser=ann", proxy.address.replace(':', " -Dhttp.proxyPort="));
+    succeeds(list(address).variable("KAFKA_OPTS", &options)).await;
+    assert_eq!(tunnels(), [""; 0]);
+    // Java's options put the proxy first. One that refuses leaves the direct way.
+    for password in ["s3cret@", "wrong"] {
+        succeeds(list(address).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="))).await;
+        assert_eq!(tunnels(), [format!("CONNECT {address}")]);
+    }
+}
+
+#[test]
+fn no_proxy_names_domains_addresses_and_networks() {
+    let list = "corp.example, .in.example,*.star.example,port.example:8443,10.0.0.0/8,192.0.2.7,[2001:db8::1],fd00::/8";
+    let exempt = ["corp.example", "A.Corp.Example.", "in.example", "a.star.example", "10.9.8.7", "192.0.2.7", "2001:db8::1", "fd12::1"];
+    for host in exempt.into_iter().chain(["localhost", "127.0.0.2", "::1"]) {
+        assert!(is_no_proxy_host(list, host, 443), "{host}");
+    }
+    for host in ["mycorp.example", "corp.example.org", "port.example", "11.0.0.1", "192.0.2.6", "2001:db8::2"] {
+        assert!(!is_no_proxy_host(list, host, 443) && is_no_proxy_host("*", host, 443), "{host}");
+    }
+    assert!(is_no_proxy_host(list, "port.example", 8443));
+}
