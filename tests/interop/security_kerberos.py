@@ -242,8 +242,8 @@ def kdc_down(site):
         site.kdc.stop()
         site.refuses("KDC", node)
         send("gone")
-    threading.Timer(1, site.kdc.start).start()
-    assert site.tool("ottla", node, "topics --list --timeout 60000") == "t\n"
+    site.kdc.start()
+    assert site.tool("ottla", node, "topics --list") == "t\n"
 
 
 def replay(site):
