@@ -30,7 +30,7 @@ impl PasswordCommand {
     /// Returns `None` if the properties name no command.
     pub(super) fn new(settings: &Settings, scram: Option<Mechanism>) -> Result<Option<PasswordCommand>, SettingError> {
         let Some(command) = SecretCommand::new(settings, PASSWORD_COMMAND)? else { return Ok(None) };
-        // As with a written password, the JAAS text counts before librdkafka's names, and the file after them.
+        // As with a written password, `sasl.username` counts after the JAAS text and before the file.
         let named = settings.text("sasl.username").filter(|_| settings.text(jaas::PROPERTY).is_none());
         let context = if named.is_some() { JaasContext::default() } else { JaasContext::of_client(settings)? };
         let own = context.module(if scram.is_some() { jaas::SCRAM_MODULE } else { jaas::PLAIN_MODULE });
