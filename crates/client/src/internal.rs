@@ -3,6 +3,7 @@
 
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
 pub use crate::config::choices::properties;
+pub use crate::conn::login::prepare as prepare_login;
 use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::peek::{Peek, Peeked, peek};
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};

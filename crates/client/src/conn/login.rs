@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::errors::{AuthenticationError, Disconnect};
+use super::errors::{AuthenticationError, ConnectFailure, ConnectFailures, Disconnect};
 use super::writer::Writer;
 use super::{ServedApis, decode_response};
 use crate::common::clock::{Clock, SystemClock};
 use crate::common::random::Random;
+use crate::config::ClientConfig;
 use crate::credentials::{GSSAPI, Mechanism};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use crate::security::internal::{NoLogin, begin_login, note_refusal, prepare_login};
 use crate::security::sasl::SaslClient;
 
 /// Brokers refuse a connection that logs in again more often than this.
@@ -26,6 +28,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The login of one connection.
 pub(super) struct Session {
     client: Arc<SaslClient>,
+    /// The broker's name, as the configuration or the cluster gives it.
+    host: String,
     /// The version of SaslAuthenticate.
     version: i16,
     /// `None` if the session never ends.
@@ -35,18 +39,17 @@ pub(super) struct Session {
 
 impl Session {
     /// Logs in for the first time.
-    pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, served: &ServedApis) -> Result<Session, Disconnect> {
+    pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, host: &str, served: &ServedApis) -> Result<Session, Disconnect> {
         let client = match mechanism {
             Mechanism::Supported(client) => Arc::clone(client),
-            Mechanism::Gssapi { is_default } => {
+            Mechanism::Missing => {
                 let offered = handshake(writer, GSSAPI).await?.offered;
-                let what = if *is_default { "sasl.mechanism is not set, and its default GSSAPI" } else { "sasl.mechanism=GSSAPI" };
-                return Err(AuthenticationError::Mechanism(format!("{what} is not supported; the broker offers {offered}")).into());
+                return Err(AuthenticationError::Mechanism(format!("sasl.mechanism is not set; the broker offers {offered}")).into());
             }
         };
         let version = served.highest_common(ApiKey::SaslAuthenticate, ApiKey::SaslAuthenticate.versions());
         let version = version.ok_or_else(|| AuthenticationError::Mechanism("the broker does not serve SaslAuthenticate".to_owned()))?;
-        let mut session = Session { client, version, renew_at: None, renewed_at: None };
+        let mut session = Session { client, host: host.to_owned(), version, renew_at: None, renewed_at: None };
         session.log_in(writer).await?;
         Ok(session)
     }
@@ -65,8 +68,7 @@ impl Session {
     }
 
     async fn log_in(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
-        // A server that issues tokens may come back, so this failure is not final.
-        let (mut exchange, mut message) = self.client.begin(SystemClock::new().now_ms()).await.map_err(Disconnect::Io)?;
+        let (mut exchange, mut message) = begin_login(&self.client, &self.host, SystemClock::new().now_ms()).await.map_err(disconnect)?;
         let name = self.client.mechanism();
         let Handshake { is_enabled, offered } = handshake(writer, name).await?;
         if !is_enabled {
@@ -79,7 +81,8 @@ impl Session {
                 call(writer, &SaslAuthenticateRequest { auth_bytes: message.into(), ..Default::default() }, self.version).await?;
             let code = ErrorCode::from_code(response.error_code);
             if code.is_error() {
-                return Err(AuthenticationError::Login(response.error_message.unwrap_or_else(|| code.message().to_owned())).into());
+                let told = response.error_message.unwrap_or_else(|| code.message().to_owned());
+                return Err(if note_refusal(&exchange) { Disconnect::Io(told) } else { AuthenticationError::Login(told).into() });
             }
             match exchange.step(&response.auth_bytes).map_err(AuthenticationError::Login)? {
                 Some(next) => message = next,
@@ -90,6 +93,20 @@ impl Session {
             }
         }
     }
+}
+
+/// Gets the client's secret before the first connection, because a command that asks the user for a
+/// passphrase takes longer than a connection may.
+pub async fn prepare(config: &ClientConfig) -> Result<(), ConnectFailures> {
+    let Some(Mechanism::Supported(client)) = &config.credentials().mechanism else { return Ok(()) };
+    prepare_login(client, SystemClock::new().now_ms()).await.map_err(|reason| {
+        let server = config.bootstrap_servers().first().map(ToString::to_string).unwrap_or_default();
+        ConnectFailures { failures: vec![ConnectFailure { server, address: None, error: Disconnect::Io(reason).into() }] }
+    })
+}
+
+fn disconnect(NoLogin { reason, is_final }: NoLogin) -> Disconnect {
+    if is_final { AuthenticationError::Credentials(reason).into() } else { Disconnect::Io(reason) }
 }
 
 /// Returns a moment between 85 and 95 % of a session, so that connections that began together do

@@ -17,7 +17,7 @@ const MAX_NAME_BYTES: usize = 255;
 const MAX_RELATIONS: usize = 100_000;
 
 /// The relations of all files in the order of reading, each with the names that lead to it.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Profile {
     relations: Vec<(Vec<String>, String)>,
     /// The files that were read.
