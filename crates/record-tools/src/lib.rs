@@ -12,6 +12,7 @@ pub mod consumer_perf_test;
 pub mod dump_log;
 pub mod e2e_latency;
 pub mod producer_perf_test;
+pub mod relay;
 pub mod replica_verification;
 pub mod share_consumer_perf_test;
 pub mod verifiable;

@@ -1,0 +1,6 @@
+//! The file of `ottla copy`, its frames and their batches. tests/released/copy has a good seed.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|data: &[u8]| ottla_record_tools::relay::examine(data));

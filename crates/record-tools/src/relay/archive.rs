@@ -1,0 +1,189 @@
+//! Reads the file that `ottla copy --to-file` writes. `docs/copy.md` has its format.
+//!
+//! Invariant: every later release opens a file of version 1; `tests/released/copy` has one.
+//! Invariant: the whole file is verified before its first record is returned.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::ROUND_BYTES;
+use super::description::{Description, Extent};
+use super::frames::{self, Found};
+use super::select::{Piece, select};
+use crate::exit::Failure;
+use crate::protocol::batch::Batches;
+
+pub(super) const MAGIC: &[u8] = b"ottla-copy\r\n\x1a\n\0\0";
+pub(super) const VERSION: u32 = 1;
+pub(super) const HEAD: u8 = b'H';
+pub(super) const RECORDS: u8 = b'R';
+pub(super) const TRAILER: u8 = b'T';
+/// The size of the partition and the offset with which a frame of records begins.
+const PLACE_BYTES: usize = 12;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Head {
+    pub(super) version: u32,
+    /// A random word that a file keeps when it is extended.
+    pub(super) id: String,
+    /// [`Description::key`] of the topic.
+    pub(super) source: String,
+}
+
+/// Why a file cannot be read to its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Flaw {
+    #[error("is not a file of ottla copy")]
+    Foreign,
+    #[error("has version {0} of the format, which needs a later release")]
+    Later(u32),
+    #[error("is cut off after {0} bytes")]
+    Cut(u64),
+    #[error("is damaged after byte {0}")]
+    Damaged(u64),
+}
+
+/// The good part of a file.
+#[derive(Default)]
+pub(super) struct Scan {
+    pub(super) head: Option<Head>,
+    pub(super) partitions: BTreeMap<i32, Extent>,
+    /// For each frame of records: its partition, the offset after it, and its position.
+    index: Vec<(i32, i64, u64)>,
+    /// The end of the last frame before the trailer.
+    pub(super) length: u64,
+    times: Option<(i64, i64)>,
+}
+
+impl Scan {
+    /// Reads and verifies a file. Also returns its description, if it is whole.
+    pub(super) fn of(file: &mut dyn Read) -> io::Result<(Scan, Result<Description, Flaw>)> {
+        let (mut scan, mut magic) = (Scan::default(), Vec::new());
+        let mut position = file.take(MAGIC.len() as u64).read_to_end(&mut magic)? as u64;
+        if magic != MAGIC {
+            return Ok((scan, Err(if MAGIC.starts_with(&magic) { Flaw::Cut(0) } else { Flaw::Foreign })));
+        }
+        let flaw = loop {
+            let start = position;
+            let taken = match (frames::read(file, &mut position)?, &scan.head) {
+                (Found::Frame(HEAD, content), None) => match serde_json::from_slice::<Head>(&content) {
+                    Ok(head) if head.version != VERSION => break Flaw::Later(head.version),
+                    head => head.ok().map(|head| scan.head = Some(head)),
+                },
+                (Found::Frame(RECORDS, content), Some(_)) => scan.add_records(&content, start),
+                (Found::Frame(TRAILER, content), Some(_)) => match (scan.check_trailer(&content), file.read(&mut [0])?) {
+                    (Some(description), 0) => return Ok((scan, Ok(description))),
+                    _ => None,
+                },
+                (Found::End | Found::Cut, _) => break Flaw::Cut(start),
+                _ => None,
+            };
+            if taken.is_none() {
+                break Flaw::Damaged(start);
+            }
+            scan.length = position;
+        };
+        Ok((scan, Err(flaw)))
+    }
+
+    /// Notes a frame of records. Returns `None` if it makes no sense.
+    pub(super) fn add_records(&mut self, content: &[u8], position: u64) -> Option<()> {
+        let (partition, rest) = content.split_first_chunk()?;
+        let (next, batches) = rest.split_first_chunk()?;
+        let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(*next));
+        // The first frame of a partition has no batches, and says where it starts.
+        let mut extent = self.partitions.get(&partition).copied().unwrap_or(Extent { start: next, end: next, bytes: None });
+        let mut times = self.times;
+        for batch in Batches::new(batches) {
+            let header = *batch.ok()?.header();
+            if header.base_offset < extent.end || header.next_offset() <= header.base_offset || header.is_control() {
+                return None;
+            }
+            extent.end = header.next_offset();
+            if let time @ 0.. = header.max_timestamp {
+                times = Some(times.map_or((time, time), |(oldest, newest)| (oldest.min(time), newest.max(time))));
+            }
+        }
+        if partition < 0 || next < extent.end.max(0) {
+            return None;
+        }
+        self.partitions.insert(partition, Extent { end: next, bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64), ..extent });
+        self.index.push((partition, next, position));
+        self.times = times;
+        Some(())
+    }
+
+    /// Returns the description in a trailer, if it agrees with the frames before it.
+    pub(super) fn check_trailer(&self, content: &[u8]) -> Option<Description> {
+        let mut description: Description = serde_json::from_slice(content).ok()?;
+        for (partition, stated) in (0..).zip(&mut description.partitions) {
+            *stated = *self.partitions.get(&partition).filter(|found| (found.start, found.end) == (stated.start, stated.end))?;
+        }
+        (description.oldest_ms, description.newest_ms) = self.times.unzip();
+        let is_known = |partition: &i32| self.partitions.contains_key(partition);
+        let is_whole = !self.partitions.is_empty() && description.partitions.len() == self.partitions.len();
+        (is_whole && description.groups.values().all(|offsets| offsets.keys().all(is_known))).then_some(description)
+    }
+}
+
+/// A file that was verified.
+pub struct Archive {
+    path: PathBuf,
+    file: File,
+    index: Vec<(i32, i64, u64)>,
+    /// The number of frames that were read or passed over.
+    done: usize,
+}
+
+impl Archive {
+    pub fn open(path: &Path) -> anyhow::Result<(Archive, Description)> {
+        let unreadable = || format!("cannot read {}", path.display());
+        if !path.metadata().with_context(unreadable)?.is_file() {
+            return Err(Failure::new(format!("{} is not a file", path.display())).advise("it is read twice, so save it first").into());
+        }
+        let mut file = File::open(path).with_context(unreadable)?;
+        let (scan, description) = Scan::of(&mut file).with_context(unreadable)?;
+        let description = description.map_err(|flaw| {
+            Failure::new(format!("{} {flaw}", path.display())).advise(match flaw {
+                Flaw::Foreign => "'ottla copy TOPIC --to-file FILE' writes one",
+                Flaw::Later(_) => "use the release that has written it",
+                Flaw::Cut(_) | Flaw::Damaged(_) => "nothing was changed; fetch or write it again",
+            })
+        })?;
+        Ok((Archive { path: path.to_owned(), file, index: scan.index, done: 0 }, description))
+    }
+
+    pub(super) fn rewind(&mut self) {
+        self.done = 0;
+    }
+
+    /// Returns the next round of these offsets, and takes them off.
+    pub(super) fn next(&mut self, unread: &mut [Range<i64>]) -> anyhow::Result<Vec<Piece>> {
+        let (mut pieces, mut size) = (BTreeMap::<i32, Piece>::new(), 0);
+        while let Some(&(partition, next, mut position)) = self.index.get(self.done).filter(|_| size < ROUND_BYTES) {
+            self.done += 1;
+            let Some(unread) = unread.get_mut(partition as usize).filter(|unread| unread.start < next) else { continue };
+            let (path, start) = (self.path.display(), position);
+            let found = self.file.seek(SeekFrom::Start(position)).and_then(|_| frames::read(&mut self.file, &mut position));
+            let content = match found.with_context(|| format!("cannot read {path}"))? {
+                Found::Frame(RECORDS, content) if content.get(4..PLACE_BYTES) == Some(&next.to_be_bytes()[..]) => Bytes::from(content),
+                _ => bail!("{path} has changed during the copy"),
+            };
+            size += content.len();
+            let selected = select(partition, &content.slice(PLACE_BYTES..), Vec::new(), unread.start..next)
+                .with_context(|| format!("{path} {}", Flaw::Damaged(start)))?;
+            let piece = pieces.entry(partition).or_insert(Piece { partition, batches: Vec::new(), next });
+            piece.batches.extend(selected.batches);
+            (piece.next, unread.start) = (next, next);
+        }
+        Ok(pieces.into_values().collect())
+    }
+}

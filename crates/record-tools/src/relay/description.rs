@@ -1,0 +1,63 @@
+//! What a copy knows about a topic besides its records. A file stores it as JSON.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The offsets of each group, by partition.
+pub type GroupOffsets = BTreeMap<String, BTreeMap<i32, GroupOffset>>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupOffset {
+    pub offset: i64,
+    pub metadata: String,
+}
+
+/// The offsets of a partition that are copied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extent {
+    pub start: i64,
+    pub end: i64,
+    /// The size of these records, if it is known.
+    #[serde(skip)]
+    pub bytes: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Description {
+    pub topic: String,
+    /// Empty if the brokers are older than topic ids.
+    pub topic_id: String,
+    pub cluster_id: String,
+    pub replication_factor: i16,
+    pub partitions: Vec<Extent>,
+    /// The configs that are set on the topic.
+    pub configs: BTreeMap<String, String>,
+    /// The defaults of its cluster that decide which records the topic accepts and keeps.
+    pub inherited_configs: BTreeMap<String, String>,
+    pub groups: GroupOffsets,
+    /// The time of the first record, if it is known.
+    #[serde(skip)]
+    pub oldest_ms: Option<i64>,
+    /// The latest time of any record, if it is known.
+    #[serde(skip)]
+    pub newest_ms: Option<i64>,
+}
+
+impl Description {
+    /// Returns a word that only this topic has, and that a file's name may contain. A topic that is
+    /// deleted and created again gets another one, unless the brokers are older than topic ids.
+    pub fn key(&self) -> String {
+        let is_plain = self.topic_id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        if is_plain && self.topic_id.len() == 22 {
+            return self.topic_id.clone();
+        }
+        format!("{:08x}{:08x}", crc32c::crc32c(self.cluster_id.as_bytes()), crc32c::crc32c(self.topic.as_bytes()))
+    }
+
+    /// Returns the value that a config has for the topic, wherever it is set.
+    pub fn config(&self, name: &str) -> Option<&str> {
+        self.configs.get(name).or_else(|| self.inherited_configs.get(name)).map(String::as_str)
+    }
+}

@@ -1,0 +1,172 @@
+//! Writes the file that [`super::archive`] reads.
+//!
+//! Invariant: `FILE` is never written in place. Records go to `FILE.partial`, which gets the name
+//! only when it is whole and synced. To extend a file, its records are copied there first.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+
+use super::archive::{Flaw, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
+use super::description::{Description, Extent};
+use super::frames;
+use super::select::Piece;
+use crate::common::random::Random;
+use crate::common::uuid::Uuid;
+use crate::exit::Failure;
+use crate::protocol::batch::BatchHeader;
+
+pub struct FileSink {
+    path: PathBuf,
+    partial_path: PathBuf,
+    partial: Option<File>,
+    /// The finished file whose records are not in the partial one yet.
+    earlier: Option<File>,
+    /// Whether a file that has the name already may lose it.
+    replaces: bool,
+    partitions: BTreeMap<i32, Extent>,
+    /// The end of the last frame.
+    length: u64,
+}
+
+impl FileSink {
+    /// Finds out what earlier runs have written. This changes nothing.
+    pub fn open(path: &Path, source: &Description, overwrites: bool) -> anyhow::Result<FileSink> {
+        let mut partial_path = path.as_os_str().to_owned();
+        partial_path.push(".partial");
+        let partial_path = PathBuf::from(partial_path);
+        let directory = frames::directory_of(path);
+        fs::metadata(directory).with_context(|| format!("cannot write into {}", directory.display()))?;
+        for path in [path, &partial_path] {
+            if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+                return Err(Failure::new(format!("{} is not a plain file", path.display())).advise("choose another name").into());
+            }
+        }
+        let refused = |path: &Path, why: &dyn std::fmt::Display| {
+            Err(Failure::new(format!("{} {why}", path.display())).advise("choose another name, or add --overwrite").into())
+        };
+        let scan = |path: &Path, mut file: &File| Scan::of(&mut file).with_context(|| format!("cannot read {}", path.display()));
+        let is_ours = |scan: &Scan| scan.head.as_ref().is_some_and(|head| head.source == source.key());
+        let partial = frames::open_locked(&partial_path, false)?;
+        let mut kept = Scan::default();
+        if let Some(file) = &partial {
+            match scan(&partial_path, file)? {
+                (scan, _) if is_ours(&scan) => kept = scan,
+                // A run that ended before it had written the head has left nothing of value.
+                (Scan { head: None, .. }, Err(Flaw::Cut(_))) => {}
+                _ if overwrites => {}
+                _ => return refused(&partial_path, &"is not an unfinished copy of this topic"),
+            }
+        }
+        let mut earlier = None;
+        if !overwrites && path.exists() {
+            let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+            match scan(path, &file)? {
+                (_, Err(flaw)) => return refused(path, &format_args!("exists and {flaw}")),
+                (scan, Ok(other)) if !is_ours(&scan) => {
+                    let which = if other.topic == source.topic { "another topic named" } else { "topic" };
+                    return refused(path, &format_args!("is a copy of {which} '{}'", other.topic));
+                }
+                (scan, Ok(_)) if scan.head != kept.head || scan.length > kept.length => (kept, earlier) = (scan, Some(file)),
+                _ => {}
+            }
+        }
+        let replaces = overwrites || path.exists();
+        Ok(FileSink { path: path.to_owned(), partial_path, partial, earlier, replaces, partitions: kept.partitions, length: kept.length })
+    }
+
+    /// Returns the source's offset at which a partition continues, if the copy has begun it.
+    pub fn position(&self, partition: i32) -> Option<i64> {
+        self.partitions.get(&partition).map(|extent| extent.end)
+    }
+
+    /// Prepares the partial file for the records of `source`.
+    pub fn begin(&mut self, source: &Description) -> anyhow::Result<()> {
+        if self.partial.is_none() {
+            self.partial = frames::open_locked(&self.partial_path, true)?;
+            if self.file()?.metadata()?.len() > 0 {
+                return Err(frames::is_running().into());
+            }
+        }
+        // The process that had the lock before may have given this very file its final name.
+        if fs::metadata(&self.partial_path).map(|named| named.ino()).ok() != Some(self.file()?.metadata()?.ino()) {
+            return Err(frames::is_running().into());
+        }
+        self.write_beginning(source).map_err(|error| self.unwritable(error))?;
+        let new = (0..).zip(&source.partitions).filter(|(partition, _)| !self.partitions.contains_key(partition));
+        let starts = new.map(|(partition, extent)| Piece { partition, batches: Vec::new(), next: extent.start }).collect();
+        self.write(starts).map(drop)
+    }
+
+    fn write_beginning(&mut self, source: &Description) -> io::Result<()> {
+        if let Some(mut earlier) = self.earlier.take() {
+            let mut file = self.file()?;
+            file.set_len(0)?;
+            file.rewind()?;
+            earlier.rewind()?;
+            if io::copy(&mut earlier.take(self.length), &mut file)? < self.length {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        self.file()?.set_len(self.length)?;
+        if self.length == 0 {
+            self.file()?.write_all_at(MAGIC, 0)?;
+            self.length = MAGIC.len() as u64;
+            let head = Head { version: VERSION, id: Uuid::random(&mut Random::from_entropy()).to_string(), source: source.key() };
+            self.append(HEAD, &serde_json::to_vec(&head)?)?;
+        }
+        Ok(())
+    }
+
+    fn file(&self) -> io::Result<&File> {
+        self.partial.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn append(&mut self, kind: u8, content: &[u8]) -> io::Result<()> {
+        let mut end = self.length;
+        frames::write(self.file()?, &mut end, kind, content)?;
+        self.length = end;
+        Ok(())
+    }
+
+    fn unwritable(&self, error: io::Error) -> anyhow::Error {
+        let failure = Failure::new(format!("cannot write {}: {error}", self.partial_path.display()));
+        match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => failure.advise("make room, and run this again to go on").into(),
+            _ => failure.into(),
+        }
+    }
+
+    /// Writes a round. Returns the number of its records and bytes.
+    pub(super) fn write(&mut self, pieces: Vec<Piece>) -> anyhow::Result<(u64, u64)> {
+        let (mut records, mut bytes) = (0, 0);
+        for Piece { partition, batches, next } in pieces {
+            let place = (partition.to_be_bytes(), next.to_be_bytes());
+            let mut parts: Vec<&[u8]> = vec![&place.0, &place.1];
+            for batch in &batches {
+                records += BatchHeader::parse(batch)?.record_count as u64;
+                bytes += batch.len() as u64;
+                parts.push(batch);
+            }
+            self.append(RECORDS, &parts.concat()).map_err(|error| self.unwritable(error))?;
+            self.partitions.entry(partition).or_insert(Extent { start: next, end: next, bytes: None }).end = next;
+        }
+        Ok((records, bytes))
+    }
+
+    /// Writes the trailer, and gives the file its name.
+    pub fn finish(&mut self, source: &Description) -> anyhow::Result<()> {
+        let trailer = serde_json::to_vec(&Description { partitions: self.partitions.values().copied().collect(), ..source.clone() })?;
+        self.append(TRAILER, &trailer).and_then(|()| self.file()?.sync_all()).map_err(|error| self.unwritable(error))?;
+        if !self.replaces && fs::symlink_metadata(&self.path).is_ok() {
+            let failure = Failure::new(format!("somebody has created {} during the copy", self.path.display()));
+            return Err(failure.advise("move it away, and run this again").into());
+        }
+        let named = fs::rename(&self.partial_path, &self.path).and_then(|()| frames::sync_name(&self.path));
+        named.with_context(|| format!("cannot write {}", self.path.display()))
+    }
+}

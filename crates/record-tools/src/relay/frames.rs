@@ -1,0 +1,99 @@
+//! The frames of which a copy's file and its journal consist.
+//!
+//! ```text
+//!   kind u8 | length u32 | CRC of the content u32 | CRC of the header u32 | content
+//! ```
+//! Numbers are big-endian, and CRCs are CRC-32C. The header's CRC covers the frame's position in the
+//! file and the nine bytes before it, so a frame that is missing, repeated or moved is noticed.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+
+use anyhow::Context;
+
+use crate::exit::Failure;
+
+pub(super) const HEADER_BYTES: usize = 13;
+/// The most that is allocated for a frame before its bytes are there.
+const READ_AHEAD: usize = 16 << 20;
+
+/// What is found at a position.
+pub(super) enum Found {
+    /// A kind and its content.
+    Frame(u8, Vec<u8>),
+    /// The file ends here.
+    End,
+    /// The file ends inside the frame.
+    Cut,
+    Damaged,
+}
+
+fn header_crc(position: u64, fields: &[u8]) -> [u8; 4] {
+    crc32c::crc32c_append(crc32c::crc32c(&position.to_be_bytes()), fields).to_be_bytes()
+}
+
+/// Reads the frame at `position`, where `file` must stand, and advances the position past a good one.
+pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<Found> {
+    let mut header = Vec::with_capacity(HEADER_BYTES);
+    match file.take(HEADER_BYTES as u64).read_to_end(&mut header)? {
+        0 => return Ok(Found::End),
+        HEADER_BYTES => {}
+        _ => return Ok(Found::Cut),
+    }
+    if header[9..] != header_crc(*position, &header[..9]) {
+        return Ok(Found::Damaged);
+    }
+    let length = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
+    let mut content = Vec::with_capacity(length.min(READ_AHEAD));
+    if file.take(length as u64).read_to_end(&mut content)? < length {
+        return Ok(Found::Cut);
+    }
+    if header[5..9] != crc32c::crc32c(&content).to_be_bytes() {
+        return Ok(Found::Damaged);
+    }
+    *position += (HEADER_BYTES + length) as u64;
+    Ok(Found::Frame(header[0], content))
+}
+
+/// Writes a frame at `position`, and advances the position.
+pub(super) fn write(file: &File, position: &mut u64, kind: u8, content: &[u8]) -> io::Result<()> {
+    let length = u32::try_from(content.len()).map_err(io::Error::other)?;
+    let mut header = vec![kind];
+    header.extend(length.to_be_bytes());
+    header.extend(crc32c::crc32c(content).to_be_bytes());
+    header.extend(header_crc(*position, &header));
+    file.write_all_at(&header, *position)?;
+    file.write_all_at(content, *position + HEADER_BYTES as u64)?;
+    *position += (HEADER_BYTES + content.len()) as u64;
+    Ok(())
+}
+
+/// Opens a file that only this process may write until it ends. Returns `None` if the file does not
+/// exist and must not be created.
+pub(super) fn open_locked(path: &Path, creates: bool) -> anyhow::Result<Option<File>> {
+    let file = match OpenOptions::new().read(true).write(true).create(creates).truncate(false).mode(0o600).open(path) {
+        Err(error) if !creates && error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened.with_context(|| format!("cannot open {}", path.display()))?,
+    };
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Err(is_running().into()),
+        Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", path.display())),
+    }
+}
+
+pub(super) fn is_running() -> Failure {
+    Failure::new("another process is making the same copy").advise("wait until it has ended")
+}
+
+/// Returns the directory that contains a file.
+pub(super) fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Makes the name of a file survive a loss of power.
+pub(super) fn sync_name(path: &Path) -> io::Result<()> {
+    File::open(directory_of(path))?.sync_all()
+}

@@ -1,0 +1,296 @@
+//! The journal of a copy into a topic: which of the source's records were sent, and at which offsets
+//! of the target they have arrived.
+//!
+//! It consists of `frames`, and only grows. A frame has [`Notes`] as JSON, of which the last ones
+//! count, or steps. A step is four LEB128 numbers: its kind, a partition, the offsets to skip and a
+//! number of records. A gap in the source costs about four bytes on the disk, and no memory.
+//!
+//! Invariant: only [`Lane::take`] changes a lane, so a journal that is read again gives the same state.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Seek};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use serde::{Deserialize, Serialize};
+
+use super::description::GroupOffsets;
+use super::frames::{self, Found};
+use crate::exit::Failure;
+
+const VERSION: u32 = 1;
+const NOTES: u8 = b'N';
+const STEPS: u8 = b'S';
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Notes {
+    pub version: u32,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    /// Whether the target had no records before, so that the copy may change its configs for a while.
+    pub owns_target: bool,
+    /// The configs that the copy has changed, each with the value that the topic itself had before.
+    pub changed_configs: BTreeMap<String, Option<String>>,
+    /// The offsets that the copy has committed or was about to commit, by group and partition.
+    pub committed: BTreeMap<String, BTreeMap<i32, Vec<i64>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    /// After `skip` offsets of the source without a record to copy, `count` records are about to be
+    /// sent.
+    Send { skip: i64, count: i64 },
+    /// After `skip` offsets of the target that others have written, the next `count` records have
+    /// arrived.
+    Arrive { skip: i64, count: i64 },
+    /// The records in doubt will not be sent again as they were. The next epoch begins.
+    Abandon,
+}
+
+/// The state of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Lane {
+    /// The source's offset after everything that was sent.
+    pub(super) read: i64,
+    /// The source's offsets of the records that were sent and are not known to have arrived.
+    pub(super) in_doubt: VecDeque<Range<i64>>,
+    /// The target's offset after the last record that has arrived.
+    pub(super) target_end: i64,
+    /// The number of epochs before the current one.
+    pub(super) epochs: i16,
+    /// The number of records that have arrived in the current epoch.
+    pub(super) arrived: i64,
+}
+
+impl Lane {
+    /// Returns the source's offset at which the copy continues.
+    pub(super) fn position(&self) -> i64 {
+        self.in_doubt.front().map_or(self.read, |first| first.start)
+    }
+
+    pub(super) fn doubted(&self) -> i64 {
+        self.in_doubt.iter().map(|range| range.end - range.start).sum()
+    }
+
+    /// Returns the sequence number of the record `ahead` records after the first one in doubt.
+    pub(super) fn sequence(&self, ahead: i64) -> i32 {
+        ((self.arrived + ahead) & i64::from(i32::MAX)) as i32
+    }
+
+    /// Applies a step, and calls `arrived` with offsets of the source and the target's offset of
+    /// the first. Returns `None` if the step is impossible.
+    fn take(&mut self, step: Step, arrived: &mut dyn FnMut(Range<i64>, i64)) -> Option<()> {
+        match step {
+            Step::Send { skip: ..0, .. } | Step::Arrive { skip: ..0, .. } => return None,
+            Step::Send { skip, count } => {
+                let start = self.read.checked_add(skip)?;
+                self.read = start.checked_add(count)?;
+                self.in_doubt.extend((count > 0).then_some(start..self.read));
+            }
+            Step::Arrive { skip, mut count } => {
+                self.target_end = self.target_end.checked_add(skip)?;
+                while count > 0 {
+                    let first = self.in_doubt.front_mut()?;
+                    let taken = count.min(first.end - first.start);
+                    let end = self.target_end.checked_add(taken)?;
+                    arrived(first.start..first.start + taken, self.target_end);
+                    first.start += taken;
+                    if first.is_empty() {
+                        self.in_doubt.pop_front();
+                    }
+                    (self.target_end, self.arrived, count) = (end, self.arrived + taken, count - taken);
+                }
+            }
+            Step::Abandon => {
+                (self.read, self.epochs, self.arrived) = (self.position(), self.epochs.checked_add(1)?, 0);
+                self.in_doubt.clear();
+            }
+        }
+        Some(())
+    }
+}
+
+/// A journal, which this process has locked.
+pub struct Journal {
+    path: PathBuf,
+    file: File,
+    /// The end of the last whole frame.
+    length: u64,
+    notes: Notes,
+    lanes: BTreeMap<i32, Lane>,
+    /// The steps that are not in the file yet.
+    unwritten: Vec<u8>,
+}
+
+impl Journal {
+    /// Opens the journal of an earlier run, if there is one. This changes nothing.
+    pub fn open(path: &Path) -> anyhow::Result<Option<Journal>> {
+        let Some(file) = frames::open_locked(path, false)? else { return Ok(None) };
+        Ok(Some(Journal::read(path, file)?).filter(|journal| journal.length > 0))
+    }
+
+    /// Begins a journal. Each partition has its first offset in the source and its end in the target.
+    pub fn create(path: &Path, notes: Notes, partitions: &[(i64, i64)]) -> anyhow::Result<Journal> {
+        let file = frames::open_locked(path, true)?.context("the journal has vanished")?;
+        let mut journal = Journal::read(path, file)?;
+        if journal.length > 0 {
+            return Err(frames::is_running().into());
+        }
+        journal.write_notes(Notes { version: VERSION, ..notes })?;
+        for (partition, &(start, target_end)) in (0..).zip(partitions) {
+            journal.take(partition, Step::Send { skip: start, count: 0 })?;
+            journal.take(partition, Step::Arrive { skip: target_end, count: 0 })?;
+        }
+        journal.sync()?;
+        frames::sync_name(path).with_context(|| format!("cannot write {}", path.display()))?;
+        Ok(journal)
+    }
+
+    fn read(path: &Path, file: File) -> anyhow::Result<Journal> {
+        let mut journal =
+            Journal { path: path.to_owned(), file, length: 0, notes: Notes::default(), lanes: BTreeMap::new(), unwritten: Vec::new() };
+        journal.replay(&mut |_, _, _| {})?;
+        Ok(journal)
+    }
+
+    /// Builds the state from the file, and calls `arrived` as [`Lane::take`] does.
+    fn replay(&mut self, arrived: &mut dyn FnMut(i32, Range<i64>, i64)) -> anyhow::Result<()> {
+        let path = self.path.display();
+        let unreadable = || format!("cannot read {path}");
+        let damaged = || Failure::new(format!("the journal {path} is damaged")).advise("delete it and the target, and copy again");
+        let mut file = BufReader::new(&self.file);
+        file.rewind().with_context(unreadable)?;
+        (self.length, self.lanes) = (0, BTreeMap::new());
+        loop {
+            match frames::read(&mut file, &mut self.length).with_context(unreadable)? {
+                Found::Frame(NOTES, content) => {
+                    self.notes = serde_json::from_slice(&content).map_err(|_| damaged())?;
+                    if self.notes.version != VERSION {
+                        return Err(Failure::new(format!("a later release has written {path}")).advise("go on with that one").into());
+                    }
+                }
+                Found::Frame(STEPS, content) => {
+                    let mut rest = &content[..];
+                    while !rest.is_empty() {
+                        let (partition, step) = decode(&mut rest).ok_or_else(damaged)?;
+                        let lane = self.lanes.entry(partition).or_default();
+                        lane.take(step, &mut |offsets, target| arrived(partition, offsets, target)).ok_or_else(damaged)?;
+                    }
+                }
+                // Nothing is sent before its frame is synced, so an unfinished frame means nothing.
+                Found::End | Found::Cut => return Ok(()),
+                // After a loss of power such a frame may also have holes, and be followed by zeros.
+                Found::Damaged if is_blank(&mut file).with_context(unreadable)? => return Ok(()),
+                Found::Damaged | Found::Frame(..) => return Err(damaged().into()),
+            }
+        }
+    }
+
+    pub fn notes(&self) -> &Notes {
+        &self.notes
+    }
+
+    pub fn write_notes(&mut self, notes: Notes) -> anyhow::Result<()> {
+        self.append(NOTES, &serde_json::to_vec(&notes)?)?;
+        self.notes = notes;
+        Ok(())
+    }
+
+    pub(super) fn has_lane(&self, partition: i32) -> bool {
+        self.lanes.contains_key(&partition)
+    }
+
+    pub(super) fn lane(&self, partition: i32) -> &Lane {
+        static UNUSED: Lane = Lane { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0 };
+        self.lanes.get(&partition).unwrap_or(&UNUSED)
+    }
+
+    /// Applies a step in memory. [`Journal::sync`] stores it.
+    pub(super) fn take(&mut self, partition: i32, step: Step) -> anyhow::Result<()> {
+        let lane = self.lanes.entry(partition).or_default();
+        lane.take(step, &mut |_, _| {}).with_context(|| format!("partition {partition} does not match the journal"))?;
+        let (kind, skip, count) = match step {
+            Step::Send { skip, count } => (0, skip, count),
+            Step::Arrive { skip, count } => (1, skip, count),
+            Step::Abandon => (2, 0, 0),
+        };
+        for number in [kind, partition.into(), skip, count] {
+            let mut number = number.cast_unsigned();
+            while number >= 0x80 {
+                self.unwritten.push(number as u8 | 0x80);
+                number >>= 7;
+            }
+            self.unwritten.push(number as u8);
+        }
+        Ok(())
+    }
+
+    pub(super) fn sync(&mut self) -> anyhow::Result<()> {
+        if !self.unwritten.is_empty() {
+            self.append(STEPS, &self.unwritten.clone())?;
+            self.unwritten.clear();
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, kind: u8, content: &[u8]) -> anyhow::Result<()> {
+        let mut end = self.length;
+        // This removes what an interrupted write has left.
+        let written = self.file.set_len(end).and_then(|()| frames::write(&self.file, &mut end, kind, content));
+        written.and_then(|()| self.file.sync_data()).with_context(|| format!("cannot write {}", self.path.display()))?;
+        self.length = end;
+        Ok(())
+    }
+
+    /// Replaces each offset of the source by the target's offset of the first record at or after it,
+    /// or of the end of the copy if there is no such record.
+    pub fn translate(&mut self, groups: &mut GroupOffsets) -> anyhow::Result<()> {
+        let mut waiting: BTreeMap<i32, Vec<&mut i64>> = BTreeMap::new();
+        for (partition, committed) in groups.values_mut().flatten() {
+            waiting.entry(*partition).or_default().push(&mut committed.offset);
+        }
+        // The lowest offset is the last, where it can be taken off.
+        waiting.values_mut().for_each(|offsets| offsets.sort_unstable_by(|a, b| b.cmp(a)));
+        self.sync()?;
+        self.replay(&mut |partition, source, target| {
+            let Some(offsets) = waiting.get_mut(&partition) else { return };
+            while let Some(offset) = offsets.pop_if(|offset| **offset < source.end) {
+                *offset = target + ((*offset).max(source.start) - source.start);
+            }
+        })?;
+        for (partition, offsets) in waiting {
+            offsets.into_iter().for_each(|offset| *offset = self.lane(partition).target_end);
+        }
+        Ok(())
+    }
+}
+
+fn decode(rest: &mut &[u8]) -> Option<(i32, Step)> {
+    let mut number = || {
+        let length = rest.iter().take(9).position(|byte| *byte < 0x80)? + 1;
+        Some(rest.split_off(..length)?.iter().rev().fold(0, |number, byte| number << 7 | i64::from(byte & 0x7f)))
+    };
+    let (kind, partition, skip, count) = (number()?, number()?, number()?, number()?);
+    let step = match kind {
+        0 => Step::Send { skip, count },
+        1 => Step::Arrive { skip, count },
+        2 => Step::Abandon,
+        _ => return None,
+    };
+    Some((partition.try_into().ok()?, step))
+}
+
+/// Returns whether the rest of a file consists of zeros.
+fn is_blank(file: &mut dyn BufRead) -> std::io::Result<bool> {
+    loop {
+        let bytes = file.fill_buf()?;
+        if bytes.is_empty() || bytes.iter().any(|byte| *byte != 0) {
+            return Ok(bytes.is_empty());
+        }
+        let length = bytes.len();
+        file.consume(length);
+    }
+}

@@ -1,0 +1,47 @@
+//! Moves the committed records of a topic into another topic or a file, and back, as whole batches.
+//! It knows no command line; `ottla copy` makes the plan and calls [`pump()`].
+//!
+//! A [`Source`] returns batches with their own offsets (`select`). A [`Sink`] stores them as they
+//! are in a file ([`archive`]), or closes their gaps (`pack`) and writes them to a topic
+//! (`topic_sink`, which says why no record arrives twice). The [`Journal`] of that copy also
+//! translates offsets. `docs/copy.md` has the format of the file.
+//!
+//! Invariant: a failure takes the same path as a restart after a crash. The sink finds out what it
+//! has, and the source continues there.
+
+pub mod archive;
+mod description;
+mod file_sink;
+mod frames;
+mod journal;
+mod pack;
+mod pump;
+mod select;
+mod source;
+#[cfg(test)]
+mod tests;
+mod topic;
+mod topic_sink;
+
+pub use description::{Description, Extent, GroupOffset, GroupOffsets};
+pub use file_sink::FileSink;
+pub use journal::{Journal, Notes};
+pub use pump::{Sink, Tally, pump};
+pub use source::{Source, gap};
+pub use topic::{Patience, Topic};
+pub use topic_sink::{TopicSink, Writing};
+
+/// The size of the batches that are read at a time. Two such rounds are in memory, and a journal is
+/// synced once for each.
+const ROUND_BYTES: usize = 8 << 20;
+
+/// Reads any bytes as a file of `ottla copy`, and packs its batches. The fuzz target calls this.
+pub fn examine(file: &[u8]) {
+    let _ = archive::Scan::of(&mut &file[..]);
+    // Changed bytes rarely pass a checksum, so the parts behind the frames get them directly.
+    let _ = archive::Scan::default().add_records(file, 0);
+    let _ = archive::Scan::default().check_trailer(file);
+    if let Ok(piece) = select::select(0, &bytes::Bytes::copy_from_slice(file), Vec::new(), 1..i64::MAX) {
+        let _ = pack::pack(&piece, 1 << 20);
+    }
+}

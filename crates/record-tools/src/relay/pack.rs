@@ -1,0 +1,97 @@
+//! Turns a source's batches into batches that a broker accepts from a producer.
+//!
+//! A batch stays closed unless it has gaps, its times are not in its records (LogAppendTime), it has
+//! a delete horizon, it is too large for the target, or it is so small that a request for it would
+//! cost more than merging it with its neighbours.
+
+use std::ops::Range;
+
+use anyhow::ensure;
+
+use super::select::Piece;
+use crate::exit::Failure;
+use crate::protocol::batch::{BatchBuilder, BatchView, DecompressionLimits, TimestampType};
+
+/// A batch below this size is merged with its neighbours.
+const SMALL_BYTES: usize = 4 << 10;
+/// The most uncompressed bytes in a batch that is built here.
+const BUILT_BYTES: usize = 512 << 10;
+/// By how much a record can grow in another batch, because its offset and time are relative.
+const GROWTH_BYTES: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Packed {
+    /// The batches, still with the source's producer.
+    pub(super) batches: Vec<Vec<u8>>,
+    /// The source's offsets of their records, in order.
+    pub(super) offsets: Vec<Range<i64>>,
+    open: Option<BatchBuilder>,
+}
+
+/// Adds offsets to a list, as part of its last range if they continue it.
+pub(super) fn extend(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
+    match ranges.last_mut() {
+        _ if offsets.is_empty() => {}
+        Some(last) if last.end == offsets.start => last.end = offsets.end,
+        _ => ranges.push(offsets),
+    }
+}
+
+pub(super) fn pack(piece: &Piece, max_batch_bytes: usize) -> anyhow::Result<Packed> {
+    // Compression can make records larger, for which this leaves room.
+    let room = BUILT_BYTES.min(max_batch_bytes - max_batch_bytes / 4);
+    let mut packed = Packed::default();
+    for bytes in &piece.batches {
+        let batch = BatchView::parse(bytes)?;
+        let header = batch.header();
+        let is_as_produced = i64::from(header.record_count) == header.count_from_offsets()
+            && header.timestamp_type() == TimestampType::CreateTime
+            && header.delete_horizon_ms().is_none();
+        if is_as_produced && bytes.len() <= max_batch_bytes && (bytes.len() >= SMALL_BYTES || piece.batches.len() == 1) {
+            packed.close(piece.partition, max_batch_bytes)?;
+            packed.note(header.base_offset..header.next_offset(), piece.next)?;
+            packed.batches.push(bytes.to_vec());
+            continue;
+        }
+        let compression = header.compression()?;
+        batch.visit_records(DecompressionLimits::default(), |mut record| {
+            let needed = record.size_bytes + GROWTH_BYTES;
+            if packed.open.as_ref().is_some_and(|open| open.compression() != compression || open.uncompressed_size_bytes() + needed > room)
+            {
+                packed.close(piece.partition, max_batch_bytes)?;
+            }
+            packed.note(record.offset..record.offset.saturating_add(1), piece.next)?;
+            let open = packed.open.get_or_insert_with(|| BatchBuilder::new(compression));
+            record.offset = open.next_offset();
+            anyhow::Ok(open.append_record_ref(&record)?)
+        })?;
+    }
+    packed.close(piece.partition, max_batch_bytes)?;
+    Ok(packed)
+}
+
+impl Packed {
+    fn end(&self) -> i64 {
+        self.offsets.last().map_or(0, |last| last.end)
+    }
+
+    fn note(&mut self, offsets: Range<i64>, next: i64) -> anyhow::Result<()> {
+        ensure!(offsets.start >= self.end() && !offsets.is_empty() && offsets.end <= next, "offset {} is out of order", offsets.start);
+        extend(&mut self.offsets, offsets);
+        Ok(())
+    }
+
+    fn close(&mut self, partition: i32, max_batch_bytes: usize) -> anyhow::Result<()> {
+        let Some(open) = self.open.take() else { return Ok(()) };
+        let batch = open.finish_vec()?;
+        if batch.len() > max_batch_bytes {
+            let (offset, size) = (self.end() - 1, batch.len());
+            let text = format!(
+                "the record at offset {offset} of partition {partition} needs {size} bytes, and the target takes {max_batch_bytes}"
+            );
+            return Err(Failure::new(text).advise("raise the target's max.message.bytes, and run this again").into());
+        }
+        self.batches.push(batch);
+        Ok(())
+    }
+}

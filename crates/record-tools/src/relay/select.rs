@@ -1,0 +1,98 @@
+//! Selects the committed records in a range of offsets from the bytes of a fetch.
+//!
+//! Source: `CompletedFetch`, for the rule of aborted transactions.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage};
+use crate::protocol::compression::Compression;
+
+/// A part of a partition.
+#[derive(Debug)]
+pub(super) struct Piece {
+    pub(super) partition: i32,
+    /// Batches of magic 2 with their offsets in the source. Their CRCs are verified, and each of
+    /// their records is to be copied.
+    pub(super) batches: Vec<Bytes>,
+    /// The offset at which the next piece begins.
+    pub(super) next: i64,
+}
+
+/// Returns the piece that begins at `wanted.start`. `aborted` has the first offset and the producer
+/// id of each aborted transaction. The last batch in `bytes` may be incomplete.
+pub(super) fn select(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>, wanted: Range<i64>) -> Result<Piece, BatchError> {
+    aborted.sort_unstable();
+    let mut aborted = aborted.into_iter().peekable();
+    let mut aborting = BTreeSet::new();
+    let mut piece = Piece { partition, batches: Vec::new(), next: wanted.start };
+    let mut at = 0;
+    while piece.next < wanted.end {
+        let batch = match BatchView::parse(&bytes[at..]) {
+            Err(BatchError::Truncated { .. }) => break,
+            Err(BatchError::OldMagic { .. }) => match OldMessage::first_of(&bytes.slice(at..)) {
+                Err(BatchError::Truncated { .. }) => break,
+                message => {
+                    let message = message?;
+                    at += message.size_bytes as usize;
+                    add_old(&mut piece, &message, wanted.end)?;
+                    continue;
+                }
+            },
+            batch => batch?,
+        };
+        batch.verify_crc()?;
+        let (header, whole) = (batch.header(), bytes.slice(at..at + batch.bytes().len()));
+        at += whole.len();
+        while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset()) {
+            aborting.insert(producer);
+        }
+        let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
+        if header.is_control() {
+            let marker = batch.records().next().transpose()?.and_then(|record| ControlRecordType::parse(&record.key?));
+            if marker == Some(ControlRecordType::Abort) {
+                aborting.remove(&header.producer_id);
+            }
+        } else if !is_aborted && header.record_count > 0 && header.next_offset() > piece.next {
+            let is_within = header.base_offset >= piece.next && header.next_offset() <= wanted.end;
+            piece.batches.extend(if is_within { Some(whole) } else { cut(&batch, piece.next..wanted.end)? });
+        }
+        piece.next = header.next_offset().clamp(piece.next, wanted.end);
+    }
+    Ok(piece)
+}
+
+/// Returns a batch with those records of `batch` that are in the range, if there are any.
+fn cut(batch: &BatchView<'_>, wanted: Range<i64>) -> Result<Option<Bytes>, BatchError> {
+    let mut builder = BatchBuilder::new(batch.header().compression()?);
+    batch.visit_records(DecompressionLimits::default(), |record| {
+        if !wanted.contains(&record.offset) {
+            return Ok(());
+        }
+        if builder.is_empty() {
+            builder = BatchBuilder::new(builder.compression()).base_offset(record.offset);
+        }
+        builder.append_record_ref(&record)
+    })?;
+    Ok(Some(builder.finish()?).filter(|batch| !batch.is_empty()))
+}
+
+/// Adds the records of a message from before Kafka 0.11 as a batch.
+fn add_old(piece: &mut Piece, message: &OldMessage, end: i64) -> Result<(), BatchError> {
+    message.verify_crc()?;
+    let compression = message.compression().unwrap_or(Compression::None);
+    let mut builder = None;
+    for inner in message.messages().map_err(BatchError::InvalidBatch)? {
+        let inner = inner.map_err(BatchError::InvalidBatch)?;
+        if (piece.next..end).contains(&inner.offset) {
+            builder
+                .get_or_insert_with(|| BatchBuilder::new(compression).base_offset(inner.offset))
+                .append_record_ref(&inner.as_record())?;
+        }
+        piece.next = inner.offset.saturating_add(1).clamp(piece.next, end);
+    }
+    piece.batches.extend(builder.map(BatchBuilder::finish).transpose()?);
+    Ok(())
+}

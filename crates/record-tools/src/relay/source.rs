@@ -1,0 +1,107 @@
+//! Reads a topic or a file in rounds, from given offsets up to the ends that the plan has fixed.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anyhow::Context;
+
+use super::archive::Archive;
+use super::description::Description;
+use super::select::{Piece, select};
+use super::topic::{Again, Topic};
+use crate::client::admin::{IsolationLevel, OffsetSpec};
+use crate::exit::Failure;
+use crate::protocol::error_code::ErrorCode;
+
+enum Origin {
+    Topic(Topic),
+    File(Archive),
+}
+
+pub struct Source {
+    origin: Origin,
+    /// The offsets of each partition that are still to be read.
+    unread: Vec<Range<i64>>,
+    allows_gaps: bool,
+    /// The offsets that the source had deleted before they were read, by partition.
+    pub gaps: BTreeMap<i32, Range<i64>>,
+}
+
+/// Returns the error for records that were deleted before they were copied.
+pub fn gap(partition: i32, offsets: &Range<i64>) -> Failure {
+    let (first, last) = (offsets.start, offsets.end - 1);
+    Failure::new(format!("the source no longer has offsets {first} to {last} of partition {partition}, which were not copied yet"))
+        .advise("add --allow-gaps to go on without them")
+}
+
+impl Source {
+    pub fn of_topic(topic: Topic, description: &Description, allows_gaps: bool) -> Source {
+        Source::new(Origin::Topic(topic), description, allows_gaps)
+    }
+
+    pub fn of_file(archive: Archive, description: &Description, allows_gaps: bool) -> Source {
+        Source::new(Origin::File(archive), description, allows_gaps)
+    }
+
+    fn new(origin: Origin, description: &Description, allows_gaps: bool) -> Source {
+        let unread = description.partitions.iter().map(|extent| extent.start..extent.end).collect();
+        Source { origin, unread, allows_gaps, gaps: BTreeMap::new() }
+    }
+
+    /// Returns the number of offsets from these positions to the ends.
+    pub(super) fn left_after(&self, positions: &[i64]) -> u64 {
+        self.unread.iter().zip(positions).map(|(unread, position)| (unread.end - position).max(0) as u64).fold(0, u64::saturating_add)
+    }
+
+    pub(super) async fn seek(&mut self, positions: &[i64]) -> anyhow::Result<()> {
+        self.unread.iter_mut().zip(positions).for_each(|(unread, position)| unread.start = *position);
+        match &mut self.origin {
+            Origin::Topic(topic) => topic.refresh().await,
+            Origin::File(archive) => {
+                archive.rewind();
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the next round, with at most one piece for each partition. It is empty at the end.
+    pub(super) async fn next(&mut self) -> anyhow::Result<Vec<Piece>> {
+        let topic = match &mut self.origin {
+            Origin::Topic(topic) => &*topic,
+            Origin::File(archive) => return archive.next(&mut self.unread),
+        };
+        let wanted: Vec<(i32, i64)> = (0..).zip(&self.unread).filter(|(_, it)| !it.is_empty()).map(|(at, it)| (at, it.start)).collect();
+        let Some(&(first, offset)) = wanted.first() else { return Ok(Vec::new()) };
+        let (mut pieces, mut starts) = (Vec::new(), Vec::new());
+        for data in topic.fetch(&wanted, IsolationLevel::ReadCommitted).await? {
+            let partition = data.partition_index;
+            let unread = self.unread.get_mut(partition as usize).context("a broker has sent a partition that nobody asked for")?;
+            let piece = if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                if starts.is_empty() {
+                    starts = topic.list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await?;
+                }
+                let lost = unread.start..starts.get(partition as usize).map_or(0, |start| start.offset).min(unread.end);
+                if lost.is_empty() {
+                    return Err(Again(format!("{} ends before offset {}", topic.partition(partition), unread.start)).into());
+                } else if !self.allows_gaps {
+                    return Err(gap(partition, &lost).into());
+                }
+                self.gaps.entry(partition).or_insert_with(|| lost.clone()).end = lost.end;
+                Piece { partition, batches: Vec::new(), next: lost.end }
+            } else {
+                let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id)).collect();
+                select(partition, &topic.bytes_of(&data)?, aborted, unread.clone())
+                    .with_context(|| format!("{} is damaged after offset {}", topic.partition(partition), unread.start))?
+            };
+            if piece.next > unread.start {
+                unread.start = piece.next;
+                pieces.push(piece);
+            }
+        }
+        if pieces.is_empty() {
+            // A quota, slow remote storage or a new leader can cause this. It never means the end.
+            return Err(Again(format!("{} returns no records at offset {offset}", topic.partition(first))).into());
+        }
+        Ok(pieces)
+    }
+}

@@ -1,0 +1,156 @@
+//! One topic of a cluster, bound to its id: its leaders, its offsets and the raw bytes of its
+//! partitions. Also decides which errors are worth another attempt.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::Context;
+use bytes::Bytes;
+use ottla_wire::internal::Collect;
+use tokio::time::{Instant, sleep};
+
+use super::ROUND_BYTES;
+use crate::client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
+use crate::client::cluster::{AutoCreate, Topics};
+use crate::client::pool::Use;
+use crate::client::{ApiError, ClientError};
+use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::exit::Failure;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::protocol::messages::fetch_response::PartitionData;
+
+/// The last version of Fetch and of Produce that identifies topics by name.
+pub(super) const LAST_BY_NAME: i16 = 12;
+/// The least that a fetch asks of a partition, because the batch at its end is read twice.
+const LEAST_FETCH_BYTES: usize = 1 << 20;
+
+/// A failure that is not a client's error, and that another attempt may overcome.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Again(pub(super) String);
+
+/// The pauses between attempts. It ends when nothing has succeeded for the time limit of a call.
+pub struct Patience {
+    admin: Admin,
+    /// The time of the first failure in a row, and their number.
+    failing: Option<(Instant, u32)>,
+}
+
+impl Patience {
+    pub fn new(topic: &Topic) -> Patience {
+        Patience { admin: topic.admin.clone(), failing: None }
+    }
+
+    pub(super) fn succeeded(&mut self) {
+        self.failing = None;
+    }
+
+    /// Waits before the next attempt. Returns the error if there is to be none.
+    pub async fn pause(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
+        let may_pass = error.is::<Again>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
+        let (since, failures) = self.failing.get_or_insert_with(|| (Instant::now(), 0));
+        if !may_pass || (*failures > 0 && since.elapsed() >= self.admin.cluster().call_timeout()) {
+            return Err(error);
+        }
+        sleep(self.admin.cluster().backoff().pause(*failures)).await;
+        *failures += 1;
+        Ok(())
+    }
+}
+
+#[derive(Clone)]
+pub struct Topic {
+    pub admin: Admin,
+    pub name: String,
+    /// Zero if the brokers are older than topic ids.
+    pub id: Uuid,
+    pub partitions: i32,
+}
+
+impl Topic {
+    pub fn partition(&self, partition: i32) -> TopicPartition {
+        TopicPartition::new(self.name.clone(), partition)
+    }
+
+    /// Fetches the leaders again, and makes sure that the name still means the same topic.
+    pub async fn refresh(&self) -> anyhow::Result<()> {
+        let cluster = self.admin.cluster();
+        let response = cluster.refresh(Topics::Named(std::slice::from_ref(&self.name)), AutoCreate::Never).await?;
+        for topic in response.topics {
+            ApiError::check(topic.error_code, None).with_context(|| format!("topic '{}'", self.name))?;
+            if !self.id.is_zero() && !topic.topic_id.is_zero() && topic.topic_id != self.id {
+                let failure = Failure::new(format!("topic '{}' was deleted and created again during the copy", self.name));
+                return Err(failure.advise("run this again for a new plan").into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the leader of a partition and its epoch, as of the last [`Topic::refresh`].
+    pub fn leader(&self, partition: i32) -> anyhow::Result<(i32, i32)> {
+        let partition = self.partition(partition);
+        let leader = self.admin.cluster().metadata().leader(&partition);
+        leader.ok_or(ClientError::from(ErrorCode::LeaderNotAvailable)).with_context(|| partition.to_string())
+    }
+
+    /// Returns the highest version of Fetch or Produce that can name this topic.
+    pub(super) fn highest_version(&self) -> i16 {
+        if self.id.is_zero() { LAST_BY_NAME } else { i16::MAX }
+    }
+
+    /// Returns what each partition has at this place.
+    pub async fn list(&self, spec: OffsetSpec, isolation: IsolationLevel) -> anyhow::Result<Vec<ListedOffset>> {
+        let specs = (0..self.partitions).map(|partition| (self.partition(partition), spec)).collect_map();
+        let listed = self.admin.list_offsets(&specs, isolation).await;
+        listed.into_iter().map(|(partition, listed)| listed.with_context(|| format!("cannot find the offsets of {partition}"))).collect()
+    }
+
+    /// Returns the first offset and the end of each partition.
+    pub async fn ranges(&self, isolation: IsolationLevel) -> anyhow::Result<Vec<Range<i64>>> {
+        let (starts, ends) = (self.list(OffsetSpec::Earliest, isolation).await?, self.list(OffsetSpec::Latest, isolation).await?);
+        Ok(starts.iter().zip(ends).map(|(start, end)| start.offset..end.offset.max(start.offset)).collect())
+    }
+
+    /// Fetches about a round's bytes from these partitions and offsets, from all leaders at once.
+    pub(super) async fn fetch(&self, wanted: &[(i32, i64)], isolation: IsolationLevel) -> anyhow::Result<Vec<PartitionData>> {
+        let partition_max_bytes = (ROUND_BYTES / wanted.len().max(1)).max(LEAST_FETCH_BYTES) as i32;
+        let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
+        for &(partition, fetch_offset) in wanted {
+            let (leader, current_leader_epoch) = self.leader(partition)?;
+            let asked = FetchPartition { partition, current_leader_epoch, fetch_offset, partition_max_bytes, ..Default::default() };
+            by_leader.entry(leader).or_default().push(asked);
+        }
+        let max_bytes = (ROUND_BYTES / by_leader.len().max(1)).max(LEAST_FETCH_BYTES) as i32;
+        let mut pending = Vec::new();
+        for (leader, partitions) in by_leader {
+            let connection = self.admin.cluster().connection(leader, Use::Fetch).await?;
+            let topics = vec![FetchTopic { topic: self.name.clone(), topic_id: self.id, partitions, ..Default::default() }];
+            let request =
+                FetchRequest { max_wait_ms: 500, min_bytes: 1, max_bytes, isolation_level: isolation as i8, topics, ..Default::default() };
+            let version = connection.version_up_to::<FetchRequest>(self.highest_version()).map_err(ClientError::from)?;
+            pending.push(connection.start_at(&request, version, self.request_limit(), true).map_err(ClientError::from)?);
+        }
+        let mut fetched = Vec::new();
+        for pending in pending {
+            let response = pending.answer().await.map_err(ClientError::from)?;
+            ApiError::check(response.error_code, None)?;
+            fetched.extend(response.responses.into_iter().flat_map(|topic| topic.partitions));
+        }
+        Ok(fetched)
+    }
+
+    /// Returns how long to wait for a response. It is longer than the broker waits for its replicas.
+    pub(super) fn request_limit(&self) -> Duration {
+        self.admin.cluster().request_timeout() + Duration::from_secs(1)
+    }
+
+    /// Returns the batches of a partition, or its error.
+    pub(super) fn bytes_of(&self, data: &PartitionData) -> anyhow::Result<Bytes> {
+        ApiError::check(data.error_code, None).with_context(|| format!("cannot read {}", self.partition(data.partition_index)))?;
+        Ok(data.records.as_ref().and_then(|records| records.as_bytes()).cloned().unwrap_or_default())
+    }
+}

@@ -1,0 +1,315 @@
+//! Writes records to a topic, each exactly once and without a transaction.
+//!
+//! Why no record arrives twice, and none is left out:
+//! 1. All runs of a copy have one producer id, and number their records in one sequence. Before a
+//!    record is sent, the journal has its number and its offset in the source on the disk. So a
+//!    number means the same record in every request, whichever process has sent it.
+//! 2. A broker appends only the next number of a producer. Of two requests with the same record it
+//!    therefore takes the first, even if that is a late one of a process that was killed.
+//! 3. After any failure the sink reads the target, and continues after the last batch of its
+//!    producer. This needs no state of the broker, which forgets a producer whose records are old.
+//! 4. A broker without that state takes any number. So each attempt sends its first batch of a
+//!    partition alone, and several at once only after the broker has acknowledged it.
+//! 5. If the source has lost a record in doubt, rule 1 cannot hold. The sink reads the target again,
+//!    and then begins a new epoch, which makes the broker refuse all older requests. A late request
+//!    could slip in between these two steps. The offset of the next batch would show that, and the
+//!    copy would fail.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+
+use anyhow::Context;
+use bytes::Bytes;
+
+use super::journal::{Journal, Step};
+use super::pack::{extend, pack};
+use super::select::Piece;
+use super::topic::{Again, Topic};
+use crate::client::admin::IsolationLevel;
+use crate::client::pool::Use;
+use crate::client::{ApiError, ClientError};
+use crate::exit::Failure;
+use crate::protocol::batch::{BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::ProduceRequest;
+use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use crate::protocol::messages::produce_response::PartitionProduceResponse;
+
+/// The most requests that are on their way to one broker.
+const IN_FLIGHT: usize = 32;
+const START_AGAIN: &str = "delete the target, and copy again";
+
+/// What the target takes, and what the user allows.
+#[derive(Clone, Copy, Debug)]
+pub struct Writing {
+    pub max_batch_bytes: usize,
+    /// Whether others may write to the target too.
+    pub appends: bool,
+    pub allows_gaps: bool,
+}
+
+pub struct TopicSink {
+    pub topic: Topic,
+    pub journal: Journal,
+    writing: Writing,
+    /// The partitions that have acknowledged a batch in this attempt.
+    acknowledged: BTreeSet<i32>,
+    /// The partitions whose records in doubt cannot be sent again, each with its position then.
+    diverged: BTreeMap<i32, i64>,
+    /// A partition to which somebody else has written since the copy last did.
+    shared: Option<i32>,
+    /// The records and bytes that have arrived since the last [`TopicSink::take_arrived`].
+    arrived: (u64, u64),
+}
+
+/// The batches that wait for each partition.
+type Queues = BTreeMap<i32, VecDeque<(BatchHeader, Bytes)>>;
+
+/// Returns the parts of the ranges that lie within `limits`.
+fn within<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i64>) -> Vec<Range<i64>> {
+    let mut parts = Vec::new();
+    ranges.into_iter().for_each(|range| extend(&mut parts, range.start.max(limits.start)..range.end.min(limits.end)));
+    parts
+}
+
+impl TopicSink {
+    pub fn new(topic: Topic, journal: Journal, writing: Writing) -> TopicSink {
+        TopicSink { topic, journal, writing, acknowledged: BTreeSet::new(), diverged: BTreeMap::new(), shared: None, arrived: (0, 0) }
+    }
+
+    /// Returns the source's offset at which a partition continues, if the copy has begun it.
+    pub fn position(&self, partition: i32) -> Option<i64> {
+        self.journal.has_lane(partition).then(|| self.journal.lane(partition).position())
+    }
+
+    /// Returns the source's offset after everything that was sent to a partition.
+    pub fn sent_until(&self, partition: i32) -> i64 {
+        self.journal.lane(partition).read
+    }
+
+    /// Begins a partition that the journal does not know yet at this offset of the source.
+    pub fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
+        if self.journal.has_lane(partition) { Ok(()) } else { self.journal.take(partition, Step::Send { skip: start, count: 0 }) }
+    }
+
+    /// Returns whether somebody else has written to the target since the copy last did.
+    pub fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    /// Returns an error if somebody else has written to the target, and the user has not allowed that.
+    pub fn check_alone(&self) -> Result<(), Failure> {
+        let Some(partition) = self.shared.filter(|_| !self.writing.appends) else { return Ok(()) };
+        Err(Failure::new(format!("{} has records that this copy has not written", self.topic.partition(partition)))
+            .advise("add --append to go on after them"))
+    }
+
+    pub(super) fn take_arrived(&mut self) -> (u64, u64) {
+        std::mem::take(&mut self.arrived)
+    }
+
+    /// Finds out from the target which records in doubt have arrived. This changes nothing there, and
+    /// nothing on the disk.
+    pub async fn settle(&mut self) -> anyhow::Result<()> {
+        self.acknowledged.clear();
+        self.topic.refresh().await?;
+        for (partition, range) in (0..).zip(self.topic.ranges(IsolationLevel::ReadUncommitted).await?) {
+            let known = self.journal.lane(partition).target_end;
+            if range.end < known {
+                let text = format!("{} ends at offset {}, but had acknowledged {known}", self.topic.partition(partition), range.end);
+                return Err(Failure::new(text).advise(START_AGAIN).into());
+            }
+            self.search(partition, &range).await?;
+            if self.journal.lane(partition).target_end < range.end {
+                self.shared = Some(partition);
+            }
+            if self.diverged.remove(&partition) == Some(self.journal.lane(partition).position()) {
+                self.journal.take(partition, Step::Abandon)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a partition of the target from the last known record on, until nothing is in doubt.
+    async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
+        let name = self.topic.partition(partition);
+        let (mut seen, mut doubted) = (self.journal.lane(partition).target_end, self.journal.lane(partition).doubted());
+        // The offsets since the last batch of this copy that retention or compaction has emptied.
+        let mut removed = 0;
+        while doubted > 0 && seen.max(range.start) < range.end {
+            let before = seen;
+            for data in self.topic.fetch(&[(partition, seen.max(range.start))], IsolationLevel::ReadUncommitted).await? {
+                if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                    break;
+                }
+                for batch in Batches::new(&self.topic.bytes_of(&data)?) {
+                    let header = match batch {
+                        Err(BatchError::Truncated { .. }) => break,
+                        batch => *batch.with_context(|| format!("cannot read {name}"))?.header(),
+                    };
+                    if header.next_offset() <= seen {
+                        continue;
+                    }
+                    removed += (header.base_offset - seen).max(0);
+                    seen = header.next_offset();
+                    if header.producer_id == self.journal.notes().producer_id {
+                        doubted -= self.found(partition, &header, std::mem::take(&mut removed), doubted)?;
+                    } else {
+                        self.shared = Some(partition);
+                    }
+                }
+            }
+            if seen == before {
+                return Err(Again(format!("{name} returns no records at offset {seen}")).into());
+            }
+        }
+        let unknown = (removed + (range.end - seen).max(0)).min(doubted);
+        if unknown > 0 && !self.writing.allows_gaps {
+            let text = format!("{name} has already removed records that show how far the copy got");
+            return Err(Failure::new(text).advise("add --allow-gaps to count them as copied").into());
+        }
+        if unknown > 0 { self.arrive(partition, 0, unknown, 0) } else { Ok(()) }
+    }
+
+    /// Notes a batch of this copy that is in the target, after `removed` offsets whose batches are
+    /// gone. Returns the number of records that are no longer in doubt.
+    fn found(&mut self, partition: i32, header: &BatchHeader, removed: i64, doubted: i64) -> anyhow::Result<i64> {
+        let lane = self.journal.lane(partition);
+        let ahead = i64::from(header.base_sequence.wrapping_sub(lane.sequence(0)) & i32::MAX);
+        let (skip, count) = (header.base_offset - lane.target_end - ahead, header.count_from_offsets());
+        if header.producer_epoch != self.epoch(partition) || ahead > removed || ahead + count > doubted {
+            let name = self.topic.partition(partition);
+            let text = format!("{name} has records of this copy out of order at offset {}", header.base_offset);
+            return Err(Failure::new(text).advise(START_AGAIN).into());
+        }
+        self.arrive(partition, 0, ahead, 0)?;
+        self.arrive(partition, skip, count, header.size_bytes())?;
+        Ok(ahead + count)
+    }
+
+    fn epoch(&self, partition: i32) -> i16 {
+        self.journal.notes().producer_epoch.saturating_add(self.journal.lane(partition).epochs)
+    }
+
+    fn arrive(&mut self, partition: i32, skip: i64, count: i64, bytes: usize) -> anyhow::Result<()> {
+        self.arrived = (self.arrived.0 + count as u64, self.arrived.1 + bytes as u64);
+        self.journal.take(partition, Step::Arrive { skip, count })
+    }
+
+    /// Writes a round, whose pieces begin at the positions of their partitions.
+    pub(super) async fn write(&mut self, pieces: Vec<Piece>) -> anyhow::Result<()> {
+        let mut queues = self.prepare(pieces)?;
+        self.journal.sync()?;
+        while !queues.is_empty() {
+            self.send(&mut queues).await?;
+            queues.retain(|_, queue| !queue.is_empty());
+        }
+        Ok(())
+    }
+
+    /// Numbers the records of a round.
+    fn prepare(&mut self, pieces: Vec<Piece>) -> anyhow::Result<Queues> {
+        let mut queues = Queues::new();
+        for piece in pieces {
+            let (partition, packed) = (piece.partition, pack(&piece, self.writing.max_batch_bytes)?);
+            let lane = self.journal.lane(partition);
+            if within(&packed.offsets, 0..lane.read) != within(&lane.in_doubt, 0..piece.next) {
+                self.diverged.insert(partition, lane.position());
+                continue;
+            }
+            for offsets in within(&packed.offsets, lane.read..piece.next) {
+                let skip = offsets.start - self.journal.lane(partition).read;
+                self.journal.take(partition, Step::Send { skip, count: offsets.end - offsets.start })?;
+            }
+            if let skip @ 1.. = piece.next - self.journal.lane(partition).read {
+                self.journal.take(partition, Step::Send { skip, count: 0 })?;
+            }
+            let mut ahead = 0;
+            for mut bytes in packed.batches {
+                let mut batch = BatchViewMut::parse(&mut bytes)?;
+                batch.set_base_offset(0);
+                batch.set_partition_leader_epoch(NO_PARTITION_LEADER_EPOCH);
+                let sequence = self.journal.lane(partition).sequence(ahead);
+                batch.set_producer_state(self.journal.notes().producer_id, self.epoch(partition), sequence, false);
+                let header = batch.header();
+                ahead += i64::from(header.record_count);
+                queues.entry(partition).or_default().push_back((header, bytes.into()));
+            }
+        }
+        if self.diverged.is_empty() { Ok(queues) } else { Err(Again("the source has changed".to_owned()).into()) }
+    }
+
+    /// Sends the first batches of each queue, and waits for all responses.
+    async fn send(&mut self, queues: &mut Queues) -> anyhow::Result<()> {
+        // A request has at most one batch for each partition.
+        let mut requests: BTreeMap<(i32, usize), (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>)> = BTreeMap::new();
+        for (&index, queue) in queues {
+            let (leader, _) = self.topic.leader(index)?;
+            let count = if self.acknowledged.contains(&index) { IN_FLIGHT.min(queue.len()) } else { 1 };
+            for (turn, (header, bytes)) in queue.drain(..count).enumerate() {
+                let (data, headers) = requests.entry((leader, turn)).or_default();
+                data.push(PartitionProduceData { index, records: Some(bytes.into()), ..Default::default() });
+                headers.push((index, header));
+            }
+        }
+        let cluster = self.topic.admin.cluster().clone();
+        let timeout_ms = i32::try_from(cluster.request_timeout().as_millis()).unwrap_or(i32::MAX);
+        let (mut connections, mut pending) = (BTreeMap::new(), Vec::new());
+        for ((leader, turn), (partition_data, headers)) in requests {
+            // Only one connection keeps the requests in order.
+            if turn == 0 {
+                connections.insert(leader, cluster.connection(leader, Use::General).await?);
+            }
+            let topic = TopicProduceData { name: self.topic.name.clone(), topic_id: self.topic.id, partition_data, ..Default::default() };
+            let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data: vec![topic], ..Default::default() };
+            let connection = &connections[&leader];
+            let version = connection.version_up_to::<ProduceRequest>(self.topic.highest_version()).map_err(ClientError::from)?;
+            pending.push((connection.start_at(&request, version, self.topic.request_limit(), true).map_err(ClientError::from)?, headers));
+        }
+        for (pending, headers) in pending {
+            let response = pending.answer().await.map_err(ClientError::from)?;
+            let mut answers: Vec<_> = response.responses.into_iter().flat_map(|topic| topic.partition_responses).collect();
+            for (partition, header) in headers {
+                let at = answers.iter().position(|answer| answer.index == partition).context("a broker has left out a partition")?;
+                self.take_answer(answers.swap_remove(at), &header)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_answer(&mut self, answer: PartitionProduceResponse, sent: &BatchHeader) -> anyhow::Result<()> {
+        let (partition, code) = (answer.index, ErrorCode::from_code(answer.error_code));
+        let lane = self.journal.lane(partition);
+        if code != ErrorCode::None {
+            let reason = answer.record_errors.into_iter().find_map(|it| it.batch_index_error_message).or(answer.error_message);
+            let (error, place) = (ApiError::new(code, reason), format!("cannot write to {}", self.topic.partition(partition)));
+            let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
+            return Err(match code {
+                // A batch that the search could not see yet has this number.
+                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => Again(format!("{place}: {error}")).into(),
+                // Before Kafka 2.5 a producer that the broker has forgotten must begin with number 0.
+                ErrorCode::UnknownProducerId => {
+                    self.diverged.insert(partition, lane.position());
+                    Again(format!("{place}: {error}")).into()
+                }
+                ErrorCode::InvalidTimestamp => advised("raise its message.timestamp.before.max.ms or message.timestamp.after.max.ms"),
+                ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
+                ErrorCode::InvalidRecord => advised("if these records have no key, set its cleanup.policy to delete"),
+                _ => anyhow::Error::new(ClientError::from(error)).context(place),
+            });
+        }
+        // For a batch that it already has, Apache Kafka returns that batch's own time.
+        if ![NO_TIMESTAMP, sent.max_timestamp].contains(&answer.log_append_time_ms) {
+            let text = format!("{} has replaced the times of records, because it has LogAppendTime now", self.topic.partition(partition));
+            return Err(Failure::new(text).advise(START_AGAIN).into());
+        }
+        let skip = answer.base_offset - lane.target_end;
+        let begins_epoch = lane.epochs > 0 && lane.arrived == 0;
+        if skip < 0 || (skip > 0 && (!self.writing.appends || begins_epoch)) {
+            // The search finds out whose records are before this batch.
+            return Err(Again(format!("{} has stored a batch at an unexpected offset", self.topic.partition(partition))).into());
+        }
+        self.acknowledged.insert(partition);
+        self.arrive(partition, skip, sent.record_count.into(), sent.size_bytes())
+    }
+}
