@@ -46,6 +46,7 @@ mod transactions;
 // The commands that only `ottla` has.
 mod certificates;
 mod check;
+mod copy;
 mod environment;
 mod generate;
 mod health;
@@ -230,6 +231,7 @@ pub mod internal {
 const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
     BuiltIn { command: check::command, run: |session, words, it| check::run(session, words, it.check_start) },
+    BuiltIn { command: copy::command, run: |session, words, _| copy::run(session, words) },
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
     BuiltIn { command: generate::completion_command, run: |session, words, it| generate::completion(session, words, it.commands) },
     BuiltIn { command: generate::command, run: |session, words, it| generate::run(session, words, it.commands) },

@@ -44,7 +44,7 @@ const EVERYDAY: &[(&str, &[(&str, &str)])] = &[
 /// that is missing here is shown under [`OTHERS`].
 const GROUPS: &[(&str, &[&str])] = &[
     ("To begin", &["quickstart", "serve", "topics", "console-producer", "console-consumer", "consumer-groups"]),
-    ("Records", &["console-share-consumer", "get-offsets", "delete-records"]),
+    ("Records", &["copy", "console-share-consumer", "get-offsets", "delete-records"]),
     ("Topics and brokers", &["configs", "log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
     ("Groups and transactions", &["groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
@@ -86,6 +86,7 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["group", "lag"], "consumer-groups"),
     (&["start", "run", "server", "broker"], "serve"),
     (&["stop"], "server-stop"),
+    (&["cp", "clone", "backup", "restore"], "copy"),
     (&["offset", "offsets"], "get-offsets"),
     (&["context", "ctx"], "profile"),
     (&["brokers", "nodes"], "cluster"),

@@ -9,9 +9,10 @@ use super::WAIT_LIMIT;
 
 /// Each addition, the oldest first: a part of the tools' names, and the ids of the flags. An id
 /// that ends with `*` stands for all that begin so.
-const ADDITIONS: [(&str, &[&str]); 4] = [
+const ADDITIONS: [(&str, &[&str]); 5] = [
     ("", &[WAIT_LIMIT]),
     ("check", &["config", "override"]),
+    ("consumer-groups", &["from-group"]),
     ("profile", &["schema-*"]),
     ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
 ];

@@ -50,6 +50,7 @@ pub(crate) fn command() -> Command {
         .next_help_heading("Reset offsets")
         .args([flag("dry-run", "Only show what would be done (the default of --reset-offsets)"), flag("execute", "Do it")])
         .args(reset_flags::all())
+        .arg(value("from-group", "GROUP", "To the offsets that this other group has committed"))
         .after_help(
             "Examples:\n  \
              kafka-consumer-groups --bootstrap-server localhost:9092 --describe --group readers\n  \
@@ -95,6 +96,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     }
     options.only_with("state", &["describe", "list"])?;
     options.only_with("type", &["list"])?;
+    options.only_with("from-group", &["reset-offsets"])?;
     options.only_with("watch", &["describe"])?;
     if !options.has("validate-regex") {
         need_servers(session, options)?;
@@ -123,6 +125,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
         check_reset(session, options)?;
         need_groups(options, "reset-offsets", "[group], [all-groups]")?;
         at_most_one_of(options, &RESET_TARGETS)?;
+        options.conflict("from-group", &RESET_TARGETS)?;
     }
     options.conflict("group", &["all-groups"])?;
     options.conflict("group", &["list"])?;
@@ -133,7 +136,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     };
     if action == Action::ResetOffsets && !session.compat() {
         // Kafka's tool notices these mistakes only after it has contacted the cluster.
-        if !RESET_TARGETS.iter().any(|target| options.has(target)) {
+        if !RESET_TARGETS.iter().any(|target| options.has(target)) && !options.has("from-group") {
             let names: Vec<String> = RESET_TARGETS.iter().map(|name| format!("--{name}")).collect();
             return Err(Usage(format!("--reset-offsets needs one of {}", names.join(", "))));
         }

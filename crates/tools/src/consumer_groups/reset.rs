@@ -15,7 +15,7 @@ use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
-use crate::group_tools::{Kind, explain, group_ids, stop_members};
+use crate::group_tools::{Kind, explain, group_ids, other_group, stop_members};
 use crate::java_exception;
 use crate::output::{Format, print_json};
 use crate::protocol::error_code::ErrorCode;
@@ -107,6 +107,10 @@ async fn prepare(
     group: &str,
     target: Option<&Target>,
 ) -> anyhow::Result<NewOffsets> {
+    if let Some(other) = options.value("from-group")? {
+        let offsets = other_group::offsets(session, options, admin, other, &options.values("topic")).await?;
+        return Ok(offsets.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect_map());
+    }
     let partitions = partitions_to_reset(session, options, admin, group).await?;
     check_partitions(session, admin, &partitions).await?;
     let Some(target) = target else {

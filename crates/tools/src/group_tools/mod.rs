@@ -9,6 +9,7 @@ pub(crate) mod deletion;
 pub(crate) mod internal_topics;
 pub(crate) mod lag;
 pub(crate) mod list;
+pub(crate) mod other_group;
 pub(crate) mod partitions;
 mod plan_file;
 pub(crate) mod reset_flags;

@@ -1,0 +1,130 @@
+//! Decides which configs the target of a copy gets, and which of its configs would harm the records.
+
+use std::collections::BTreeMap;
+
+use ottla_record_tools::relay::Description;
+use ottla_wire::internal::Collect;
+
+use crate::client::admin::{ConfigEntry, ConfigSource};
+use crate::time;
+
+pub(super) type Configs = BTreeMap<String, String>;
+
+pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+/// The configs that decide which records a topic accepts and keeps. The copy gets the source's
+/// values even if they are only the defaults of its cluster.
+const INHERITED: [&str; 7] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.message.bytes",
+    TIMESTAMP_TYPE,
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+pub(super) fn values(entries: &[ConfigEntry]) -> Configs {
+    entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
+}
+
+/// Returns the configs that are set on the topic itself.
+pub(super) fn own_values(entries: &[ConfigEntry]) -> Configs {
+    let own = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
+    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
+}
+
+pub(super) fn describe(entries: &[ConfigEntry], description: &mut Description) {
+    description.configs = own_values(entries);
+    description.inherited_configs = values(entries);
+    description.inherited_configs.retain(|name, _| INHERITED.contains(&name.as_str()) && !description.configs.contains_key(name));
+}
+
+fn number(value: Option<&str>) -> Option<i64> {
+    value?.parse().ok()
+}
+
+fn value<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
+    configs.get(name).map(String::as_str)
+}
+
+/// Returns the configs of a new topic, and those of the source that it does not get, each with the
+/// reason. `defaults` are the values that it would have without any.
+pub(super) fn of_new_topic(source: &Description, given: &Configs, defaults: &Configs, replicas: i16) -> (Configs, Configs) {
+    let (mut set, mut left_out) = (given.clone(), Configs::new());
+    let inherited = source.inherited_configs.iter().filter(|(name, value)| defaults.get(*name) != Some(value));
+    for (name, value) in source.configs.iter().chain(inherited).filter(|(name, _)| !given.contains_key(*name)) {
+        let reason = match name.as_str() {
+            _ if name.ends_with(".throttled.replicas") => "it names the source's brokers",
+            _ if name.starts_with("remote.") || name.starts_with("local.retention.") => "it is about tiered storage",
+            _ if !defaults.contains_key(name) => "the target does not know it",
+            "min.insync.replicas" if number(Some(value)) > Some(replicas.into()) => "the target has fewer replicas",
+            _ => {
+                set.insert(name.clone(), value.clone());
+                continue;
+            }
+        };
+        left_out.insert(name.clone(), reason.to_owned());
+    }
+    (set, left_out)
+}
+
+/// Returns the configs that a topic needs during the copy, so that it takes the records' times.
+pub(super) fn for_times(target: &Configs, source: &Description, now_ms: i64) -> Configs {
+    let mut needed = Configs::new();
+    if value(target, TIMESTAMP_TYPE) == Some("LogAppendTime") {
+        needed.insert(TIMESTAMP_TYPE.to_owned(), "CreateTime".to_owned());
+    }
+    // Only the first record's time is known, and a later record may be older. The limit for the
+    // future is an hour by default, and most copies need no right to change it.
+    let ahead = source.newest_ms.map_or(0, |newest| newest.saturating_sub(now_ms));
+    for (side, least) in [("before", i64::MAX), ("difference", i64::MAX), ("after", ahead)] {
+        let name = format!("message.timestamp.{side}.max.ms");
+        if number(value(target, &name)).is_some_and(|limit| limit < least) {
+            needed.insert(name, i64::MAX.to_string());
+        }
+    }
+    needed
+}
+
+/// Returns the size of the largest batch that a topic takes.
+pub(super) fn max_batch_bytes(target: &Configs) -> usize {
+    let limits = ["max.message.bytes", "segment.bytes"].into_iter().filter_map(|name| number(value(target, name))?.try_into().ok());
+    limits.min().unwrap_or(1 << 20)
+}
+
+/// A config of the target that will remove copied records.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Cleanup {
+    pub(super) what: String,
+    /// The config that prevents it, as `NAME=VALUE`.
+    pub(super) remedy: &'static str,
+    /// Whether the source is a topic that is about to remove these records too.
+    pub(super) is_as_source: bool,
+}
+
+pub(super) fn cleanups(target: &Configs, source: &Description, is_live: bool, now_ms: i64) -> Vec<Cleanup> {
+    let has = |policy: Option<&str>, part: &str| policy.is_some_and(|policy| policy.contains(part));
+    let (policy, source_policy) = (value(target, "cleanup.policy"), source.config("cleanup.policy"));
+    let limit = |name: &str| number(value(target, name)).filter(|limit| *limit >= 0 && has(policy, "delete"));
+    let is_as_source = |name: &str, limit: i64| {
+        is_live && has(source_policy, "delete") && number(source.config(name)).is_some_and(|own| (0..=limit).contains(&own))
+    };
+    let mut found = Vec::new();
+    if let (Some(limit), Some(oldest)) = (limit("retention.ms"), source.oldest_ms)
+        && now_ms.saturating_sub(oldest) > limit
+    {
+        let what = format!("the target's retention.ms={limit} will delete the oldest records, from {}", time::utc_text(oldest));
+        found.push(Cleanup { what, remedy: "retention.ms=-1", is_as_source: is_as_source("retention.ms", limit) });
+    }
+    if let Some(limit) = limit("retention.bytes")
+        && source.partitions.iter().any(|extent| extent.bytes.is_none_or(|bytes| bytes > limit.unsigned_abs()))
+    {
+        let what = format!("the target's retention.bytes={limit} will delete the oldest records of a larger partition");
+        found.push(Cleanup { what, remedy: "retention.bytes=-1", is_as_source: is_as_source("retention.bytes", limit) });
+    }
+    if has(policy, "compact") && !has(source_policy, "compact") {
+        let what = "the target is compacted, and will keep only the last record of each key".to_owned();
+        found.push(Cleanup { what, remedy: "cleanup.policy=delete", is_as_source: false });
+    }
+    found
+}

@@ -1,0 +1,124 @@
+//! Reads the offsets that groups have in the source, and commits their translations in the target.
+//!
+//! Invariant: an offset in the target is replaced only if this copy has committed it, or if the user
+//! has asked for that. The broker itself refuses a group that has members.
+
+use std::collections::BTreeMap;
+
+use ottla_record_tools::relay::{GroupOffset, GroupOffsets, Notes, Topic, TopicSink};
+use ottla_wire::internal::Collect;
+
+use crate::client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
+use crate::exit::{Failure, one_line};
+use crate::group_tools::other_group::{Offsets, all_offsets};
+use crate::group_tools::stop_members;
+
+/// The number of groups whose offsets are asked for at a time.
+const AT_ONCE: usize = 64;
+
+/// Why groups get no offsets, by group.
+pub(super) type Skipped = BTreeMap<String, String>;
+
+/// Returns the offsets that these groups have for a topic, without the groups that have none.
+async fn read(admin: &Admin, groups: &[String], topic: &str) -> anyhow::Result<GroupOffsets> {
+    let mut found = GroupOffsets::new();
+    for groups in groups.chunks(AT_ONCE) {
+        let ask = |group: &String| {
+            let (admin, group) = (admin.clone(), group.clone());
+            tokio::spawn(async move { all_offsets(&admin, &group).await })
+        };
+        for (group, asked) in groups.iter().zip(groups.iter().map(ask).collect::<Vec<_>>()) {
+            for (partition, committed) in asked.await??.into_iter().filter(|(partition, _)| partition.topic == topic) {
+                let offset = GroupOffset { offset: committed.offset, metadata: committed.metadata };
+                found.entry(group.clone()).or_default().insert(partition.partition, offset);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the offsets of the named groups, or of all groups if none is named.
+pub(super) async fn of_source(topic: &Topic, named: &[&str]) -> anyhow::Result<GroupOffsets> {
+    let advised = |text: String| Failure::new(text).advise("--no-groups goes without offsets");
+    let mut groups: Vec<String> = named.iter().map(ToString::to_string).collect();
+    if groups.is_empty() {
+        let listed = topic.admin.list_groups(&ListGroupsFilter::default()).await?;
+        if let Some((broker, error)) = listed.errors.first() {
+            return Err(advised(format!("broker {broker} does not list its groups: {error}")).into());
+        }
+        groups.extend(listed.groups.into_iter().filter(|group| group.type_ != Some(GroupType::Share)).map(|group| group.group_id));
+    }
+    let mut found = read(&topic.admin, &groups, &topic.name).await.map_err(|error| advised(one_line(&error)))?;
+    // The topic may have got more partitions since it was described.
+    found.values_mut().for_each(|offsets| offsets.retain(|partition, _| *partition < topic.partitions));
+    Ok(found)
+}
+
+/// Returns the groups whose offsets cannot be changed because they have members.
+pub(super) async fn active(admin: &Admin, groups: &[String]) -> Skipped {
+    // Any other obstacle makes the commit fail, with the broker's reason.
+    let described = admin.describe_consumer_groups(groups).await.into_values().flatten();
+    let active = described.filter(|group| !group.members.is_empty());
+    active.map(|group| (group.group_id, format!("it is active in the target; {}", stop_members(group.members.len())))).collect_map()
+}
+
+/// Returns the groups that must not get their offsets for the topic `name`.
+pub(super) async fn skipped(admin: &Admin, name: &str, groups: &GroupOffsets, notes: &Notes, overwrites: bool) -> anyhow::Result<Skipped> {
+    let names: Vec<String> = groups.keys().cloned().collect();
+    let mut skipped = active(admin, &names).await;
+    if overwrites {
+        return Ok(skipped);
+    }
+    for (group, offsets) in read(admin, &names, name).await? {
+        let ours = |partition| notes.committed.get(&group).and_then(|ours| ours.get(partition));
+        if !offsets.iter().all(|(partition, found)| ours(partition).is_some_and(|ours| ours.contains(&found.offset))) {
+            skipped.entry(group).or_insert_with(|| "it has offsets of its own in the target; --overwrite-offsets replaces them".to_owned());
+        }
+    }
+    Ok(skipped)
+}
+
+/// Translates the offsets and commits them. Returns the groups that were skipped, and those that the
+/// broker has refused; neither stay in `groups`.
+pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, overwrites: bool) -> anyhow::Result<(Skipped, Skipped)> {
+    let (topic, mut refused) = (&sink.topic, Skipped::new());
+    if groups.is_empty() {
+        return Ok((Skipped::new(), refused));
+    }
+    // A group may have started since the plan was made.
+    let skipped = skipped(&topic.admin, &topic.name, groups, sink.journal.notes(), overwrites).await?;
+    groups.retain(|group, _| !skipped.contains_key(group));
+    sink.journal.translate(groups)?;
+    // After a crash the target may have the old offset or the new one, so the notes have both.
+    let (mut before, mut after) = (sink.journal.notes().clone(), sink.journal.notes().clone());
+    for (group, offsets) in &*groups {
+        for (partition, new) in offsets {
+            let known = before.committed.entry(group.clone()).or_default().entry(*partition).or_default();
+            if !known.contains(&new.offset) {
+                known.push(new.offset);
+            }
+        }
+    }
+    sink.journal.write_notes(before.clone())?;
+    for (group, offsets) in &*groups {
+        let entry = |(partition, new): (&i32, &GroupOffset)| {
+            (topic.partition(*partition), OffsetAndMetadata { offset: new.offset, leader_epoch: None, metadata: new.metadata.clone() })
+        };
+        let known = after.committed.entry(group.clone()).or_default();
+        match set(&topic.admin, group, &offsets.iter().map(entry).collect_map()).await {
+            Ok(()) => known.extend(offsets.iter().map(|(partition, new)| (*partition, vec![new.offset]))),
+            Err(reason) => {
+                *known = before.committed.remove(group).unwrap_or_default();
+                refused.insert(group.clone(), reason);
+            }
+        }
+    }
+    sink.journal.write_notes(after)?;
+    groups.retain(|group, _| !refused.contains_key(group));
+    Ok((skipped, refused))
+}
+
+/// Commits offsets for a group. An error is the broker's reason.
+pub(super) async fn set(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), String> {
+    admin.alter_group_offsets(group, offsets).await.into_values().try_for_each(|result| result.map_err(|error| error.to_string()))
+}

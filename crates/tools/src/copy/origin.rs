@@ -1,0 +1,157 @@
+//! Describes the source of a copy, which is a topic or a file, and fixes where the copy ends.
+
+use std::path::Path;
+
+use ottla_record_tools::relay::archive::Archive;
+use ottla_record_tools::relay::{Description, Extent, Source, Topic, gap};
+use serde_json::{Value, json};
+
+use super::plan::Plan;
+use super::sides::Side;
+use super::{configs, groups};
+use crate::args::Options;
+use crate::client::admin::{IsolationLevel, OffsetSpec};
+use crate::common::topic_name;
+use crate::exit::{Failure, one_line};
+use crate::group_tools::partitions::no_such_topic;
+use crate::moves::counted;
+use crate::protocol::error_code::ErrorCode;
+use crate::session::Session;
+
+pub(super) struct Origin {
+    pub(super) description: Description,
+    pub(super) source: Source,
+    /// `None` for a file.
+    pub(super) topic: Option<Topic>,
+    /// The source for people and for programs.
+    name: (String, Value),
+    /// The partitions that go on after an open transaction.
+    open_transactions: Vec<i32>,
+    /// Whether the groups were left out because nobody has asked for them.
+    awaits_groups: bool,
+}
+
+/// Returns whether offsets are copied. `by_default` holds unless a flag says otherwise.
+fn wants_groups(options: &Options, by_default: bool) -> bool {
+    options.has("group") || options.has("all-groups") || (by_default && !options.has("no-groups"))
+}
+
+impl Origin {
+    pub(super) async fn of_topic(
+        session: &Session,
+        options: &Options,
+        side: &Side,
+        name: &str,
+        has_groups: bool,
+    ) -> anyhow::Result<Origin> {
+        let Some((topic, mut description)) = side.find(name).await? else {
+            return Err(no_such_topic(session, &side.admin, name, ErrorCode::UnknownTopicOrPartition.into()).await);
+        };
+        if !options.has("no-configs") {
+            let entries =
+                side.configs(name).await.map_err(|error| Failure::new(one_line(&error)).advise("--no-configs goes without them"))?;
+            configs::describe(&entries, &mut description);
+        }
+        // The groups come first, so that none has read beyond the end of the copy.
+        if wants_groups(options, has_groups) {
+            description.groups = session.with_progress("Reading offsets", groups::of_source(&topic, &options.values("group"))).await?;
+        }
+        let ranges = topic.ranges(IsolationLevel::ReadCommitted).await?;
+        let ends = topic.list(OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
+        let stable = topic.list(OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
+        // Records that arrive between two of these calls are not a transaction.
+        let open_transactions = (0..).zip(ends.iter().zip(&stable)).filter(|(_, (end, stable))| stable.offset < end.offset).map(|it| it.0);
+        let open_transactions = open_transactions.collect();
+        description.partitions = ranges.iter().map(|range| Extent { start: range.start, end: range.end, bytes: None }).collect();
+        add_sizes_and_times(&topic, &mut description).await?;
+        let mut origin = Origin {
+            source: Source::of_topic(topic.clone(), &description, options.has("allow-gaps")),
+            name: (format!("topic '{name}' at {}", side.label), json!({"topic": name, "clusterId": description.cluster_id})),
+            description,
+            topic: Some(topic),
+            open_transactions,
+            awaits_groups: false,
+        };
+        origin.choose_groups(options, has_groups)?;
+        Ok(origin)
+    }
+
+    pub(super) fn of_file(options: &Options, path: &Path) -> anyhow::Result<Origin> {
+        let (archive, mut description) = Archive::open(path)?;
+        let (path, topic) = (path.display().to_string(), &description.topic);
+        if topic_name::validate(topic).is_err() || topic_name::is_internal(topic) {
+            return Err(Failure::new(format!("{path} names the topic '{topic}', which cannot be copied")).into());
+        }
+        let name = (format!("file {path}, a copy of topic '{topic}'"), json!({"file": path, "topic": topic}));
+        if options.has("no-configs") {
+            description.configs.clear();
+            description.inherited_configs.clear();
+        }
+        let source = Source::of_file(archive, &description, options.has("allow-gaps"));
+        Ok(Origin { description, source, topic: None, name, open_transactions: Vec::new(), awaits_groups: false })
+    }
+
+    /// Keeps only the groups that the flags select.
+    pub(super) fn choose_groups(&mut self, options: &Options, by_default: bool) -> Result<(), Failure> {
+        let (named, wanted) = (options.values("group"), wants_groups(options, by_default));
+        let Description { groups, topic, .. } = &mut self.description;
+        if let Some(lacking) = named.iter().find(|name| !groups.contains_key(**name)) {
+            return Err(Failure::new(format!("group '{lacking}' has no offsets for topic '{topic}'")));
+        }
+        groups.retain(|group, _| wanted && (named.is_empty() || named.contains(&group.as_str())));
+        self.awaits_groups = !wanted && !options.has("no-groups");
+        Ok(())
+    }
+
+    /// Begins the plan. `copied` returns, for a partition that an earlier run has begun, the offset at
+    /// which it continues and the offset after everything that was sent.
+    pub(super) fn plan(&self, options: &Options, copied: &dyn Fn(i32) -> Option<(i64, i64)>) -> Result<Plan, Failure> {
+        let mut plan = Plan::new(self.name.0.clone(), self.name.1.clone());
+        plan.awaits_groups = self.awaits_groups;
+        for (partition, extent) in (0..).zip(&self.description.partitions) {
+            let (position, sent_until) = copied(partition).unwrap_or((extent.start, extent.start));
+            plan.resumes |= copied(partition).is_some();
+            if sent_until > extent.end {
+                let text = format!("partition {partition} of the source ends at offset {}, but was copied up to {sent_until}", extent.end);
+                return Err(Failure::new(text).advise("the source is older than the target, or has lost records; choose a new target"));
+            }
+            if position < extent.start {
+                if !options.has("allow-gaps") {
+                    return Err(gap(partition, &(position..extent.start)));
+                }
+                plan.gaps.insert(partition, position..extent.start);
+            }
+            let left = extent.end - position.max(extent.start);
+            let share = left as f64 / (extent.end - extent.start).max(1) as f64;
+            plan.offsets = plan.offsets.saturating_add(left.unsigned_abs());
+            plan.bytes = plan.bytes.zip(extent.bytes).map(|(sum, bytes)| sum + (bytes as f64 * share) as u64);
+        }
+        if let Some(first) = self.open_transactions.first() {
+            plan.warnings.push(format!(
+                "the copy ends before an open transaction in {} (such as {first}); run it again later for the rest",
+                counted(self.open_transactions.len(), "partition")
+            ));
+        }
+        Ok(plan)
+    }
+}
+
+/// Adds what only the plan needs. The sizes need a right on the cluster, and the latest time Kafka
+/// 3.0, so both may be missing.
+async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> anyhow::Result<()> {
+    let first = topic.list(OffsetSpec::Timestamp(0), IsolationLevel::ReadUncommitted).await?;
+    description.oldest_ms = first.iter().map(|listed| listed.timestamp).filter(|time| *time >= 0).min();
+    let latest = topic.list(OffsetSpec::MaxTimestamp, IsolationLevel::ReadUncommitted).await.unwrap_or_default();
+    description.newest_ms = latest.iter().map(|listed| listed.timestamp).max();
+    let partitions: Vec<_> = (0..topic.partitions).map(|partition| topic.partition(partition)).collect();
+    let mut leaders: Vec<i32> = (0..topic.partitions).filter_map(|partition| Some(topic.leader(partition).ok()?.0)).collect();
+    leaders.sort_unstable();
+    leaders.dedup();
+    let described = topic.admin.describe_log_dirs(&leaders, Some(&partitions)).await;
+    for (partition, replica) in described.into_values().flatten().flat_map(|dirs| dirs.into_values()).flat_map(|dir| dir.replicas) {
+        if let Some(extent) = description.partitions.get_mut(partition.partition as usize).filter(|_| partition.topic == topic.name) {
+            extent.bytes = extent.bytes.max(replica.size.try_into().ok());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,139 @@
+//! The plan of a copy and its result, for people and as JSON.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::ops::Range;
+
+use indicatif::{HumanBytes, HumanCount};
+use ottla_record_tools::relay::{GroupOffsets, Tally};
+use serde_json::{Value, json};
+
+use super::configs::Configs;
+use super::groups::Skipped;
+use crate::args::{Options, listed};
+use crate::exit::Exit;
+use crate::moves::counted;
+use crate::output::{Format, Tone, paint, print_json, printable, wrapped};
+use crate::session::Session;
+
+/// The most groups that the plan names for people.
+const NAMED_GROUPS: usize = 10;
+const LABEL_COLUMNS: usize = 10;
+
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The source and the target, each for people and for programs.
+    source: (String, Value),
+    pub(super) target: (String, Value),
+    pub(super) resumes: bool,
+    /// The number of offsets to read. Gaps, markers and aborted records have offsets too.
+    pub(super) offsets: u64,
+    pub(super) bytes: Option<u64>,
+    pub(super) configs: Configs,
+    /// The source's configs that the target does not get, each with the reason.
+    pub(super) left_out: Configs,
+    /// The configs that the target has only during the copy.
+    pub(super) temporary: Configs,
+    /// The offsets in the source, and in a topic's result those in the target.
+    pub(super) groups: GroupOffsets,
+    pub(super) skipped: Skipped,
+    pub(super) awaits_groups: bool,
+    /// The offsets that the source has deleted before they were copied, by partition.
+    pub(super) gaps: BTreeMap<i32, Range<i64>>,
+    pub(super) warnings: Vec<String>,
+}
+
+fn pairs(configs: &Configs) -> String {
+    configs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
+}
+
+fn records(count: u64) -> String {
+    format!("{} record{}", HumanCount(count), if count == 1 { "" } else { "s" })
+}
+
+impl Plan {
+    pub(super) fn new(source: String, for_programs: Value) -> Plan {
+        Plan { source: (source, for_programs), bytes: Some(0), ..Plan::default() }
+    }
+
+    fn rows(&self) -> Vec<(&'static str, String)> {
+        let size = self.bytes.map(|bytes| format!(", about {}", HumanBytes(bytes))).unwrap_or_default();
+        let amount = match (self.offsets, self.resumes) {
+            (0, false) => "none".to_owned(),
+            (0, true) => "none are new".to_owned(),
+            (offsets, resumes) => format!("up to {}{}{size}", HumanCount(offsets), if resumes { " more" } else { "" }),
+        };
+        let mut groups: Vec<String> = self.groups.keys().take(NAMED_GROUPS).cloned().collect();
+        groups.extend((self.groups.len() > NAMED_GROUPS).then(|| format!("{} more", self.groups.len() - NAMED_GROUPS)));
+        let groups =
+            if self.awaits_groups { "none; within a cluster only with --group or --all-groups".to_owned() } else { listed(groups, "and") };
+        let mut rows = vec![("From", self.source.0.clone()), ("To", self.target.0.clone()), ("Records", amount)];
+        rows.extend([("Configs", pairs(&self.configs)), ("Meanwhile", pairs(&self.temporary)), ("Groups", groups)]);
+        rows.extend(self.left_out.iter().map(|(name, reason)| ("Left out", format!("{name}: {reason}"))));
+        rows.extend(self.skipped.iter().map(|(group, reason)| ("Left out", format!("group '{group}': {reason}"))));
+        let lost = |(partition, offsets): (&i32, &Range<i64>)| {
+            format!("offsets {} to {} of partition {partition}", offsets.start, offsets.end - 1)
+        };
+        rows.extend(self.gaps.iter().map(|gap| ("Lost", lost(gap))));
+        rows.retain(|(_, text)| !text.is_empty());
+        rows
+    }
+
+    /// Prints the plan, and asks on a terminal. Returns the exit code if the call ends here.
+    pub(super) fn present(&self, session: &mut Session, options: &Options) -> anyhow::Result<Option<Exit>> {
+        let mut text = String::new();
+        let width = session.width().map_or(usize::MAX, |width| width.saturating_sub(LABEL_COLUMNS));
+        for (mut label, row) in self.rows().into_iter().filter(|_| session.format() != Format::Json) {
+            for line in wrapped(&printable(&row), width) {
+                let label = format!("{:<LABEL_COLUMNS$}", std::mem::take(&mut label));
+                text.extend([&paint(&label, Tone::Strong, session.color()), &line, "\n"]);
+            }
+        }
+        // The copy must not end with success, and without its records, because a reader has gone.
+        let _ = session.out.write_all(text.as_bytes()).and_then(|()| session.out.flush());
+        self.warnings.iter().for_each(|warning| session.warn(warning));
+        if options.has("dry-run") {
+            match session.format() {
+                Format::Json => print_json(session, &self.json(None))?,
+                _ => writeln!(session.out, "This was a dry run, and nothing was changed.")?,
+            }
+            return Ok(Some(Exit::SUCCESS));
+        }
+        Ok((!session.confirm("Copy?", false)?).then_some(Exit::FAILURE))
+    }
+
+    /// Prints the result. A reader that has gone does not change the exit code.
+    pub(super) fn conclude(&self, session: &mut Session, tally: Tally, exit: Exit) -> Exit {
+        let groups = match self.groups.len() {
+            0 => String::new(),
+            groups => format!(" and the offsets of {}", counted(groups, "group")),
+        };
+        let printed = match session.format() {
+            Format::Json => print_json(session, &self.json(Some(tally))),
+            _ => writeln!(session.out, "Copied {} ({}){groups}.", records(tally.records), HumanBytes(tally.bytes)).map_err(Into::into),
+        };
+        if printed.is_err() || session.out.flush().is_err() {
+            session.out = Box::new(std::io::sink());
+        }
+        exit
+    }
+
+    fn json(&self, copied: Option<Tally>) -> Value {
+        let gap = |(partition, offsets): (&i32, &Range<i64>)| json!({"partition": partition, "start": offsets.start, "end": offsets.end});
+        json!({
+            "dryRun": copied.is_none(),
+            "source": self.source.1,
+            "target": self.target.1,
+            "resumed": self.resumes,
+            "planned": {"maxRecords": self.offsets, "bytes": self.bytes},
+            "copied": copied.map(|tally| json!({"records": tally.records, "bytes": tally.bytes})),
+            "configs": self.configs,
+            "configsLeftOut": self.left_out,
+            "temporaryConfigs": self.temporary,
+            "groups": self.groups.keys().collect::<Vec<_>>(),
+            "groupsLeftOut": self.skipped,
+            "gaps": self.gaps.iter().map(gap).collect::<Vec<_>>(),
+            "warnings": self.warnings,
+        })
+    }
+}

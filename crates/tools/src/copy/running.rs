@@ -1,0 +1,60 @@
+//! Moves the records of a plan, with a progress bar and until Ctrl-C.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
+use ottla_record_tools::relay::{Patience, Sink, Source, Tally, pump};
+
+use super::plan::Plan;
+use crate::exit::Exit;
+use crate::session::Session;
+use crate::signals::Signals;
+
+/// How long the current round may still take after a signal. If it ends, no record is in doubt.
+const LAST_ROUND: Duration = Duration::from_secs(1);
+
+/// Returns what was copied, or the exit code of the signal that has ended the copy.
+pub(super) async fn run(
+    session: &mut Session,
+    plan: &mut Plan,
+    source: &mut Source,
+    sink: Sink<'_>,
+    patience: Patience,
+    signals: &mut Signals,
+) -> anyhow::Result<Result<Tally, Exit>> {
+    let total = plan.offsets;
+    let bar = if session.terminals.stderr && !session.quiet() { ProgressBar::new(total) } else { ProgressBar::hidden() };
+    bar.set_style(ProgressStyle::with_template("{wide_bar} {percent:>3}% {msg}, {eta} left")?);
+    let (tally, stops) = (Cell::new(Tally::default()), Cell::new(false));
+    let show = |now: Tally| {
+        tally.set(now);
+        let rate = HumanBytes((now.bytes as f64 / bar.elapsed().as_secs_f64().max(0.001)) as u64);
+        bar.set_message(format!("{} records, {rate}/s", HumanCount(now.records)));
+        bar.set_position(total.saturating_sub(now.left));
+    };
+    let outcome = {
+        let mut pumping = pin!(pump(source, sink, patience, &stops, &show));
+        tokio::select! {
+            biased;
+            exit = signals.next() => {
+                stops.set(true);
+                // The next run finds out what has arrived, however this one ends.
+                let _ = tokio::time::timeout(LAST_ROUND, pumping).await;
+                Ok(Err(exit))
+            }
+            pumped = &mut pumping => pumped.map(|()| Ok(tally.get())),
+        }
+    };
+    bar.finish_and_clear();
+    for (partition, lost) in std::mem::take(&mut source.gaps) {
+        if plan.gaps.insert(partition, lost.clone()).as_ref() != Some(&lost) {
+            session.warn(format_args!("the source has deleted offsets {} to {} of partition {partition}", lost.start, lost.end - 1));
+        }
+    }
+    if let Ok(Err(_)) = outcome {
+        session.warn(format_args!("stopped after {} records; the same command goes on from there", HumanCount(tally.get().records)));
+    }
+    outcome
+}

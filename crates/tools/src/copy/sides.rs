@@ -1,0 +1,96 @@
+//! Connects to the cluster on each side of a copy, and looks up a topic there.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use anyhow::Context;
+use ottla_cli::lost_brokers::Printing;
+use ottla_cli::profile;
+use ottla_record_tools::relay::{Description, Topic};
+
+use super::options::OTHER_CLUSTER;
+use crate::args::Options;
+use crate::client::admin::{Admin, ConfigEntry, ConfigResource};
+use crate::client::{ClientConfig, ClientError, ClientKind};
+use crate::connect::{self, ConnectError};
+use crate::exit::Usage;
+use crate::protocol::error_code::ErrorCode;
+use crate::session::Session;
+
+#[derive(Clone)]
+pub(super) struct Side {
+    pub(super) admin: Admin,
+    /// The name of the profile, or else the addresses.
+    pub(super) label: String,
+    _notices: Rc<Printing>,
+}
+
+impl Side {
+    /// Connects to the cluster that every tool would choose.
+    pub(super) async fn first(session: &mut Session, options: &Options) -> anyhow::Result<Side> {
+        let config = connect::admin_config(session, options, None)?;
+        Side::reach(session, &config).await
+    }
+
+    /// Connects to the cluster that the flags for a target name, if there are any. It takes no login
+    /// from the source, and no address from the environment.
+    pub(super) async fn other(session: &mut Session, options: &Options) -> anyhow::Result<Option<Side>> {
+        if !OTHER_CLUSTER.iter().any(|name| options.has(name)) {
+            return Ok(None);
+        }
+        let properties = match options.value("to-command-config")? {
+            Some(path) => connect::properties_file(session, path)?,
+            None => BTreeMap::new(),
+        };
+        let (name, servers) = (options.value("to-profile")?, options.value("to-bootstrap-server")?);
+        if name.is_none() && servers.is_none() && !properties.contains_key("bootstrap.servers") {
+            return Err(Usage::new("--to-command-config has no bootstrap.servers; add --to-bootstrap-server or --to-profile").into());
+        }
+        let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile::active(session, name)?).file(properties);
+        if let Some(servers) = servers {
+            builder = builder.flag("bootstrap.servers", servers);
+        }
+        let config = builder.build().map_err(ConnectError::from)?;
+        session.set_cluster(config.profile());
+        for warning in config.warnings() {
+            session.warn(warning);
+        }
+        Side::reach(session, &config).await.map(Some)
+    }
+
+    async fn reach(session: &Session, config: &ClientConfig) -> anyhow::Result<Side> {
+        let admin = connect::reach::<Admin>(session, config).await?;
+        let label = config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned);
+        Ok(Side { label, _notices: Rc::new(session.tell_of_lost_brokers(admin.cluster())), admin })
+    }
+
+    pub(super) fn cluster_id(&self) -> String {
+        self.admin.cluster().metadata().cluster_id.clone().unwrap_or_default()
+    }
+
+    /// Returns a topic and the part of its description that identifies it, if it exists.
+    pub(super) async fn find(&self, name: &str) -> Result<Option<(Topic, Description)>, ClientError> {
+        let found = match self.admin.describe_topics(&[name.to_owned()]).await.remove(name).transpose() {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => None,
+            found => found?,
+        };
+        Ok(found.map(|found| {
+            let topic =
+                Topic { admin: self.admin.clone(), name: found.name, id: found.topic_id, partitions: found.partitions.len() as i32 };
+            // A partition has more replicas while it moves.
+            let replicas = found.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1);
+            let description = Description { replication_factor: replicas as i16, ..self.identify(&topic) };
+            (topic, description)
+        }))
+    }
+
+    pub(super) fn identify(&self, topic: &Topic) -> Description {
+        let topic_id = if topic.id.is_zero() { String::new() } else { topic.id.to_string() };
+        Description { topic: topic.name.clone(), topic_id, cluster_id: self.cluster_id(), ..Description::default() }
+    }
+
+    pub(super) async fn configs(&self, topic: &str) -> anyhow::Result<Vec<ConfigEntry>> {
+        let described = self.admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await.into_values().next();
+        Ok(described.transpose().with_context(|| format!("cannot read the configs of topic '{topic}'"))?.unwrap_or_default())
+    }
+}

@@ -1,0 +1,147 @@
+//! Creates the topic that a copy fills, and changes its configs for the time of the copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Context;
+use ottla_record_tools::relay::{Description, Notes, Patience, Topic, TopicSink};
+use ottla_wire::internal::Collect;
+
+use super::configs::{self, Configs};
+use super::sides::Side;
+use crate::client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic};
+use crate::client::{ApiError, ClientError};
+use crate::exit::Failure;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use crate::protocol::messages::{DescribeConfigsRequest, InitProducerIdRequest};
+
+/// A topic that does not exist yet, and that the cluster has agreed to.
+pub(super) struct Draft {
+    pub(super) topic: NewTopic,
+    /// The source's configs that it does not get, each with the reason.
+    pub(super) left_out: Configs,
+    /// The values that all its configs will have.
+    pub(super) values: Configs,
+}
+
+async fn request(side: &Side, topic: &NewTopic, only_validates: bool) -> Result<CreatedTopic, ClientError> {
+    let results = side.admin.create_topics(std::slice::from_ref(topic), only_validates).await;
+    results.into_values().next().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
+}
+
+impl Draft {
+    pub(super) async fn new(
+        side: &Side,
+        name: &str,
+        source: &Description,
+        given: &Configs,
+        replicas: Option<i16>,
+    ) -> anyhow::Result<Draft> {
+        let refused = || format!("cannot create topic '{name}'");
+        let values = |created: CreatedTopic| {
+            let unknown = Failure::new(format!("the cluster does not say which configs topic '{name}' would have"));
+            let unknown = unknown.advise("that needs Kafka 2.4, and the right to describe its configs");
+            created.configs.as_deref().map(configs::values).filter(|values| !values.is_empty()).ok_or(unknown)
+        };
+        let num_partitions = Some(source.partitions.len().try_into()?);
+        let mut topic = NewTopic { name: name.to_owned(), num_partitions, replication_factor: replicas, ..NewTopic::default() };
+        let plain = match request(side, &topic, true).await {
+            // The cluster's default is more than it has brokers.
+            Err(error) if replicas.is_none() && error.is(ErrorCode::InvalidReplicationFactor) => {
+                request(side, &NewTopic { replication_factor: Some(1), ..topic.clone() }, true).await
+            }
+            plain => plain,
+        };
+        let plain = plain.with_context(refused)?;
+        let brokers = side.admin.cluster().metadata().brokers.len().try_into().unwrap_or(i16::MAX);
+        let replicas = replicas.unwrap_or_else(|| source.replication_factor.min(brokers).max(plain.replication_factor.unwrap_or(1)));
+        let (set, left_out) = configs::of_new_topic(source, given, &values(plain)?, replicas);
+        (topic.configs, topic.replication_factor) = (set, Some(replicas));
+        let values = values(request(side, &topic, true).await.with_context(refused)?)?;
+        Ok(Draft { topic, left_out, values })
+    }
+
+    pub(super) async fn create(&self, side: &Side) -> anyhow::Result<Topic> {
+        let name = self.topic.name.clone();
+        let id = match request(side, &self.topic, false).await {
+            Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {
+                return Err(Failure::new(format!("topic '{name}' was created meanwhile")).advise("run this again for a new plan").into());
+            }
+            created => created.with_context(|| format!("cannot create topic '{name}'"))?.topic_id,
+        };
+        Ok(Topic { admin: side.admin.clone(), name, id, partitions: self.topic.num_partitions.unwrap_or(0) })
+    }
+}
+
+/// Returns the notes of a new journal, with a new producer id. This is the first request that a
+/// profile's guard sees, and the first that needs the right to write.
+pub(super) async fn new_producer(side: &Side) -> anyhow::Result<Notes> {
+    let cluster = side.admin.cluster();
+    let request = InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };
+    let mut attempts = cluster.attempts("initProducerId");
+    loop {
+        let answer = cluster.send_to_any(&request).await;
+        match answer.and_then(|answer| ApiError::check(answer.error_code, None).map(|()| answer)) {
+            Ok(answer) => return Ok(Notes { producer_id: answer.producer_id, producer_epoch: answer.producer_epoch, ..Notes::default() }),
+            Err(error) => attempts.pause(error).await?,
+        }
+    }
+}
+
+async fn alter(topic: &Topic, values: impl Iterator<Item = (String, Option<String>)>) -> anyhow::Result<()> {
+    let operation = |(name, value): (String, Option<String>)| AlterConfigOp {
+        name,
+        type_: if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete },
+        value,
+    };
+    let changes = BTreeMap::from([(ConfigResource::topic(&topic.name), values.map(operation).collect())]);
+    let mut results = topic.admin.incremental_alter_configs(&changes, false).await.into_values();
+    results.try_for_each(|result| result).with_context(|| format!("cannot change the configs of topic '{}'", topic.name))
+}
+
+/// Sets configs until [`restore`], and waits until every leader has them. `own` are the configs that
+/// are set on the topic itself.
+pub(super) async fn change(sink: &mut TopicSink, temporary: &Configs, own: &Configs) -> anyhow::Result<()> {
+    let mut notes = sink.journal.notes().clone();
+    for name in temporary.keys() {
+        notes.changed_configs.entry(name.clone()).or_insert_with(|| own.get(name).cloned());
+    }
+    sink.journal.write_notes(notes)?;
+    alter(&sink.topic, temporary.iter().map(|(name, value)| (name.clone(), Some(value.clone())))).await?;
+    let mut patience = Patience::new(&sink.topic);
+    while let Err(error) = check_leaders(&sink.topic, temporary).await {
+        patience.pause(error).await?;
+    }
+    Ok(())
+}
+
+async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
+    topic.refresh().await?;
+    let leaders: Vec<(i32, i32)> = (0..topic.partitions).map(|partition| topic.leader(partition)).collect::<anyhow::Result<_>>()?;
+    let leaders: BTreeSet<i32> = leaders.into_iter().map(|(leader, _)| leader).collect_set();
+    let resource = DescribeConfigsResource {
+        resource_type: ConfigResourceType::Topic as i8,
+        resource_name: topic.name.clone(),
+        configuration_keys: Some(wanted.keys().cloned().collect()),
+        ..Default::default()
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    for leader in leaders {
+        let found = topic.admin.cluster().send_to(leader, &request).await?.results.into_iter().flat_map(|result| result.configs);
+        if found.filter(|config| config.value.is_some() && config.value.as_ref() == wanted.get(&config.name)).count() < wanted.len() {
+            let text = format!("broker {leader} does not have the new configs of topic '{}'", topic.name);
+            return Err(ClientError::from(ApiError::new(ErrorCode::RequestTimedOut, Some(text))).into());
+        }
+    }
+    Ok(())
+}
+
+/// Gives the configs that this or an earlier run has changed their values back.
+pub(super) async fn restore(sink: &mut TopicSink) -> anyhow::Result<()> {
+    let mut notes = sink.journal.notes().clone();
+    if notes.changed_configs.is_empty() {
+        return Ok(());
+    }
+    alter(&sink.topic, std::mem::take(&mut notes.changed_configs).into_iter()).await?;
+    sink.journal.write_notes(notes)
+}

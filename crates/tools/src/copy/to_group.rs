@@ -1,0 +1,63 @@
+//! Copies the offsets of a group to another group of the same cluster.
+
+use std::io::Write;
+
+use serde_json::json;
+
+use super::groups;
+use super::sides::Side;
+use crate::args::Options;
+use crate::exit::{Exit, Failure};
+use crate::group_tools::other_group::{self, all_offsets};
+use crate::moves::counted;
+use crate::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, printable, text};
+use crate::session::Session;
+
+pub(super) async fn copy(
+    session: &mut Session,
+    options: &Options,
+    side: &Side,
+    (source, target): (&str, &str),
+    topic: Option<&str>,
+) -> anyhow::Result<Exit> {
+    let offsets = other_group::offsets(session, options, &side.admin, source, topic.as_slice()).await?;
+    if let Some(reason) = groups::active(&side.admin, &[target.to_owned()]).await.remove(target) {
+        return Err(Failure::new(format!("group '{target}' cannot get offsets: {reason}")).into());
+    }
+    let before = all_offsets(&side.admin, target).await?;
+    let rows: Vec<_> =
+        offsets.iter().map(|(partition, new)| (partition, before.get(partition).map(|old| old.offset), new.offset)).collect();
+    let is_dry = options.has("dry-run");
+    if let Some((partition, ..)) = rows.iter().find(|(_, old, new)| old.is_some_and(|old| old != *new))
+        && !options.has("overwrite-offsets")
+    {
+        let failure = Failure::new(format!("group '{target}' has an offset of its own for {partition}"));
+        return Err(failure.advise("add --overwrite-offsets to replace it, and --dry-run to compare first").into());
+    }
+    if session.format() != Format::Json {
+        let mut table = Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION"), number("OLD-OFFSET"), number("NEW-OFFSET")]);
+        for (partition, old, new) in &rows {
+            table.row([TableCell::from(&partition.topic), partition.partition.into(), or_missing(old).into(), new.into()]);
+        }
+        // The copy must not end with success, and without the offsets, because a reader has gone.
+        let _ = table.print(session).and_then(|()| session.out.flush());
+    }
+    if !is_dry {
+        if !session.confirm(&format!("Set these offsets for group '{target}'?"), false)? {
+            return Ok(Exit::FAILURE);
+        }
+        let set = groups::set(&side.admin, target, &offsets).await;
+        set.map_err(|reason| Failure::new(format!("group '{target}' cannot get offsets: {reason}")))?;
+    }
+    if session.format() == Format::Json {
+        let rows =
+            rows.iter().map(|(it, old, new)| json!({"topic": it.topic, "partition": it.partition, "oldOffset": old, "newOffset": new}));
+        let offsets: Vec<_> = rows.collect();
+        print_json(session, &json!({"dryRun": is_dry, "source": {"group": source}, "target": {"group": target}, "offsets": offsets}))?;
+    } else if is_dry {
+        writeln!(session.out, "This was a dry run, and nothing was changed.")?;
+    } else {
+        writeln!(session.out, "Copied {} to group '{}'.", counted(rows.len(), "offset"), printable(target))?;
+    }
+    Ok(Exit::SUCCESS)
+}

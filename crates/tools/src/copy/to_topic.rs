@@ -1,0 +1,232 @@
+//! Copies a topic or a file into a topic: checks the target, makes the plan, and carries it out.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use ottla_record_tools::relay::{Description, Journal, Notes, Patience, Sink, Topic, TopicSink, Writing};
+use serde_json::json;
+
+use super::configs::{self, Configs, TIMESTAMP_TYPE};
+use super::origin::Origin;
+use super::plan::Plan;
+use super::sides::Side;
+use super::target::{self, Draft};
+use super::{groups, running};
+use crate::args::{Options, listed};
+use crate::client::admin::IsolationLevel;
+use crate::common::clock::{Clock, SystemClock};
+use crate::exit::{Exit, Failure};
+use crate::moves::counted;
+use crate::session::Session;
+use crate::signals::Signals;
+
+enum State {
+    Missing(Draft),
+    /// The topic exists, with these ends, and no run of this copy has written to it.
+    Unused(Topic, Vec<i64>),
+    Begun(TopicSink),
+}
+
+struct Target {
+    state: State,
+    /// The values of all its configs, and of those that are set on the topic itself.
+    values: Configs,
+    own: Configs,
+    /// Whether it has no records but those of this copy.
+    is_owned: bool,
+}
+
+fn journal_dir(session: &Session, options: &Options) -> anyhow::Result<PathBuf> {
+    let variable = |name: &str| session.variable(name).filter(|dir| dir.starts_with('/')).map(Path::new);
+    let dir = options.value("journal-dir")?.map(PathBuf::from);
+    let dir = dir.or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla/copy")));
+    let dir = dir.or_else(|| Some(variable("HOME")?.join(".local/state/ottla/copy")));
+    Ok(dir.ok_or_else(|| Failure::new("there is no folder for the copy's journal").advise("add --journal-dir DIR"))?)
+}
+
+/// The name has the ids of both topics, so a topic that is created again has no journal.
+fn journal_path(dir: &Path, source: &Description, target: &Description) -> PathBuf {
+    dir.join(format!("{}.{}.journal", source.key(), target.key()))
+}
+
+fn writing(options: &Options, values: &Configs) -> Writing {
+    Writing { max_batch_bytes: configs::max_batch_bytes(values), appends: options.has("append"), allows_gaps: options.has("allow-gaps") }
+}
+
+impl Target {
+    async fn inspect(options: &Options, origin: &Origin, side: &Side, name: &str, dir: &Path) -> anyhow::Result<Target> {
+        let (source, given, replicas) = (&origin.description, super::options::configs(options)?, options.parsed("replication-factor")?);
+        let Some((topic, found)) = side.find(name).await? else {
+            let draft = Draft::new(side, name, source, &given, replicas).await?;
+            let (values, own) = (draft.values.clone(), draft.topic.configs.clone());
+            return Ok(Target { state: State::Missing(draft), values, own, is_owned: true });
+        };
+        if origin.topic.is_some() && found.key() == source.key() {
+            let failure = Failure::new(format!("topic '{name}' at {} is the source itself", side.label));
+            return Err(failure.advise("name another topic or cluster as the target").into());
+        }
+        let (has, needs) = (topic.partitions as usize, source.partitions.len());
+        if has != needs {
+            let advice = match has < needs {
+                true => format!("add some with 'kafka-topics --alter --topic {name} --partitions {needs}', or name a new topic"),
+                false => "name a new topic, because a key must stay in its partition".to_owned(),
+            };
+            return Err(Failure::new(format!("topic '{name}' has {}, and the source {needs}", counted(has, "partition")))
+                .advise(advice)
+                .into());
+        }
+        let entries = side.configs(name).await?;
+        let (values, own) = (configs::values(&entries), configs::own_values(&entries));
+        let journal = Journal::open(&journal_path(dir, source, &found))?;
+        let is_changed = |name: &String| journal.as_ref().is_some_and(|journal| journal.notes().changed_configs.contains_key(name));
+        if let Some((config, _)) = given.iter().find(|(name, value)| values.get(*name) != Some(value) && !is_changed(name)) {
+            return Err(Failure::new(format!("topic '{name}' exists, with another {config}"))
+                .advise("change it with kafka-configs")
+                .into());
+        }
+        if replicas.is_some_and(|replicas| replicas != found.replication_factor) {
+            return Err(Failure::new(format!("topic '{name}' exists, with replication factor {}", found.replication_factor)).into());
+        }
+        let Some(journal) = journal else {
+            let ranges = topic.ranges(IsolationLevel::ReadUncommitted).await?;
+            let is_empty = ranges.iter().all(|range| range.is_empty());
+            if !is_empty && !options.has("append") {
+                let text = format!("topic '{name}' has records, and {} has no journal of a copy from this source", dir.display());
+                return Err(Failure::new(text).advise("name a new topic, or add --append to write all records after them").into());
+            }
+            return Ok(Target {
+                state: State::Unused(topic, ranges.iter().map(|range| range.end).collect()),
+                values,
+                own,
+                is_owned: is_empty,
+            });
+        };
+        let mut patience = Patience::new(&topic);
+        let mut sink = TopicSink::new(topic, journal, writing(options, &values));
+        while let Err(error) = sink.settle().await {
+            patience.pause(error).await?;
+        }
+        let is_owned = sink.journal.notes().owns_target && !sink.is_shared();
+        Ok(Target { state: State::Begun(sink), values, own, is_owned })
+    }
+
+    fn sink(&self) -> Option<&TopicSink> {
+        if let State::Begun(sink) = &self.state { Some(sink) } else { None }
+    }
+
+    async fn plan(&self, options: &Options, origin: &Origin, side: &Side, name: &str) -> anyhow::Result<Plan> {
+        let copied = |partition| self.sink().and_then(|sink| Some((sink.position(partition)?, sink.sent_until(partition))));
+        let mut plan = origin.plan(options, &copied)?;
+        let state = match &self.state {
+            State::Missing(draft) => {
+                (plan.configs, plan.left_out) = (draft.topic.configs.clone(), draft.left_out.clone());
+                let partitions = counted(origin.description.partitions.len(), "partition");
+                format!("new: {partitions}, replication factor {}", draft.topic.replication_factor.unwrap_or(1))
+            }
+            State::Unused(..) => "which exists and keeps its configs".to_owned(),
+            State::Begun(_) => "where an earlier run has stopped".to_owned(),
+        };
+        let is_new = matches!(self.state, State::Missing(_));
+        let for_programs =
+            json!({"topic": name, "clusterId": side.cluster_id(), "created": is_new, "partitions": origin.description.partitions.len()});
+        plan.target = (format!("topic '{name}' at {}, {state}", side.label), for_programs);
+        if plan.offsets > 0 {
+            self.sink().map_or(Ok(()), TopicSink::check_alone)?;
+            self.check_configs(options, origin, name, &mut plan)?;
+        }
+        let notes = self.sink().map(|sink| sink.journal.notes().clone()).unwrap_or_default();
+        plan.groups = origin.description.groups.clone();
+        plan.skipped = groups::skipped(&side.admin, name, &plan.groups, &notes, options.has("overwrite-offsets")).await?;
+        if let Some((group, reason)) = plan.skipped.first_key_value().filter(|_| options.has("group")) {
+            return Err(Failure::new(format!("group '{group}' cannot get offsets: {reason}")).into());
+        }
+        plan.groups.retain(|group, _| !plan.skipped.contains_key(group));
+        Ok(plan)
+    }
+
+    /// Makes sure that the target takes the records as they are, and keeps them.
+    fn check_configs(&self, options: &Options, origin: &Origin, name: &str, plan: &mut Plan) -> Result<(), Failure> {
+        let now_ms = SystemClock::new().now_ms();
+        let needed = configs::for_times(&self.values, &origin.description, now_ms);
+        if self.is_owned {
+            plan.temporary = needed;
+        } else if needed.contains_key(TIMESTAMP_TYPE) {
+            // A change would also affect the records of others. A limit only refuses a batch.
+            let failure = Failure::new(format!("topic '{name}' has LogAppendTime, and would replace the times of the records"));
+            return Err(failure.advise(format!("set {TIMESTAMP_TYPE}=CreateTime with kafka-configs for the copy")));
+        }
+        for cleanup in configs::cleanups(&self.values, &origin.description, origin.topic.is_some(), now_ms) {
+            if !(cleanup.is_as_source || plan.resumes || options.has("allow-cleanup")) {
+                let remedy = cleanup.remedy;
+                return Err(Failure::new(cleanup.what).advise(match self.state {
+                    State::Missing(_) => format!("add --config {remedy} to keep them, or --allow-cleanup"),
+                    _ => format!("set {remedy} with kafka-configs to keep them, or add --allow-cleanup"),
+                }));
+            }
+            plan.warnings.push(format!("{}{}", cleanup.what, if cleanup.is_as_source { ", as the source will" } else { "" }));
+        }
+        Ok(())
+    }
+
+    /// Creates the topic and the journal, unless they exist.
+    async fn open(self, options: &Options, source: &Description, side: &Side, dir: &Path) -> anyhow::Result<TopicSink> {
+        let notes = Notes { owns_target: self.is_owned, ..target::new_producer(side).await? };
+        let unwritable = |error| Failure::new(format!("cannot write into {}: {error}", dir.display())).advise("add --journal-dir DIR");
+        fs::create_dir_all(dir).and_then(|()| tempfile::tempfile_in(dir)).map_err(unwritable)?;
+        let (topic, ends) = match self.state {
+            State::Missing(draft) => (draft.create(side).await?, vec![0; source.partitions.len()]),
+            State::Unused(topic, ends) => (topic, ends),
+            State::Begun(mut sink) => {
+                (0..).zip(&source.partitions).try_for_each(|(partition, extent)| sink.begin(partition, extent.start))?;
+                return Ok(sink);
+            }
+        };
+        let partitions: Vec<(i64, i64)> = source.partitions.iter().map(|extent| extent.start).zip(ends).collect();
+        let journal = Journal::create(&journal_path(dir, source, &side.identify(&topic)), notes, &partitions)?;
+        Ok(TopicSink::new(topic, journal, writing(options, &self.values)))
+    }
+}
+
+pub(super) async fn copy(session: &mut Session, options: &Options, mut origin: Origin, side: &Side, name: &str) -> anyhow::Result<Exit> {
+    let dir = journal_dir(session, options)?;
+    let target = Target::inspect(options, &origin, side, name, &dir).await?;
+    let mut plan = target.plan(options, &origin, side, name).await?;
+    if let Some(exit) = plan.present(session, options)? {
+        return Ok(exit);
+    }
+    let own = target.own.clone();
+    let mut sink = target.open(options, &origin.description, side, &dir).await?;
+    if !plan.temporary.is_empty() {
+        target::change(&mut sink, &plan.temporary, &own).await?;
+    }
+    let (patience, mut signals) = (Patience::new(&sink.topic), Signals::listen()?);
+    let ran = running::run(session, &mut plan, &mut origin.source, Sink::Topic(&mut sink), patience, &mut signals).await;
+    let changed = &sink.journal.notes().changed_configs;
+    if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
+        // A request may still be on its way, and its records need their times too.
+        session.warn(format_args!("topic '{name}' gets its own {} back when the copy is complete", listed(changed.keys(), "and")));
+    }
+    let tally = match ran? {
+        Ok(tally) => tally,
+        Err(exit) => return Ok(exit),
+    };
+    let finishing = async {
+        target::restore(&mut sink).await?;
+        groups::commit(&mut sink, &mut plan.groups, options.has("overwrite-offsets")).await
+    };
+    let (skipped, refused) = tokio::select! {
+        finished = finishing => finished.context("the records are copied, and the same command does the rest")?,
+        exit = signals.next() => {
+            session.warn("stopped after the last record; the same command does the rest");
+            return Ok(exit);
+        }
+    };
+    // The plan has promised these groups their offsets.
+    let exit = if skipped.is_empty() && refused.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
+    plan.skipped.extend(skipped.into_iter().chain(refused));
+    for (group, reason) in &plan.skipped {
+        session.warn(format_args!("group '{group}' got no offsets: {reason}"));
+    }
+    Ok(plan.conclude(session, tally, exit))
+}

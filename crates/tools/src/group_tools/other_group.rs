@@ -1,0 +1,52 @@
+//! Reads the offsets of a group, so that another group can continue there.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context;
+
+use super::partitions::named_partitions;
+use super::{Kind, explain};
+use crate::args::Options;
+use crate::client::admin::{Admin, OffsetAndMetadata};
+use crate::common::topic_partition::TopicPartition;
+use crate::exit::Failure;
+use crate::protocol::error_code::ErrorCode;
+use crate::session::Session;
+
+pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
+
+/// Returns all offsets of a group, which are none if it does not exist. Fails if one of them cannot
+/// be read, because a copy without it would look complete.
+pub(crate) async fn all_offsets(admin: &Admin, group: &str) -> anyhow::Result<Offsets> {
+    let unreadable = || format!("cannot read the offsets of group '{group}'");
+    let listed = match admin.list_group_offsets(group, None, false).await {
+        Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+        listed => listed.with_context(unreadable)?,
+    };
+    let mut offsets = Offsets::new();
+    for (partition, committed) in listed {
+        offsets.extend(committed.with_context(unreadable)?.map(|committed| (partition, committed)));
+    }
+    Ok(offsets)
+}
+
+/// Returns a group's offsets for these topics, or for all if none is named. Fails if it has none, or
+/// none for one of the topics.
+pub(crate) async fn offsets(session: &Session, options: &Options, admin: &Admin, group: &str, topics: &[&str]) -> anyhow::Result<Offsets> {
+    let mut offsets = all_offsets(admin, group).await?;
+    if offsets.is_empty() {
+        return Err(match admin.describe_consumer_groups(&[group.to_owned()]).await.remove(group) {
+            Some(Err(error)) => explain(admin, Kind::Consumer, group, error).await,
+            _ => Failure::new(format!("group '{group}' has no offsets")).into(),
+        });
+    }
+    if !topics.is_empty() {
+        let named = named_partitions(session, options, admin, topics).await?;
+        offsets.retain(|partition, _| named.contains(partition));
+        let has_topic = |topic: &str| offsets.keys().any(|partition| partition.topic == topic);
+        if let Some(lacking) = named.iter().find(|partition| !has_topic(&partition.topic)) {
+            return Err(Failure::new(format!("group '{group}' has no offsets for topic '{}'", lacking.topic)).into());
+        }
+    }
+    Ok(offsets)
+}
