@@ -2,6 +2,7 @@
 //! must happen, never for a time.
 
 mod coordinators;
+mod copy;
 mod failover;
 mod flush;
 mod health;

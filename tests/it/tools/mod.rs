@@ -15,6 +15,7 @@ mod console_consumer;
 mod console_producer;
 mod console_share_consumer;
 mod consumer_groups;
+mod copy;
 mod copying;
 mod delegation_tokens;
 mod delete_records;

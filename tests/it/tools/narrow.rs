@@ -57,8 +57,10 @@ async fn all_configs_keep_their_names_values_and_meanings() {
 #[tokio::test]
 async fn examples_can_be_pasted() {
     let mut continued = 0;
-    for line in
-        tools().into_iter().filter(|tool| tool != "ottla").chain(["ottla profile", "ottla completion", "ottla health"].map(str::to_owned))
+    for line in tools()
+        .into_iter()
+        .filter(|tool| tool != "ottla")
+        .chain(["ottla profile", "ottla completion", "ottla copy", "ottla health"].map(str::to_owned))
     {
         let help = shown(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };
@@ -105,7 +107,8 @@ async fn the_long_overview_has_every_command_once() {
     assert_fits(&overview, 80);
     assert!(overview.contains("\nTo begin:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
     let tools = tools();
-    let mut expected = vec!["certificates", "check", "completion", "environment", "health", "links", "profile", "quickstart", "serve"];
+    let mut expected =
+        vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
     expected.sort_unstable();

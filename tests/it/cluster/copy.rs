@@ -1,0 +1,42 @@
+//! `ottla copy` while a leader of both topics dies.
+
+use std::process::{Command, Stdio};
+
+use ottla::protocol::batch::BatchBuilder;
+use ottla::protocol::compression::Compression;
+
+use super::{Cluster, tool};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_outlives_a_leader() {
+    const BATCHES: usize = 300;
+    let mut cluster = Cluster::start();
+    let mut leaders = Vec::new();
+    for topic in ["source", "target"] {
+        cluster.create(topic, 3).await;
+        leaders.push(cluster.whole(topic).await);
+    }
+    let connect = |cluster: &Cluster, id: i32| cluster.nodes[id as usize - 1].process.as_ref().expect("it runs").connect();
+    for (&partition, &leader) in &leaders[0] {
+        let mut connection = connect(&cluster, leader);
+        for number in 0..BATCHES {
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.append(1_700_000_000_000, None, Some(format!("{number:<5000}").as_bytes()), &[]).unwrap();
+            assert_eq!(connection.produce("source", partition, builder.finish().unwrap(), -1).error_code, 0);
+        }
+    }
+    let bootstrap = cluster.bootstrap();
+    let mut copy = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    copy.args(["copy", "source", "target", "--bootstrap-server", &bootstrap, "--journal-dir"]).arg(cluster.dir.path());
+    let mut copy = copy.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut watched = connect(&cluster, leaders[1][&0]);
+    while watched.fetch("target", 0, 0).high_watermark == 0 && copy.try_wait().unwrap().is_none() {}
+    cluster.take(leaders[1][&0]).kill();
+    let output = copy.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    for partition in ["0", "1", "2"] {
+        let words = ["--bootstrap-server", &bootstrap, "--topic", "target", "--partition", partition, "--offset", "0", "--exit-at-end"];
+        let numbers: Vec<usize> = tool("kafka-console-consumer", &words).lines().map(|line| line.trim().parse().unwrap()).collect();
+        assert_eq!(numbers, (0..BATCHES).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,75 @@
+//! Files: what is extended, resumed and refused, and the file of the first release that wrote one.
+
+use std::fs;
+
+use ottla::protocol::compression::Compression;
+
+use super::{FOR_EVER, assert_has, committed, configs, copy, json, read, trim, write};
+use crate::broker::Broker;
+use crate::tools::{at, done, refused};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_extended_or_resumed_and_never_lost() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let (path, partial) = (dir.path().join("f"), dir.path().join("f.partial"));
+    let copy = |words: &str| copy(dir.path(), &broker, words);
+    let mut connection = broker.connect();
+    connection.create_topic_with("t", 1, &[FOR_EVER]);
+    connection.create_topic("other", 1);
+    write(&mut connection, ("t", 0), 0..10, 100, Compression::None);
+    done(copy("t --to-file f")).await;
+    let first = fs::read(&path).unwrap();
+    done(copy("--from-file f restored")).await;
+    write(&mut connection, ("t", 0), 10..20, 100, Compression::None);
+    let all = read(&mut connection, "t", 0, 0);
+    // The file keeps the records that the topic has deleted since.
+    trim(dir.path(), &broker, "t", 10).await;
+    assert_eq!(json(copy("t --to-file f")).await["copied"]["records"], 10);
+    let second = fs::read(&path).unwrap();
+    // A run can end at any byte, also while it copies the earlier file.
+    for length in [0, 7, 500, first.len() + 10, second.len() - 1, second.len()] {
+        fs::write(&path, &first).and_then(|()| fs::write(&partial, &second[..length])).unwrap();
+        done(copy("t --to-file f")).await;
+        assert!(fs::read(&path).unwrap() == second && !partial.exists(), "after {length} bytes");
+    }
+    assert_eq!(json(copy("--from-file f restored")).await["copied"]["records"], 10);
+    assert_has(&mut connection, "restored", 0, &all);
+
+    refused(copy("other --to-file f"), "f is a copy of topic 't'; choose another name, or add --overwrite").await;
+    fs::write(dir.path().join("notes"), "mine").and_then(|()| fs::write(dir.path().join("g.partial"), "mine")).unwrap();
+    refused(copy("t --to-file notes"), "exists and is not a file of ottla copy").await;
+    refused(copy("t --to-file g"), "g.partial is not an unfinished copy of this topic").await;
+    refused(copy("t --to-file /dev/null --overwrite"), "is not a plain file").await;
+    assert!(fs::read(&path).unwrap() == second && fs::read(dir.path().join("notes")).unwrap() == b"mine");
+    done(copy("t --to-file notes --overwrite")).await;
+
+    let mut flipped = second.clone();
+    flipped[first.len() + 100] ^= 1;
+    for (bytes, cause) in [(&second[..second.len() - 1], "is cut off"), (&flipped, "is damaged"), (b"a,b\n", "is not a file of ottla copy")]
+    {
+        fs::write(&path, bytes).unwrap();
+        refused(copy("--from-file f new"), cause).await;
+    }
+    fs::write(&path, first).unwrap();
+    refused(copy("--from-file f restored"), "the source is older than the target").await;
+    assert!(!done(at(&broker, "kafka-topics|--list")).await.contains("new"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_of_version_1_opens_whole() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/copy/version-1.ottla");
+    done(copy(dir.path(), &broker, "--from-file").argument(stored)).await;
+    let words = "kafka-console-consumer|--topic=orders|--from-beginning|--exit-at-end|--output=json";
+    let fields = |line: &str| {
+        let record: serde_json::Value = serde_json::from_str(line).unwrap();
+        ["partition", "timestamp", "key", "value", "headers"].map(|name| record[name].to_string())
+    };
+    let mut found: Vec<_> = done(at(&broker, words)).await.lines().map(fields).collect();
+    found.sort();
+    let mut expected: Vec<_> = fs::read_to_string(stored.replace(".ottla", ".jsonl")).unwrap().lines().map(fields).collect();
+    expected.sort();
+    assert_eq!((found.len(), found), (9, expected));
+    assert!(configs(&broker, "orders").await.contains("retention.ms=-1"));
+    assert_eq!(committed(&broker, "billing", "orders").await, Some(2));
+}

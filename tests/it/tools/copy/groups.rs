@@ -1,0 +1,45 @@
+//! A group's offsets from another group.
+
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use ottla::protocol::compression::Compression;
+
+use super::{FOR_EVER, commit, committed, copy, write};
+use crate::broker::Broker;
+use crate::tools::{at, done, refused};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_gets_the_offsets_of_another() {
+    let (broker, dir) = (Broker::start_with(&["--override", "group.initial.rebalance.delay.ms=0"]), tempfile::tempdir().unwrap());
+    let copy = |words: &str| copy(dir.path(), &broker, words);
+    let mut connection = broker.connect();
+    for (topic, offset) in [("t", 3), ("u", 4)] {
+        connection.create_topic_with(topic, 1, &[FOR_EVER]);
+        write(&mut connection, (topic, 0), 0..10, 10, Compression::None);
+        commit(&broker, "billing", topic, offset).await;
+    }
+    let offsets = async |group: &str| (committed(&broker, group, "t").await, committed(&broker, group, "u").await);
+    done(copy("--from-group billing --to-group new --dry-run")).await;
+    assert_eq!(offsets("new").await, (None, None));
+    done(copy("t --from-group billing --to-group new")).await;
+    assert_eq!(offsets("new").await, (Some(3), None));
+    commit(&broker, "new", "t", 9).await;
+    refused(copy("--from-group billing --to-group new"), "has an offset of its own for t-0").await;
+    refused(copy("--from-group biling --to-group new"), "did you mean 'billing'?").await;
+    done(copy("--from-group billing --to-group new --overwrite-offsets")).await;
+    assert_eq!(offsets("new").await, (Some(3), Some(4)));
+    done(at(&broker, "kafka-consumer-groups|--reset-offsets|--group=reset|--topic=u|--from-group=billing|--execute")).await;
+    assert_eq!(offsets("reset").await, (None, Some(4)));
+
+    let mut member = at(&broker, "kafka-console-consumer|--topic=t|--group=billing|--command-property=enable.auto.commit=false");
+    let _member = member.command.stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let began = Instant::now();
+    while !done(at(&broker, "kafka-consumer-groups|--describe|--group=billing|--state")).await.contains("Stable") {
+        assert!(began.elapsed() < Duration::from_secs(60), "the member does not join");
+    }
+    refused(copy("--from-group new --to-group billing"), "it is active in the target; stop its member first").await;
+    refused(copy("t v --group billing"), "it is active in the target").await;
+    done(copy("t v --all-groups")).await;
+    assert_eq!((committed(&broker, "billing", "v").await, committed(&broker, "new", "v").await), (None, Some(3)));
+}

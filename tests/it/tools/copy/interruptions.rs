@@ -1,0 +1,137 @@
+//! Copies that are killed, stopped or cut off at chosen requests.
+
+use std::process::Stdio;
+
+use ottla::common::random::Random;
+use ottla::protocol::compression::Compression;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::Child;
+
+use super::gate::{Gate, Held};
+use super::{FOR_EVER, assert_has, commit, committed, configs, copy, json, read, trim, write};
+use crate::broker::batch;
+use crate::tools::{Call, at, done, refused};
+
+/// Starts a copy, and returns when the gate holds one of its requests.
+fn until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, Held) {
+    gate.hold_after(passing);
+    let child = copy.command.stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
+    (child, gate.held())
+}
+
+/// Fills a topic with batches of ten records, which are too large to be merged.
+fn fill(gate: &Gate, topic: &str, partitions: i32, batches: i64) {
+    let mut connection = gate.broker.connect();
+    connection.create_topic_with(topic, partitions, &[FOR_EVER]);
+    for (partition, batch) in (0..partitions).flat_map(|partition| (0..batches).map(move |batch| (partition, batch))) {
+        write(&mut connection, (topic, partition), batch * 10..batch * 10 + 10, 500, Compression::None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
+    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    fill(&gate, "source", 3, 80);
+    commit(&gate.broker, "g", "source", 123).await;
+    for seed in 0..3 {
+        let (mut random, target) = (Random::new(seed), format!("target-{seed}"));
+        let copy = || copy(dir.path(), &gate.broker, &format!("source {target} --group g"));
+        let mut late: Vec<Held> = Vec::new();
+        for _ in 0..7 {
+            let (mut child, held) = until_held(&gate, copy(), if random.one_in(2) { 0 } else { random.below(8) });
+            // The requests of killed runs land after this run has looked at the target.
+            random.shuffle(&mut late);
+            late.drain(..random.below(late.len() as u64 + 1) as usize).for_each(|request| request.land());
+            if random.one_in(3) {
+                held.land();
+            }
+            child.kill().await.unwrap();
+            late.push(held);
+        }
+        // The last run loses its connection and a response, and goes on by itself.
+        let (child, held) = until_held(&gate, copy(), 0);
+        late.iter().for_each(Held::land);
+        gate.hold_after(2);
+        held.pass();
+        gate.held().land();
+        let output = child.wait_with_output().await.unwrap();
+        assert!(output.status.success(), "seed {seed}: {output:?}");
+        late.iter().for_each(Held::land);
+        let mut connection = gate.broker.connect();
+        for partition in 0..3 {
+            let expected = read(&mut connection, "source", partition, 0);
+            assert_has(&mut connection, &target, partition, &expected);
+        }
+        assert_eq!(committed(&gate.broker, "g", &target).await, Some(123), "seed {seed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_run_waits_its_turn_and_ctrl_c_keeps_the_times() {
+    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    fill(&gate, "source", 1, 10);
+    let copy = || copy(dir.path(), &gate.broker, "source target --config message.timestamp.type=LogAppendTime");
+    let (child, held) = until_held(&gate, copy(), 3);
+    refused(copy(), "another process is making the same copy").await;
+    kill_process(Pid::from_raw(child.id().unwrap() as i32).unwrap(), Signal::INT).unwrap();
+    let output = child.wait_with_output().await.unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(130) && said.contains("gets its own message.timestamp.type back"), "{output:?}");
+    held.land();
+    assert_eq!(json(copy()).await["copied"]["records"], 60);
+    let mut connection = gate.broker.connect();
+    let expected = read(&mut connection, "source", 0, 0);
+    assert_has(&mut connection, "target", 0, &expected);
+    assert!(configs(&gate.broker, "target").await.contains("message.timestamp.type=LogAppendTime"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_request_cannot_take_the_place_of_other_records() {
+    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    fill(&gate, "source", 1, 10);
+    let mut connection = gate.broker.connect();
+    let all = read(&mut connection, "source", 0, 0);
+    let (mut child, late) = until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 2);
+    child.kill().await.unwrap();
+    // The records in doubt are gone, and those after them must not get their numbers.
+    trim(dir.path(), &gate.broker, "source", 40).await;
+    refused(copy(dir.path(), &gate.broker, "source target"), "no longer has offsets 20 to 39 of partition 0").await;
+    let (child, held) = until_held(&gate, copy(dir.path(), &gate.broker, "source target --allow-gaps"), 1);
+    late.land();
+    held.pass();
+    assert!(child.wait_with_output().await.unwrap().status.success());
+    assert_has(&mut connection, "target", 0, &[&all[..20], &all[40..]].concat());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_happens_to_the_target_meanwhile_is_noticed() {
+    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    fill(&gate, "source", 1, 10);
+    let copy = |words: &str| copy(dir.path(), &gate.broker, words);
+    let failure = async |child: Child| String::from_utf8(child.wait_with_output().await.unwrap().stderr).unwrap();
+    let mut connection = gate.broker.connect();
+    let all = read(&mut connection, "source", 0, 0);
+
+    let (child, held) = until_held(&gate, copy("source shared"), 0);
+    connection.produce("shared", 0, batch(&["foreign"]), -1);
+    held.pass();
+    assert!(failure(child).await.contains("shared-0 has records that this copy has not written"));
+    done(copy("source shared --append")).await;
+    let foreign = read(&mut connection, "shared", 0, 0);
+    assert_has(&mut connection, "shared", 0, &[&foreign[..1], &all].concat());
+
+    let (child, held) = until_held(&gate, copy("source reborn"), 1);
+    done(at(&gate.broker, "kafka-topics|--delete|--topic=reborn")).await;
+    connection.create_topic_with("reborn", 1, &[FOR_EVER]);
+    held.pass();
+    assert!(failure(child).await.contains("was deleted and created again"));
+    done(copy("source reborn")).await;
+    assert_has(&mut connection, "reborn", 0, &all);
+
+    let (mut child, _held) = until_held(&gate, copy("source emptied"), 1);
+    child.kill().await.unwrap();
+    trim(dir.path(), &gate.broker, "emptied", 10).await;
+    refused(copy("source emptied"), "has already removed records that show how far the copy got").await;
+    done(copy("source emptied --allow-gaps")).await;
+    assert_eq!(read(&mut connection, "emptied", 0, 10), all[10..]);
+}

@@ -1,0 +1,100 @@
+//! `ottla copy`: what arrives, what is refused, and what happens after an interruption.
+
+mod files;
+mod gate;
+mod groups;
+mod interruptions;
+mod topics;
+
+use std::ops::Range;
+use std::path::Path;
+
+use bytes::Bytes;
+use ottla::protocol::batch::{BatchBuilder, BatchError, Batches, Record, RecordHeader};
+use ottla::protocol::compression::Compression;
+use ottla::protocol::records::Records;
+use serde_json::Value;
+
+use super::{Call, at, call, done};
+use crate::broker::{Broker, Connection};
+
+/// The time of the first record. It is long ago, so the topics of these tests keep records for ever.
+const LONG_AGO: i64 = 1_600_000_000_000;
+const FOR_EVER: (&str, &str) = ("retention.ms", "-1");
+
+/// A copy that keeps its journals and files in `dir`.
+fn copy(dir: &Path, broker: &Broker, words: &str) -> Call {
+    let line = format!("ottla copy --bootstrap-server {} {words}", broker.address);
+    call(&line).variable("XDG_STATE_HOME", &dir.display().to_string()).within(dir)
+}
+
+async fn json(call: Call) -> Value {
+    serde_json::from_str(&done(call.argument("--output=json")).await).expect("one document")
+}
+
+/// Writes one batch with a record for each number, of about `size` bytes each.
+fn write(connection: &mut Connection, (topic, partition): (&str, i32), numbers: Range<i64>, size: usize, compression: Compression) {
+    let mut builder = BatchBuilder::new(compression);
+    for number in numbers {
+        let headers = [RecordHeader { key: "n".into(), value: (number % 3 > 0).then(|| number.to_string().into()) }];
+        let (key, value) = (format!("key {}", number % 7), format!("{number:<size$}"));
+        builder.append(LONG_AGO + number, Some(key.as_bytes()), (number % 11 < 10).then_some(value.as_bytes()), &headers).unwrap();
+    }
+    assert_eq!(connection.produce(topic, partition, builder.finish().unwrap(), -1).error_code, 0);
+}
+
+/// Returns what a reader with `read_uncommitted` gets from a partition.
+fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> Vec<Record> {
+    let (mut records, mut next) = (Vec::new(), from);
+    loop {
+        let data = connection.fetch(topic, partition, next);
+        assert_eq!(data.error_code, 0, "{topic}-{partition} at {next}");
+        if next >= data.high_watermark {
+            return records;
+        }
+        let bytes: Bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+        for batch in Batches::new(&bytes).take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. }))).map(Result::unwrap) {
+            if !batch.header().is_control() {
+                records.extend(batch.records().map(Result::unwrap).filter(|record| record.offset >= next));
+            }
+            next = batch.header().next_offset();
+        }
+    }
+}
+
+/// Holds that a partition has exactly these records, at offsets from 0 on.
+#[track_caller]
+fn assert_has(connection: &mut Connection, topic: &str, partition: i32, expected: &[Record]) {
+    let found = read(connection, topic, partition, 0);
+    for ((offset, expected), found) in (0..).zip(expected).zip(&found) {
+        assert_eq!(*found, Record { offset, ..expected.clone() }, "{topic}-{partition}");
+    }
+    assert_eq!(found.len(), expected.len(), "{topic}-{partition}");
+}
+
+/// Sets a group's offset for partition 0.
+async fn commit(broker: &Broker, group: &str, topic: &str, offset: i64) {
+    done(at(broker, &format!("kafka-consumer-groups|--reset-offsets|--execute|--group={group}|--topic={topic}:0|--to-offset={offset}")))
+        .await;
+}
+
+/// Returns a group's offset for partition 0.
+async fn committed(broker: &Broker, group: &str, topic: &str) -> Option<i64> {
+    let output = at(broker, &format!("kafka-consumer-groups|--describe|--group={group}")).output().await;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let mut rows = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    rows.find(|row| row.starts_with(&[group, topic, "0"]))?[3].parse().ok()
+}
+
+/// Deletes the records of partition 0 before an offset.
+async fn trim(dir: &Path, broker: &Broker, topic: &str, offset: i64) {
+    let path = dir.join("trim.json");
+    std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"{topic}","partition":0,"offset":{offset}}}]}}"#)).unwrap();
+    done(at(broker, &format!("kafka-delete-records|--yes|--offset-json-file|{}", path.display()))).await;
+}
+
+/// Returns the configs that are set on a topic, as `kafka-topics` prints them.
+async fn configs(broker: &Broker, topic: &str) -> String {
+    let described = done(at(broker, &format!("kafka-topics|--describe|--topic={topic}"))).await;
+    described.lines().next().and_then(|line| line.split("Configs: ").nth(1)).expect("configs").to_owned()
+}

@@ -1,0 +1,159 @@
+//! What arrives in a topic, and which targets are refused.
+
+use std::time::{Duration, Instant};
+
+use ottla::protocol::batch::Record;
+use ottla::protocol::compression::Compression;
+use serde_json::json;
+
+use super::{FOR_EVER, assert_has, commit, committed, configs, copy, json, read, trim, write};
+use crate::broker::Broker;
+use crate::broker::transactions::Producer;
+use crate::tools::{at, call, done, refused};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn committed_records_arrive_with_their_configs_and_groups() {
+    let (source, target, dir) = (Broker::start(), Broker::start(), tempfile::tempdir().unwrap());
+    let (mut connection, mut transactions) = (source.connect(), source.connect());
+    connection.create_topic_with("t", 2, &[FOR_EVER, ("leader.replication.throttled.replicas", "0:1"), ("segment.ms", "777000")]);
+    write(&mut connection, ("t", 0), 0..10, 10, Compression::Gzip);
+    let mut producer = Producer::new(&mut transactions, "p", true);
+    for (value, commits) in [("aborted", false), ("committed", true), ("aborted", false)] {
+        producer.send("t", 0, value);
+        producer.finish(commits);
+    }
+    producer.send("t", 0, "open");
+    for (at, compression) in (0..).zip([Compression::None, Compression::Lz4, Compression::Snappy, Compression::Zstd]) {
+        write(&mut connection, ("t", 1), at * 100..at * 100 + 100, 1000, compression);
+    }
+    // The source has 10 records, then a record and a marker for each transaction. It starts inside
+    // its first batch.
+    let groups = [("gone", 1, 0), ("inside", 6, 2), ("at-aborted", 10, 6), ("at-marker", 13, 7), ("beyond", 17, 7)];
+    for (group, offset, _) in groups {
+        commit(&source, group, "t", offset).await;
+    }
+    trim(dir.path(), &source, "t", 4).await;
+    let other = format!("--to-bootstrap-server {}", target.address);
+    let run = |words: &str| copy(dir.path(), &source, words);
+
+    let plan = json(run(&format!("t {other} --dry-run"))).await;
+    assert_eq!((&plan["planned"]["maxRecords"], &plan["target"]["created"]), (&json!(412), &json!(true)));
+    assert_eq!(plan["configsLeftOut"], json!({"leader.replication.throttled.replicas": "it names the source's brokers"}));
+    assert!(plan["warnings"][0].as_str().unwrap().contains("open transaction in 1 partition"), "{plan}");
+    assert_eq!(done(at(&target, "kafka-topics|--list")).await.trim(), "");
+    assert!(!dir.path().join("ottla").exists());
+
+    assert_eq!(json(run(&format!("t {other}"))).await["copied"]["records"], 407);
+    done(run("t --to-file t.ottla")).await;
+    // A limit below the source's batches makes the copy split them.
+    done(copy(dir.path(), &target, "--from-file t.ottla restored --config max.message.bytes=20000")).await;
+    let wanted = |connection: &mut _| -> Vec<Record> {
+        read(connection, "t", 0, 4).into_iter().filter(|record| record.value.as_deref() != Some(b"aborted")).collect()
+    };
+    for name in ["t", "restored"] {
+        assert_has(&mut target.connect(), name, 0, &wanted(&mut connection)[..7]);
+        assert_has(&mut target.connect(), name, 1, &read(&mut connection, "t", 1, 0));
+        let configs = configs(&target, name).await;
+        assert!(configs.contains("segment.ms=777000") && !configs.contains("throttled"), "{configs}");
+        for (group, _, translated) in groups {
+            assert_eq!(committed(&target, group, name).await, Some(translated), "{group} in {name}");
+        }
+    }
+
+    // The next run copies what is new, and moves the offsets that it has set itself.
+    producer.finish(true);
+    write(&mut connection, ("t", 0), 10..15, 10, Compression::None);
+    commit(&source, "inside", "t", 20).await;
+    commit(&target, "gone", "t", 3).await;
+    let result = json(run(&format!("t {other}"))).await;
+    assert_eq!(result["copied"]["records"], 6);
+    assert!(result["groupsLeftOut"]["gone"].as_str().unwrap().contains("offsets of its own"), "{result}");
+    assert_has(&mut target.connect(), "t", 0, &wanted(&mut connection));
+    for (group, offset) in [("inside", 10), ("at-aborted", 6), ("beyond", 8), ("gone", 3)] {
+        assert_eq!(committed(&target, group, "t").await, Some(offset), "{group}");
+    }
+    refused(run(&format!("t {other} --group gone")), "--overwrite-offsets replaces them").await;
+    assert_eq!(json(run(&format!("t {other} --group gone --overwrite-offsets"))).await["copied"]["records"], 0);
+    assert_eq!(committed(&target, "gone", "t").await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gaps_of_compaction_close_and_append_times_stay() {
+    let (broker, dir) = (Broker::start_with(&["--override", "log.cleaner.backoff.ms=20"]), tempfile::tempdir().unwrap());
+    let mut connection = broker.connect();
+    let eager = [("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    connection.create_topic_with("t", 1, &[("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime"), eager[0], eager[1]]);
+    write(&mut connection, ("t", 0), 0..22, 10, Compression::Lz4);
+    commit(&broker, "g", "t", 3).await;
+    let began = Instant::now();
+    while read(&mut connection, "t", 0, 0)[0].offset == 0 {
+        assert!(began.elapsed() < Duration::from_secs(60), "nothing is compacted");
+        write(&mut connection, ("t", 0), 3..4, 10, Compression::None);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    // The file is a source that the cleaner cannot change any more.
+    done(copy(dir.path(), &broker, "t --to-file t.ottla")).await;
+    let words = "--from-file t.ottla u --all-groups --config min.compaction.lag.ms=1d";
+    assert_eq!(json(copy(dir.path(), &broker, words)).await["temporaryConfigs"], json!({"message.timestamp.type": "CreateTime"}));
+    let (kept, copied) = (read(&mut connection, "t", 0, 0), read(&mut connection, "u", 0, 0));
+    assert_eq!(kept[..2].iter().map(|record| record.offset).collect::<Vec<_>>(), [15, 16]);
+    assert_eq!(copied[..2], [Record { offset: 0, ..kept[0].clone() }, Record { offset: 1, ..kept[1].clone() }]);
+    assert!(copied.iter().any(|record| record.value.is_none() && record.timestamp == kept[0].timestamp), "the tombstone");
+    assert_eq!(committed(&broker, "g", "u").await, Some(0));
+    assert!(configs(&broker, "u").await.contains("message.timestamp.type=LogAppendTime"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_that_would_harm_records_is_refused() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let mut connection = broker.connect();
+    for (topic, partitions, config) in
+        [("t", 1, FOR_EVER), ("wide", 2, FOR_EVER), ("used", 1, FOR_EVER), ("short", 1, ("retention.ms", "60000"))]
+    {
+        connection.create_topic_with(topic, partitions, &[config]);
+    }
+    connection.create_topic_with("stamping", 1, &[FOR_EVER, ("message.timestamp.type", "LogAppendTime")]);
+    for topic in ["t", "used", "stamping"] {
+        write(&mut connection, (topic, 0), 0..5, 2000, Compression::None);
+    }
+    commit(&broker, "g", "t", 2).await;
+    let topics = done(at(&broker, "kafka-topics|--list")).await;
+    let copy = |words: &str| copy(dir.path(), &broker, words);
+    for (words, cause) in [
+        (&*format!("t --to-bootstrap-server localhost:{}", broker.address.port()), "is the source itself"),
+        ("tt new", "did you mean 't'?"),
+        ("t wide", "has 2 partitions, and the source 1"),
+        ("wide short", "--partitions 2"),
+        ("t used", "has no journal of a copy from this source"),
+        ("t stamping --append", "would replace the times"),
+        ("t short", "will delete the oldest records, from 2020-09-13"),
+        ("t new --config retention.ms=7d", "add --config retention.ms=-1"),
+        ("t new --config retention.bytes=1k", "add --config retention.bytes=-1"),
+        ("t new --config cleanup.policy=compact", "only the last record of each key"),
+        ("t new --config retention=1", "cannot create topic 'new'"),
+        ("t new --replication-factor 2", "cannot create topic 'new'"),
+        ("t used --append --config retention.ms=1", "exists, with another retention.ms"),
+        ("t new --group nobody", "has no offsets for topic 't'"),
+        ("t new --journal-dir /dev/null/journals", "cannot write into"),
+    ] {
+        refused(copy(words), cause).await;
+    }
+    for words in ["", "t", "t u v", "t u/v", "t __consumer_offsets", "t --to-file f --append", "t u --overwrite", "--from-group g"] {
+        assert_eq!(copy(format!("{words} --quiet").trim()).output().await.status.code(), Some(2), "{words}");
+    }
+    let profiles = |call: crate::tools::Call| call.variable("KAFKA_CONFIG_DIR", &dir.path().display().to_string());
+    let stored = json!({"profiles": {"safe": {"properties": {"bootstrap.servers": broker.address.to_string()}, "readOnly": true}}});
+    std::fs::write(dir.path().join("profiles.json"), stored.to_string()).unwrap();
+    for words in ["t new --to-profile safe", "t new"] {
+        refused(profiles(copy(words)), "profile 'safe' is read-only").await;
+    }
+    done(profiles(call("ottla copy t --profile safe --to-file t.ottla").within(dir.path()))).await;
+    assert_eq!(done(at(&broker, "kafka-topics|--list")).await, topics);
+
+    refused(copy("t small --config max.message.bytes=1000"), "the record at offset 0 of partition 0 needs").await;
+    // Within a cluster a group gets offsets only on request, and these count from the older records.
+    done(copy("t used --append")).await;
+    assert_eq!(committed(&broker, "g", "used").await, None);
+    done(copy("t used --all-groups")).await;
+    assert_eq!((committed(&broker, "g", "used").await, read(&mut connection, "used", 0, 0).len()), (Some(7), 10));
+}
