@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use ottla::common::clock::{Clock, SystemClock};
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 
@@ -21,7 +22,7 @@ async fn a_copy_outlives_a_leader() {
         let mut connection = connect(&cluster, leader);
         for number in 0..BATCHES {
             let mut builder = BatchBuilder::new(Compression::None);
-            builder.append(1_700_000_000_000, None, Some(format!("{number:<5000}").as_bytes()), &[]).unwrap();
+            builder.append(SystemClock::new().now_ms(), None, Some(format!("{number:<5000}").as_bytes()), &[]).unwrap();
             assert_eq!(connection.produce("source", partition, builder.finish().unwrap(), -1).error_code, 0);
         }
     }

@@ -9,7 +9,8 @@
 //! 3. After any failure the sink reads the target, and continues after the last batch of its
 //!    producer. This needs no state of the broker, which forgets a producer whose records are old.
 //! 4. A broker without that state takes any number. So each attempt sends its first batch of a
-//!    partition alone, and several at once only after the broker has acknowledged it.
+//!    partition alone, and several at once only after the broker has acknowledged it. Rule 2 has
+//!    no effect on a request that is so late that the broker has forgotten the later ones too.
 //! 5. If the source has lost a record in doubt, rule 1 cannot hold. The sink reads the target again,
 //!    and then begins a new epoch, which makes the broker refuse all older requests. A late request
 //!    could slip in between these two steps. The offset of the next batch would show that, and the
@@ -20,6 +21,7 @@ use std::ops::Range;
 
 use anyhow::Context;
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
 
 use super::journal::{Journal, Step};
 use super::pack::{extend, pack};
@@ -64,6 +66,9 @@ pub struct TopicSink {
 
 /// The batches that wait for each partition.
 type Queues = BTreeMap<i32, VecDeque<(BatchHeader, Bytes)>>;
+
+/// The batches of one request, and their partitions and headers.
+type Load = (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>);
 
 /// Returns the parts of the ranges that lie within `limits`.
 fn within<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i64>) -> Vec<Range<i64>> {
@@ -242,7 +247,7 @@ impl TopicSink {
     /// Sends the first batches of each queue, and waits for all responses.
     async fn send(&mut self, queues: &mut Queues) -> anyhow::Result<()> {
         // A request has at most one batch for each partition.
-        let mut requests: BTreeMap<(i32, usize), (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>)> = BTreeMap::new();
+        let mut requests: BTreeMap<(i32, usize), Load> = BTreeMap::new();
         for (&index, queue) in queues {
             let (leader, _) = self.topic.leader(index)?;
             let count = if self.acknowledged.contains(&index) { IN_FLIGHT.min(queue.len()) } else { 1 };
@@ -268,10 +273,10 @@ impl TopicSink {
         }
         for (pending, headers) in pending {
             let response = pending.answer().await.map_err(ClientError::from)?;
-            let mut answers: Vec<_> = response.responses.into_iter().flat_map(|topic| topic.partition_responses).collect();
+            let mut answers =
+                response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|it| (it.index, it)).collect_map();
             for (partition, header) in headers {
-                let at = answers.iter().position(|answer| answer.index == partition).context("a broker has left out a partition")?;
-                self.take_answer(answers.swap_remove(at), &header)?;
+                self.take_answer(answers.remove(&partition).context("a broker has left out a partition")?, &header)?;
             }
         }
         Ok(())

@@ -30,7 +30,7 @@ pub(crate) fn command() -> Command {
         .args([
             value("config", "NAME=VALUE", "A config in place of the source's; may be repeated"),
             flag("no-configs", "Neither read nor copy the source's configs"),
-            value("replication-factor", "N", "[default: the source's or the cluster's, whichever is more]"),
+            value("replication-factor", "N", "Its number of replicas [default: the source's, or the cluster's if more]"),
         ])
         .next_help_heading("Groups")
         .args([
@@ -43,7 +43,7 @@ pub(crate) fn command() -> Command {
         .next_help_heading("What is refused otherwise")
         .args([
             flag("append", "Add to a topic that has other records"),
-            flag("overwrite", "Replace a file that is not a copy of this topic"),
+            flag("overwrite", "Replace the file, whatever it holds"),
             flag("overwrite-offsets", "Replace offsets that a group has in the target"),
             flag("allow-cleanup", "Copy records that the target's retention or compaction will remove"),
             flag("allow-gaps", "Go on although the source has deleted records that were not copied yet"),

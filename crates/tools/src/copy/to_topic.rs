@@ -25,7 +25,7 @@ enum State {
     Missing(Draft),
     /// The topic exists, with these ends, and no run of this copy has written to it.
     Unused(Topic, Vec<i64>),
-    Begun(TopicSink),
+    Begun(Box<TopicSink>),
 }
 
 struct Target {
@@ -108,7 +108,7 @@ impl Target {
             patience.pause(error).await?;
         }
         let is_owned = sink.journal.notes().owns_target && !sink.is_shared();
-        Ok(Target { state: State::Begun(sink), values, own, is_owned })
+        Ok(Target { state: State::Begun(Box::new(sink)), values, own, is_owned })
     }
 
     fn sink(&self) -> Option<&TopicSink> {
@@ -125,7 +125,7 @@ impl Target {
                 format!("new: {partitions}, replication factor {}", draft.topic.replication_factor.unwrap_or(1))
             }
             State::Unused(..) => "which exists and keeps its configs".to_owned(),
-            State::Begun(_) => "where an earlier run has stopped".to_owned(),
+            State::Begun(_) => "after the records of an earlier run".to_owned(),
         };
         let is_new = matches!(self.state, State::Missing(_));
         let for_programs =
@@ -179,7 +179,7 @@ impl Target {
             State::Unused(topic, ends) => (topic, ends),
             State::Begun(mut sink) => {
                 (0..).zip(&source.partitions).try_for_each(|(partition, extent)| sink.begin(partition, extent.start))?;
-                return Ok(sink);
+                return Ok(*sink);
             }
         };
         let partitions: Vec<(i64, i64)> = source.partitions.iter().map(|extent| extent.start).zip(ends).collect();

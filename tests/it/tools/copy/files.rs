@@ -45,7 +45,8 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
 
     let mut flipped = second.clone();
     flipped[first.len() + 100] ^= 1;
-    for (bytes, cause) in [(&second[..second.len() - 1], "is cut off"), (&flipped, "is damaged"), (b"a,b\n", "is not a file of ottla copy")]
+    for (bytes, cause) in
+        [(&second[..second.len() - 1], "is cut off"), (&flipped[..], "is damaged"), (&b"a,b\n"[..], "is not a file of ottla copy")]
     {
         fs::write(&path, bytes).unwrap();
         refused(copy("--from-file f new"), cause).await;

@@ -39,9 +39,14 @@ impl Held {
 
 impl Gate {
     pub(super) fn start() -> Gate {
+        Gate::start_with(&[])
+    }
+
+    pub(super) fn start_with(options: &[&str]) -> Gate {
         let (listener, own) = (TcpListener::bind("127.0.0.1:0").expect("a port"), free_address());
         let advertised = format!("advertised.listeners=PLAINTEXT://{}", listener.local_addr().expect("bound"));
-        let mut broker = Broker::start_command(&mut command(&["--ephemeral", "--listen", &own.to_string(), "--override", &advertised]));
+        let mut broker =
+            Broker::start_command(command(&["--ephemeral", "--listen", &own.to_string(), "--override", &advertised]).args(options));
         broker.address = own;
         let (passing, (holds, held)) = (Arc::new(AtomicI64::new(-1)), channel());
         let counter = Arc::clone(&passing);

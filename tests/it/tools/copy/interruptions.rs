@@ -1,6 +1,7 @@
 //! Copies that are killed, stopped or cut off at chosen requests.
 
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use ottla::common::random::Random;
 use ottla::protocol::compression::Compression;
@@ -64,6 +65,23 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
         }
         assert_eq!(committed(&gate.broker, "g", &target).await, Some(123), "seed {seed}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
+    let (gate, dir) = (Gate::start_with(&["--override", "producer.id.expiration.check.interval.ms=20"]), tempfile::tempdir().unwrap());
+    fill(&gate, "source", 1, 10);
+    let (mut child, held) = until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 4);
+    held.land();
+    child.kill().await.unwrap();
+    let began = Instant::now();
+    while done(at(&gate.broker, "kafka-transactions|describe-producers|--topic=target|--partition=0")).await.lines().count() > 1 {
+        assert!(began.elapsed() < Duration::from_secs(60), "the producer does not expire");
+    }
+    assert_eq!(json(copy(dir.path(), &gate.broker, "source target")).await["copied"]["records"], 50);
+    let mut connection = gate.broker.connect();
+    let expected = read(&mut connection, "source", 0, 0);
+    assert_has(&mut connection, "target", 0, &expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -48,7 +48,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
     // A limit below the source's batches makes the copy split them.
     done(copy(dir.path(), &target, "--from-file t.ottla restored --config max.message.bytes=20000")).await;
     let wanted = |connection: &mut _| -> Vec<Record> {
-        read(connection, "t", 0, 4).into_iter().filter(|record| record.value.as_deref() != Some(b"aborted")).collect()
+        read(connection, "t", 0, 4).into_iter().filter(|record| record.value.as_deref() != Some(&b"aborted"[..])).collect()
     };
     for name in ["t", "restored"] {
         assert_has(&mut target.connect(), name, 0, &wanted(&mut connection)[..7]);
@@ -62,6 +62,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
 
     // The next run copies what is new, and moves the offsets that it has set itself.
     producer.finish(true);
+    while connection.fetch("t", 0, 16).last_stable_offset < 18 {}
     write(&mut connection, ("t", 0), 10..15, 10, Compression::None);
     commit(&source, "inside", "t", 20).await;
     commit(&target, "gone", "t", 3).await;
