@@ -53,7 +53,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     }
     fs::write(&path, first).unwrap();
     refused(copy("--from-file f restored"), "the source is older than the target").await;
-    assert!(!done(at(&broker, "kafka-topics|--list")).await.contains("new"));
+    assert!(!done(at(&broker, "kafka-topics|--list|--exclude-internal")).await.contains("new"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

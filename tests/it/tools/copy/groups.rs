@@ -11,7 +11,8 @@ use crate::tools::{at, done, refused};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_gets_the_offsets_of_another() {
-    let (broker, dir) = (Broker::start_with(&["--override", "group.initial.rebalance.delay.ms=0"]), tempfile::tempdir().unwrap());
+    let (broker, dir) =
+        (Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]), tempfile::tempdir().unwrap());
     let copy = |words: &str| copy(dir.path(), &broker, words);
     let mut connection = broker.connect();
     for (topic, offset) in [("t", 3), ("u", 4)] {

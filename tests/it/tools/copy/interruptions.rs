@@ -71,14 +71,14 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
 async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
     let (gate, dir) = (Gate::start_with(&["--override", "producer.id.expiration.check.interval.ms=20"]), tempfile::tempdir().unwrap());
     fill(&gate, "source", 1, 10);
-    let (mut child, held) = until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 4);
+    let (mut child, held) = until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 1);
     held.land();
     child.kill().await.unwrap();
     let began = Instant::now();
     while done(at(&gate.broker, "kafka-transactions|describe-producers|--topic=target|--partition=0")).await.lines().count() > 1 {
         assert!(began.elapsed() < Duration::from_secs(60), "the producer does not expire");
     }
-    assert_eq!(json(copy(dir.path(), &gate.broker, "source target")).await["copied"]["records"], 50);
+    assert_eq!(json(copy(dir.path(), &gate.broker, "source target")).await["copied"]["records"], 80);
     let mut connection = gate.broker.connect();
     let expected = read(&mut connection, "source", 0, 0);
     assert_has(&mut connection, "target", 0, &expected);

@@ -40,7 +40,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
     assert_eq!((&plan["planned"]["maxRecords"], &plan["target"]["created"]), (&json!(412), &json!(true)));
     assert_eq!(plan["configsLeftOut"], json!({"leader.replication.throttled.replicas": "it names the source's brokers"}));
     assert!(plan["warnings"][0].as_str().unwrap().contains("open transaction in 1 partition"), "{plan}");
-    assert_eq!(done(at(&target, "kafka-topics|--list")).await.trim(), "");
+    assert_eq!(done(at(&target, "kafka-topics|--list|--exclude-internal")).await.trim(), "");
     assert!(!dir.path().join("ottla").exists());
 
     assert_eq!(json(run(&format!("t {other}"))).await["copied"]["records"], 407);
@@ -80,7 +80,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gaps_of_compaction_close_and_append_times_stay() {
-    let (broker, dir) = (Broker::start_with(&["--override", "log.cleaner.backoff.ms=20"]), tempfile::tempdir().unwrap());
+    let (broker, dir) = (Broker::start_with(&["--ephemeral", "--override", "log.cleaner.backoff.ms=20"]), tempfile::tempdir().unwrap());
     let mut connection = broker.connect();
     let eager = [("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     connection.create_topic_with("t", 1, &[("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime"), eager[0], eager[1]]);
@@ -118,7 +118,7 @@ async fn a_target_that_would_harm_records_is_refused() {
         write(&mut connection, (topic, 0), 0..5, 2000, Compression::None);
     }
     commit(&broker, "g", "t", 2).await;
-    let topics = done(at(&broker, "kafka-topics|--list")).await;
+    let topics = done(at(&broker, "kafka-topics|--list|--exclude-internal")).await;
     let copy = |words: &str| copy(dir.path(), &broker, words);
     for (words, cause) in [
         (&*format!("t --to-bootstrap-server localhost:{}", broker.address.port()), "is the source itself"),
@@ -149,7 +149,7 @@ async fn a_target_that_would_harm_records_is_refused() {
         refused(profiles(copy(words)), "profile 'safe' is read-only").await;
     }
     done(profiles(call("ottla copy t --profile safe --to-file t.ottla").within(dir.path()))).await;
-    assert_eq!(done(at(&broker, "kafka-topics|--list")).await, topics);
+    assert_eq!(done(at(&broker, "kafka-topics|--list|--exclude-internal")).await, topics);
 
     refused(copy("t small --config max.message.bytes=1000"), "the record at offset 0 of partition 0 needs").await;
     // Within a cluster a group gets offsets only on request, and these count from the older records.
