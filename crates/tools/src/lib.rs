@@ -47,6 +47,7 @@ mod transactions;
 mod browse;
 mod certificates;
 mod check;
+mod copy;
 mod environment;
 mod generate;
 mod health;
@@ -240,6 +241,7 @@ const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: browse::command, run: |session, words, _| browse::run(session, words) },
     BuiltIn { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
     BuiltIn { command: check::command, run: |session, words, it| check::run(session, words, it.check_start) },
+    BuiltIn { command: copy::command, run: |session, words, _| copy::run(session, words) },
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
     BuiltIn { command: generate::completion_command, run: |session, words, _| generate::completion(session, words) },
     BuiltIn { command: generate::command, run: |session, words, it| generate::run(session, words, it.commands) },

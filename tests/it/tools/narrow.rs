@@ -60,7 +60,7 @@ async fn examples_can_be_pasted() {
     for line in tools()
         .into_iter()
         .filter(|tool| tool != "ottla")
-        .chain(["ottla profile", "ottla completion", "ottla health", "ottla browse"].map(str::to_owned))
+        .chain(["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse"].map(str::to_owned))
     {
         let help = shown(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };
@@ -108,10 +108,11 @@ async fn the_long_overview_has_every_command_once() {
     assert_fits(&overview, 80);
     assert!(overview.contains("\nTo begin:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
     let tools = tools();
-    let mut expected = vec!["certificates", "check", "completion", "environment", "health", "links", "profile", "quickstart", "serve"];
+    let mut expected =
+        vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
-    expected.extend(["produce", "consume", "lag"]);
+    expected.extend(["produce", "consume", "lag", "browse"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();

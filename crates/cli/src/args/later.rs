@@ -12,6 +12,7 @@ use super::WAIT_LIMIT;
 const ADDITIONS: &[(&str, &[&str])] = &[
     ("", &[WAIT_LIMIT]),
     ("check", &["config", "override"]),
+    ("consumer-groups", &["from-group"]),
     ("profile", &["schema-*"]),
     ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
     ("console-consumer", &["key", "all-partitions", "where", "select", "raw-output", "headers-deserializer"]),
