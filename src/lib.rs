@@ -59,6 +59,8 @@
 //! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
 //! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
+//! | what a short command means | `crates/tools/src/short/` |
+//! | why a copy has no duplicates | `crates/record-tools/src/relay/topic_sink.rs` |
 //! | what a new command can use | `crates/cli/src/lib.rs` |
 //! | what the bytes mean | `protocol/definitions/*.def`, from which the neighbouring `messages/` is generated |
 //!
@@ -81,6 +83,7 @@
 //! | `crates/client` | `client` |
 //! | `crates/log` | `metadata`, `raft`, `storage` |
 //! | `crates/security` | `security` |
+//! | `crates/kerberos` | not re-exported: Kerberos 5 and its GSS-API mechanism |
 //! | `crates/wire` | `protocol`, `common` |
 //!
 //! `crates/simulator` is not part of the product. It runs the built program under faults.
