@@ -35,7 +35,7 @@ pub(crate) fn command() -> Command {
         .next_help_heading("Groups")
         .args([
             value("group", "GROUP", "Translate only this group's offsets; may be repeated"),
-            flag("all-groups", "Translate the offsets of all groups [default, unless both topics are in one cluster]"),
+            flag("all-groups", "Translate the offsets of all groups [default, except within a cluster and after --append]"),
             flag("no-groups", "Translate no offsets"),
             value("from-group", "GROUP", "Copy no records, but this group's offsets (with TOPIC: only that topic's)"),
             value("to-group", "GROUP", "The group that gets them"),

@@ -142,7 +142,20 @@ impl Target {
             return Err(Failure::new(format!("group '{group}' cannot get offsets: {reason}")).into());
         }
         plan.groups.retain(|group, _| !plan.skipped.contains_key(group));
+        if self.is_mixed(options) && !plan.groups.is_empty() {
+            if options.has("group") || options.has("all-groups") {
+                plan.warnings.push("a group skips the records that others have written before its new offsets".to_owned());
+            } else {
+                let reason = "it could skip records that others have written to the target; --group or --all-groups accepts that";
+                plan.skipped.extend(std::mem::take(&mut plan.groups).into_keys().map(|group| (group, reason.to_owned())));
+            }
+        }
         Ok(plan)
+    }
+
+    /// Returns whether records of others are, or will be, before records of this copy.
+    fn is_mixed(&self, options: &Options) -> bool {
+        (!self.is_owned && options.has("append")) || self.sink().is_some_and(|sink| !sink.journal.notes().owns_target)
     }
 
     /// Makes sure that the target takes the records as they are, and keeps them.
@@ -172,12 +185,18 @@ impl Target {
     /// Creates the topic and the journal, unless they exist.
     async fn open(self, options: &Options, source: &Description, side: &Side, dir: &Path) -> anyhow::Result<TopicSink> {
         let notes = Notes { owns_target: self.is_owned, ..target::new_producer(side).await? };
+        let is_mixed = self.is_mixed(options);
         let unwritable = |error| Failure::new(format!("cannot write into {}: {error}", dir.display())).advise("add --journal-dir DIR");
         fs::create_dir_all(dir).and_then(|()| tempfile::tempfile_in(dir)).map_err(unwritable)?;
         let (topic, ends) = match self.state {
             State::Missing(draft) => (draft.create(side).await?, vec![0; source.partitions.len()]),
             State::Unused(topic, ends) => (topic, ends),
             State::Begun(mut sink) => {
+                // A later run finds only the records that others write after this one.
+                if is_mixed && sink.journal.notes().owns_target {
+                    let notes = Notes { owns_target: false, ..sink.journal.notes().clone() };
+                    sink.journal.write_notes(notes)?;
+                }
                 (0..).zip(&source.partitions).try_for_each(|(partition, extent)| sink.begin(partition, extent.start))?;
                 return Ok(*sink);
             }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla::protocol::compression::Compression;
 
-use super::{FOR_EVER, commit, committed, copy, write};
+use super::{FOR_EVER, commit, committed, copy, json, write};
 use crate::broker::Broker;
 use crate::tools::{at, done, refused};
 
@@ -43,4 +43,27 @@ async fn a_group_gets_the_offsets_of_another() {
     refused(copy("t v --group billing"), "it is active in the target").await;
     done(copy("t v --all-groups")).await;
     assert_eq!((committed(&broker, "billing", "v").await, committed(&broker, "new", "v").await), (None, Some(3)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_skips_the_records_of_others_only_on_request() {
+    let (source, target, dir) = (Broker::start(), Broker::start(), tempfile::tempdir().unwrap());
+    let copy = |words: &str| copy(dir.path(), &source, &format!("{words} --to-bootstrap-server {}", target.address));
+    let mut connection = source.connect();
+    connection.create_topic_with("t", 1, &[FOR_EVER]);
+    write(&mut connection, ("t", 0), 0..10, 10, Compression::None);
+    commit(&source, "g", "t", 3).await;
+    done(copy("t")).await;
+    // The producers move to the target before the last records are copied.
+    write(&mut connection, ("t", 0), 10..12, 10, Compression::None);
+    write(&mut target.connect(), ("t", 0), 100..140, 10, Compression::None);
+    commit(&source, "g", "t", 12).await;
+    for words in ["t --append", "t"] {
+        let result = json(copy(words)).await;
+        assert!(result["groupsLeftOut"]["g"].as_str().unwrap().contains("could skip records"), "{result}");
+        assert_eq!(committed(&target, "g", "t").await, Some(3));
+    }
+    let result = json(copy("t --group g")).await;
+    assert!(result["warnings"][0].as_str().unwrap().contains("skips the records"), "{result}");
+    assert_eq!(committed(&target, "g", "t").await, Some(52));
 }
