@@ -58,8 +58,12 @@ impl FileSink {
                 (scan, _) if is_ours(&scan) => kept = scan,
                 // A run that ended before it had written the head has left nothing of value.
                 (Scan { head: None, .. }, Err(Flaw::Cut(_))) => {}
-                _ if overwrites => {}
-                _ => return refused(&partial_path, &"is not an unfinished copy of this topic"),
+                (Scan { head: Some(_), .. }, _) if overwrites => {}
+                _ => {
+                    // The advice is not `--overwrite`, which would also drop the records of `FILE`.
+                    let failure = Failure::new(format!("{} is not an unfinished copy of this topic", partial_path.display()));
+                    return Err(failure.advise("move it away, or choose another name").into());
+                }
             }
         }
         let mut earlier = None;
@@ -86,27 +90,36 @@ impl FileSink {
 
     /// Prepares the partial file for the records of `source`.
     pub fn begin(&mut self, source: &Description) -> anyhow::Result<()> {
+        if self.partial.is_some() && (self.length == 0 || self.earlier.is_some()) {
+            // Nothing in it is kept, and its owner, mode and links must not pass to the copy.
+            self.check_name()?;
+            fs::remove_file(&self.partial_path).map_err(|error| self.unwritable(error))?;
+            self.partial = None;
+        }
         if self.partial.is_none() {
             self.partial = frames::open_locked(&self.partial_path, true)?;
             if self.file()?.metadata()?.len() > 0 {
                 return Err(frames::is_running().into());
             }
         }
-        // The process that had the lock before may have given this very file its final name.
-        if fs::metadata(&self.partial_path).map(|named| named.ino()).ok() != Some(self.file()?.metadata()?.ino()) {
-            return Err(frames::is_running().into());
-        }
+        self.check_name()?;
         self.write_beginning(source).map_err(|error| self.unwritable(error))?;
         let new = (0..).zip(&source.partitions).filter(|(partition, _)| !self.partitions.contains_key(partition));
         let starts = new.map(|(partition, extent)| Piece { partition, batches: Vec::new(), next: extent.start }).collect();
         self.write(starts).map(drop)
     }
 
+    /// Fails if the process that had the lock before has renamed or removed the partial file.
+    fn check_name(&self) -> anyhow::Result<()> {
+        if fs::metadata(&self.partial_path).map(|named| named.ino()).ok() != Some(self.file()?.metadata()?.ino()) {
+            return Err(frames::is_running().into());
+        }
+        Ok(())
+    }
+
     fn write_beginning(&mut self, source: &Description) -> io::Result<()> {
         if let Some(mut earlier) = self.earlier.take() {
             let mut file = self.file()?;
-            file.set_len(0)?;
-            file.rewind()?;
             earlier.rewind()?;
             if io::copy(&mut earlier.take(self.length), &mut file)? < self.length {
                 return Err(io::ErrorKind::UnexpectedEof.into());

@@ -1,6 +1,7 @@
 //! Files: what is extended, resumed and refused, and the file of the first release that wrote one.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use ottla::protocol::compression::Compression;
 
@@ -38,7 +39,16 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     refused(copy("other --to-file f"), "f is a copy of topic 't'; choose another name, or add --overwrite").await;
     fs::write(dir.path().join("notes"), "mine").and_then(|()| fs::write(dir.path().join("g.partial"), "mine")).unwrap();
     refused(copy("t --to-file notes"), "exists and is not a file of ottla copy").await;
-    refused(copy("t --to-file g"), "g.partial is not an unfinished copy of this topic").await;
+    for words in ["t --to-file g", "t --to-file g --overwrite"] {
+        refused(copy(words), "g.partial is not an unfinished copy of this topic; move it away").await;
+    }
+    // An empty partial file passes neither its mode nor its links on.
+    let open = dir.path().join("open");
+    fs::write(&open, "").and_then(|()| fs::set_permissions(&open, fs::Permissions::from_mode(0o666))).unwrap();
+    fs::hard_link(&open, dir.path().join("h.partial")).unwrap();
+    done(copy("t --to-file h")).await;
+    assert_eq!(fs::metadata(dir.path().join("h")).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(fs::read(&open).unwrap().is_empty());
     refused(copy("t --to-file /dev/null --overwrite"), "is not a plain file").await;
     assert!(fs::read(&path).unwrap() == second && fs::read(dir.path().join("notes")).unwrap() == b"mine");
     done(copy("t --to-file notes --overwrite")).await;
