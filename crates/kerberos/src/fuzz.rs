@@ -49,7 +49,7 @@ mod tests {
         let request = ApRequest::read(&message).unwrap();
         samples.extend([request.ticket.open(&realm.accounts[&name].1, Usage::Ticket).unwrap(), realm.error(25), message, token]);
         samples.push(request.authenticator.open(&ticket.key, Usage::Authenticator).unwrap());
-        samples.push(initiator.finish(None).unwrap().wrap(b"text", false).unwrap());
+        samples.push(initiator.finish(None).unwrap().wrap(b"text"));
         samples
     });
 

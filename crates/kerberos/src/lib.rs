@@ -30,11 +30,11 @@ pub use credential::Credential;
 pub use error::Error;
 #[doc(hidden)]
 pub use fuzz::fuzz;
-pub use gss::acceptor::{Acceptor, ServiceKeys};
+pub use gss::acceptor::Acceptor;
 pub use gss::context::Context;
 pub use gss::initiator::Initiator;
 pub use keytab::Keytab;
-pub use login::{Login, Pending, Refresh, Source};
+pub use login::{Login, Refresh, Source};
 pub use principal::Principal;
 #[doc(hidden)]
 pub use test_kdc::TestKdc;

@@ -14,7 +14,7 @@ use super::token::{self, MUTUAL, MUTUAL_REQUIRED};
 use crate::config::Config;
 use crate::crypto::{Enctype, Key, Usage, random_number};
 use crate::error::{Error, Kind, clock_skew, date, some_of};
-use crate::keytab::{Entry, Keytab};
+use crate::keytab::Keytab;
 use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, INVALID, Typed, flag};
 use crate::principal::Principal;
 
@@ -32,26 +32,12 @@ const OPTIONAL_AUTHORIZATION: [i64; 2] = [1, 4];
 
 static REPLAYS: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
 
-/// The long-term keys of a service.
-#[derive(Clone)]
-pub enum ServiceKeys {
-    /// Without a principal (`principal="*"`), a ticket for any name in the keytab is accepted.
-    Keytab { principal: Option<Principal>, keytab: Keytab },
-    /// The keys are made with the default salt, which Active Directory does not use for services.
-    Password { principal: Principal, password: String },
-}
-
-enum Keys {
-    InKeytab(Keytab),
-    OfPassword(Vec<Entry>),
-}
-
 /// The service's side. All acceptors of a process share one replay cache.
 pub struct Acceptor {
     config: Arc<Config>,
     permitted: Vec<Enctype>,
     principal: Option<Principal>,
-    keys: Keys,
+    keytab: Keytab,
 }
 
 impl fmt::Debug for Acceptor {
@@ -61,24 +47,12 @@ impl fmt::Debug for Acceptor {
 }
 
 impl Acceptor {
-    /// Fails if `keys` holds no usable key.
-    pub fn new(config: Arc<Config>, keys: ServiceKeys) -> Result<Acceptor, Error> {
+    /// Fails if `keytab` holds no usable key. Without a principal (`principal="*"`), a ticket for
+    /// any name in the keytab is accepted.
+    pub fn new(config: Arc<Config>, principal: Option<Principal>, keytab: Keytab) -> Result<Acceptor, Error> {
         let permitted = config.enctypes("permitted_enctypes")?;
-        let (principal, keys) = match keys {
-            ServiceKeys::Keytab { principal, keytab } => {
-                keytab.keys(principal.as_ref())?;
-                (principal, Keys::InKeytab(keytab))
-            }
-            ServiceKeys::Password { principal, password } => {
-                let mut keys = Vec::new();
-                for &enctype in &permitted {
-                    let key = Key::from_password(enctype, &password, &principal.default_salt(), None)?;
-                    keys.push(Entry { principal: principal.clone(), version: 0, key });
-                }
-                (Some(principal), Keys::OfPassword(keys))
-            }
-        };
-        Ok(Acceptor { config, permitted, principal, keys })
+        keytab.keys(principal.as_ref())?;
+        Ok(Acceptor { config, permitted, principal, keytab })
     }
 
     /// Returns the context, and the reply if the client asked for mutual authentication. The error
@@ -134,10 +108,7 @@ impl Acceptor {
         }
         let subject = format!("the ticket for {named}");
         let enctype = self.permit(Enctype::require(request.ticket.enctype, &subject)?, &subject)?;
-        let mut keys = match &self.keys {
-            Keys::InKeytab(keytab) => keytab.keys(Some(self.principal.as_ref().unwrap_or(named)))?,
-            Keys::OfPassword(keys) => keys.clone(),
-        };
+        let mut keys = self.keytab.keys(Some(self.principal.as_ref().unwrap_or(named)))?;
         keys.retain(|entry| entry.key.enctype() == enctype);
         // Like Java it tries other versions too, because ktpass often writes a wrong one.
         keys.sort_by_key(|entry| Some(entry.version) != version);
@@ -146,10 +117,7 @@ impl Acceptor {
                 return Ok((entry.principal.clone(), EncTicketPart::read(&plain).ok_or_else(|| malformed("ticket"))?));
             }
         }
-        let Keys::InKeytab(keytab) = &self.keys else {
-            return Err(Error::new(format!("the service's password does not open {subject}; correct it, or use a keytab")));
-        };
-        let (keytab, enctype) = (keytab.name(), enctype.name());
+        let (keytab, enctype) = (self.keytab.name(), enctype.name());
         let versions = some_of(&keys.iter().map(|entry| entry.version.to_string()).collect::<Vec<_>>());
         Err(Error::new(match (keys.first(), version) {
             (None, _) => format!("{subject} needs a key of the type {enctype}, which {keytab} lacks; export the keytab again"),

@@ -37,18 +37,15 @@ impl Context {
         &self.service
     }
 
-    /// Protects `message` against changes, and with `confidential` encrypts it too.
-    pub fn wrap(&mut self, message: &[u8], confidential: bool) -> Result<Vec<u8>, Error> {
+    /// Protects `message` against changes. SASL encrypts none of its own, but a peer may.
+    pub fn wrap(&mut self, message: &[u8]) -> Vec<u8> {
         let (flags, usage) = self.direction(self.is_acceptor);
-        let mut header = [[5, 4, flags | if confidential { SEALED } else { 0 }, 0xff, 0, 0, 0, 0], self.next_sent.to_be_bytes()].concat();
+        let mut header = [[5, 4, flags, 0xff, 0, 0, 0, 0], self.next_sent.to_be_bytes()].concat();
         let covered = [message, &header].concat();
         self.next_sent = self.next_sent.wrapping_add(1);
-        if confidential {
-            return Ok([header, self.key.encrypt(usage, &covered)?].concat());
-        }
         let checksum = self.key.checksum(usage, &covered);
         header[5] = checksum.len() as u8;
-        Ok([&header, message, &checksum].concat())
+        [&header, message, &checksum].concat()
     }
 
     pub fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {

@@ -10,7 +10,7 @@ use crate::credential::moment;
 use crate::crypto::{Enctype, Key, Usage};
 use crate::error::has;
 use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, Encrypted, INVALID, Moment, Typed, flag};
-use crate::{Acceptor, Config, Context, Credential, Initiator, Keytab, Principal, ServiceKeys, TestKdc};
+use crate::{Acceptor, Config, Context, Credential, Initiator, Keytab, Principal, TestKdc};
 
 struct Service {
     kdc: TestKdc,
@@ -24,8 +24,8 @@ impl Service {
         let principal = Some(kdc.add("kafka/b1", "one"));
         kdc.add("http/b1", "two");
         std::fs::write(&keytab, kdc.keytab(&["http/b1", "kafka/b1"])).unwrap();
-        let keys = ServiceKeys::Keytab { principal, keytab: Keytab::open(keytab.path().to_str().unwrap()).unwrap() };
-        Service { acceptor: Acceptor::new(Arc::new(Config::parse(settings).unwrap()), keys).unwrap(), kdc, keytab }
+        let keys = Keytab::open(keytab.path().to_str().unwrap()).unwrap();
+        Service { acceptor: Acceptor::new(Arc::new(Config::parse(settings).unwrap()), principal, keys).unwrap(), kdc, keytab }
     }
 
     fn ticket_for(&self, service: &str, change: impl Fn(&mut EncTicketPart)) -> Credential {
@@ -65,14 +65,13 @@ fn typed(kind: i64, bytes: &[u8]) -> Typed {
 #[test]
 fn both_sides_learn_the_names_and_exchange_messages() {
     let service = Service::new("");
-    for (mutual, confidential) in [(true, true), (true, false), (false, true), (false, false)] {
+    for mutual in [true, false] {
         let (mut client, mut server) = service.establish(mutual);
         assert_eq!((server.client().to_string(), server.service().to_string()), ("ann@A".to_owned(), "kafka/b1@A".to_owned()));
-        for message in [&b""[..], b"a secret"] {
-            let token = server.wrap(message, confidential).unwrap();
-            assert_eq!(token.windows(8).any(|part| part == message), !confidential && !message.is_empty());
+        for message in [&b""[..], b"a message"] {
+            let token = server.wrap(message);
             assert_eq!(client.unwrap(&token).unwrap(), message);
-            assert_eq!(server.unwrap(&client.wrap(message, confidential).unwrap()).unwrap(), message);
+            assert_eq!(server.unwrap(&client.wrap(message)).unwrap(), message);
         }
     }
 }
@@ -133,15 +132,12 @@ fn a_ticket_for_another_service_of_the_keytab_is_refused_under_either_name() {
 }
 
 #[test]
-fn a_service_may_have_any_name_of_its_keytab_or_a_password() {
+fn a_service_may_have_any_name_of_its_keytab() {
     let mut service = Service::new("");
     let (config, keytab) = (Arc::new(Config::default()), Keytab::open(service.keytab.path().to_str().unwrap()).unwrap());
-    service.acceptor = Acceptor::new(config.clone(), ServiceKeys::Keytab { principal: None, keytab }).unwrap();
+    service.acceptor = Acceptor::new(config, None, keytab).unwrap();
     has(service.verdict(&service.ticket_for("http/b1", |_| {}), |_| {}), "accepted");
     has(service.verdict(&service.ticket_for("krbtgt/A", |_| {}), |_| {}), "has no key of krbtgt/A@A");
-    let keys = ServiceKeys::Password { principal: service.kdc.principal("kafka/b1"), password: "one".to_owned() };
-    service.acceptor = Acceptor::new(config, keys).unwrap();
-    has(service.verdict(&service.ticket(), |_| {}), "accepted");
 }
 
 #[test]
@@ -198,9 +194,9 @@ fn the_client_takes_only_the_reply_to_its_own_request() {
 #[test]
 fn a_wrap_token_is_refused_if_reflected_repeated_skipped_or_changed() {
     let service = Service::new("");
-    for (mutual, confidential) in [(true, true), (false, false)] {
+    for mutual in [true, false] {
         let (mut client, mut server) = service.establish(mutual);
-        let [first, second] = [b"1", b"2"].map(|message| client.wrap(message, confidential).unwrap());
+        let [first, second] = [b"1", b"2"].map(|message| client.wrap(message));
         has(client.unwrap(&first).unwrap_err(), "wrong sender");
         has(server.unwrap(&second).unwrap_err(), "out of order");
         for at in 0..first.len() {
@@ -222,6 +218,12 @@ fn the_tokens_of_windows_are_read_with_their_rotation_filler_and_first_number() 
     let len = body.len();
     body.rotate_right(200 % len);
     let token = [&header[..], &body].concat();
+    // Nothing protects the rotation, in bytes 6 and 7.
+    for at in (0..6).chain(8..token.len()) {
+        let mut changed = token.clone();
+        changed[at] ^= 1 << (at % 8);
+        assert!(client.unwrap(&changed).is_err() && client.unwrap(&token[..at]).is_err(), "byte {at}");
+    }
     assert_eq!(client.unwrap(&token).unwrap(), b"text");
     has(client.unwrap(&token).unwrap_err(), "repeated");
 }

@@ -24,17 +24,16 @@ use crate::keytab::Keytab;
 use crate::principal::Principal;
 
 /// A boxed future, which the crates that await it need not compile again.
-pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// Where a login gets its ticket-granting ticket.
 #[derive(Clone)]
 pub enum Source {
-    /// Without a name: `KRB5CCNAME`, `default_ccache_name`, or `/tmp/krb5cc_UID`. With `renew`, a
-    /// renewable ticket is renewed in memory before it ends. The cache is never written.
+    /// Without a name: `KRB5CCNAME`, `default_ccache_name`, or `/tmp/krb5cc_UID`. A renewable
+    /// ticket is renewed in memory before it ends. The cache is never written.
     Cache {
         name: Option<String>,
         principal: Option<Principal>,
-        renew: bool,
     },
     Keytab {
         principal: Principal,
@@ -202,7 +201,7 @@ impl Login {
         // A cache that now belongs to somebody else ends the tickets of the former name.
         state.tickets.retain(|_, other| other.ticket.client == ticket.client && now < other.ticket.times.end);
         state.tickets.insert(purpose.clone(), held);
-        let renews = self.0.sources.iter().any(|source| matches!(source, Source::Cache { renew: true, .. }));
+        let renews = self.0.sources.iter().any(|source| matches!(source, Source::Cache { .. }));
         while state.renewer.try_join_next().is_some() {}
         if renews && ticket.is_renewable() && state.renewer.is_empty() {
             state.renewer.spawn(renew_in_time(Arc::downgrade(&self.0)));
@@ -233,7 +232,7 @@ impl Login {
             let refused = self.state().refused.get(&index).filter(|(_, until)| self.0.clock.monotonic_ms() < *until).cloned();
             let result = match (source, &refused) {
                 (_, Some((error, _))) => Err(error.clone()),
-                (Source::Cache { name, principal, renew }, _) => self.read_cache(name.as_deref(), principal.as_ref(), *renew, old).await,
+                (Source::Cache { name, principal }, _) => self.read_cache(name.as_deref(), principal.as_ref(), old).await,
                 (Source::Password { principal, password }, _) => self.0.kdcs.log_in(principal, &Secret::Password(password)).await,
                 (Source::Keytab { principal, keytab }, _) => match keytab.keys(Some(principal)) {
                     Ok(keys) => self.0.kdcs.log_in(principal, &Secret::Keys(keys, keytab.name())).await,
@@ -253,13 +252,7 @@ impl Login {
     }
 
     /// Returns a ticket that lasts longer than `old`: the cache's, or else a renewed one.
-    async fn read_cache(
-        &self,
-        name: Option<&str>,
-        client: Option<&Principal>,
-        renew: bool,
-        old: Option<&Credential>,
-    ) -> Result<Credential, Error> {
+    async fn read_cache(&self, name: Option<&str>, client: Option<&Principal>, old: Option<&Credential>) -> Result<Credential, Error> {
         let (config, name, client, now) = (self.0.config.clone(), name.map(str::to_owned), client.cloned(), self.0.clock.now_ms() / 1000);
         // A KCM daemon can take seconds, in which the runtime's other connections must go on.
         let cached = tokio::task::spawn_blocking(move || cache::read(&config, name.as_deref(), client.as_ref(), now)).await;
@@ -267,7 +260,7 @@ impl Login {
         let Some(old) = old else { return cached };
         match cached {
             Ok(cached) if cached.client != old.client || cached.times.end > old.times.end => Ok(cached),
-            _ if renew && old.is_renewable() => self.0.kdcs.renew(old).await,
+            _ if old.is_renewable() => self.0.kdcs.renew(old).await,
             Ok(_) => Err(Error::new("the ticket cache has no newer ticket; run kinit")),
             Err(error) => Err(error),
         }

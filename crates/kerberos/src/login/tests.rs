@@ -32,8 +32,8 @@ impl Site {
         Source::Password { principal: self.kdc.principal("ann"), password: password.to_owned() }
     }
 
-    fn cache(&self, renew: bool) -> Source {
-        Source::Cache { name: Some(self.file.path().display().to_string()), principal: None, renew }
+    fn cache(&self) -> Source {
+        Source::Cache { name: Some(self.file.path().display().to_string()), principal: None }
     }
 
     fn kinit(&self, name: &str) {
@@ -83,7 +83,7 @@ async fn a_ticket_serves_to_its_end_while_the_kdc_refuses() {
 #[tokio::test]
 async fn a_wrong_password_is_presented_once_a_minute() {
     let site = Site::new();
-    let login = site.login(vec![site.cache(false), site.password("hunter2")]);
+    let login = site.login(vec![site.cache(), site.password("hunter2")]);
     for (pause_ms, requests) in [(0, 2), (30_000, 0), (30_000, 2)] {
         site.clock.advance(pause_ms);
         let error = ticket(&login).await.unwrap_err();
@@ -112,7 +112,7 @@ async fn a_new_keytab_and_a_new_key_of_the_kdc_need_no_restart() {
 #[tokio::test]
 async fn an_expired_cache_asks_for_kinit_and_the_next_user_gets_no_ticket_of_the_last() {
     let site = Site::new();
-    let login = site.login(vec![site.cache(false)]);
+    let login = site.login(vec![site.cache()]);
     site.kinit("ann");
     ticket(&login).await.unwrap();
     site.clock.advance(10 * HOUR);
@@ -128,7 +128,7 @@ async fn an_expired_cache_asks_for_kinit_and_the_next_user_gets_no_ticket_of_the
 #[tokio::test]
 async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
     let site = Site::new();
-    let login = site.login(vec![site.cache(true)]);
+    let login = site.login(vec![site.cache()]);
     site.kinit("ann");
     let before = std::fs::read(&site.file).unwrap();
     login.principal().await.unwrap();
@@ -157,7 +157,7 @@ async fn other_tasks_go_on_while_the_kcm_daemon_is_asked() {
         stream
     });
     let config = Config::parse(&format!("[libdefaults]\nkcm_socket = {}", socket.display())).unwrap();
-    let source = Source::Cache { name: Some("KCM:".to_owned()), principal: None, renew: false };
+    let source = Source::Cache { name: Some("KCM:".to_owned()), principal: None };
     let login = Login::new(Arc::new(config), vec![source], Refresh::default());
     has(login.principal().await.unwrap_err(), "there is no Kerberos ticket in KCM:");
 }

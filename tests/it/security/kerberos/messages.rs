@@ -31,7 +31,7 @@ fn log_in(connection: &mut Connection, (initiator, token): (Initiator, Vec<u8>),
     assert_eq!(handshake(connection, "GSSAPI", 1), ErrorCode::None);
     let mut context = initiator.finish(None).expect("a context");
     assert_eq!(context.unwrap(&send(connection, &token).expect("an offer").auth_bytes).expect("intact"), NO_LAYER);
-    send(connection, &context.wrap(choice, false).expect("wrapped")).expect("a response")
+    send(connection, &context.wrap(choice)).expect("a response")
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn the_last_bare_message_gets_no_reply() {
     handshake(&mut connection, "GSSAPI", 0);
     connection.write(&with_length(&token));
     context.unwrap(&connection.read_frame().expect("an offer")).expect("intact");
-    connection.write(&with_length(&context.wrap(NO_LAYER, false).expect("wrapped")));
+    connection.write(&with_length(&context.wrap(NO_LAYER)));
     connection.create_topic("t", 1);
 }
 

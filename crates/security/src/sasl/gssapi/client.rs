@@ -161,7 +161,7 @@ fn sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingErr
     let mut sources = Vec::new();
     if let Some(cache) = &options.cache {
         let name = if let Store::Named(name) = cache { Some(name.clone()) } else { None };
-        sources.push(Source::Cache { name, principal: principal.clone(), renew: true });
+        sources.push(Source::Cache { name, principal: principal.clone() });
     }
     if let Some(password) = &options.password {
         let principal = principal.clone().ok_or_else(|| SettingError("sasl.password needs a principal: set sasl.username".to_owned()))?;
@@ -237,7 +237,7 @@ impl GssapiExchange {
                 let choice = [&NO_LAYER[..], self.ticket.client().to_string().as_bytes()].concat();
                 self.client.state().accepters.insert(self.host.clone());
                 self.stage = Stage::SentChoice;
-                context.wrap(&choice, false).map(Some).map_err(|error| error.to_string())
+                Ok(Some(context.wrap(&choice)))
             }
             Stage::SentChoice => Ok(None),
             Stage::Ended => Err("the broker sent a message after the end of the login".to_owned()),

@@ -6,7 +6,7 @@
 //!
 //! Differs: a principal without a rule fails its login; Kafka closes the connection afterwards.
 
-use ottla_kerberos::{Acceptor, Context, ServiceKeys};
+use ottla_kerberos::{Acceptor, Context};
 
 use super::options::{self, ANY_PRINCIPAL, Options};
 use super::short_namer::{RULES, ShortNamer};
@@ -50,7 +50,7 @@ impl GssapiServer {
             None if !is_unbound => Some(options::sole_principal(&keytab)?),
             principal => principal,
         };
-        let acceptor = Acceptor::new(config, ServiceKeys::Keytab { principal, keytab }).map_err(options::unusable)?;
+        let acceptor = Acceptor::new(config, principal, keytab).map_err(options::unusable)?;
         if settings.prefixed_text(RULES).is_some() {
             warnings.push(format!("{} is ignored, as in Kafka: a node reads {}", settings.name(RULES), listener.prefixed(RULES)));
         }
@@ -87,7 +87,7 @@ impl Accepted {
                 return Err(refused("the client has answered the broker's proof with a message that is not empty"));
             }
             self.has_offered_layers = true;
-            let offer = self.context.wrap(&NO_LAYER, false).map_err(refused)?;
+            let offer = self.context.wrap(&NO_LAYER);
             return Ok(Progress::Challenge(offer, self));
         }
         let client = quote(&self.context.client().to_string());
