@@ -176,7 +176,7 @@ impl Login {
                 Err(old) => old,
             };
             let result = match purpose {
-                Purpose::Granting => self.log_in(old.as_deref()).await,
+                Purpose::Granting => self.log_in(old.as_deref(), None).await,
                 Purpose::Service { service, host } => self.fetch(service, host).await,
             };
             match (result, old.filter(|old| self.0.clock.now_ms() < old.times.end * 1000)) {
@@ -212,9 +212,11 @@ impl Login {
     async fn fetch(&self, service: &str, host: &str) -> Result<Credential, Error> {
         let mut granting = self.replace(&Purpose::Granting, None).await?;
         let mut result = self.0.kdcs.service_ticket(&granting, service, host).await;
-        if result.as_ref().is_err_and(|error| error.kind == Kind::StaleTicket) {
+        if let Err(error) = &result
+            && error.kind == Kind::StaleTicket
+        {
             // The old ticket stays if there is no other, since only one realm may have refused it.
-            granting = self.keep(&Purpose::Granting, self.log_in(None).await?);
+            granting = self.keep(&Purpose::Granting, self.log_in(None, Some((&granting, error))).await?);
             result = self.0.kdcs.service_ticket(&granting, service, host).await;
         }
         if result.as_ref().is_err_and(|error| error.kind == Kind::UnknownService)
@@ -226,7 +228,9 @@ impl Login {
         result
     }
 
-    async fn log_in(&self, old: Option<&Credential>) -> Result<Credential, Error> {
+    /// `stale` is a ticket that the KDC has refused, and its reason. A cache that still has that
+    /// ticket gives way to the next source.
+    async fn log_in(&self, old: Option<&Credential>, stale: Option<(&Credential, &Error)>) -> Result<Credential, Error> {
         let mut failure = Error::new("the Kerberos login has no keytab, password or ticket cache; name one");
         for (index, source) in self.0.sources.iter().enumerate() {
             let refused = self.state().refused.get(&index).filter(|(_, until)| self.0.clock.monotonic_ms() < *until).cloned();
@@ -239,9 +243,10 @@ impl Login {
                     Err(error) => Err(error),
                 },
             };
-            let error = match result {
-                Ok(ticket) => return Ok(ticket),
-                Err(error) => error,
+            let error = match (result, stale) {
+                (Ok(ticket), Some((stale, reason))) if ticket.ticket == stale.ticket => reason.clone(),
+                (Ok(ticket), _) => return Ok(ticket),
+                (Err(error), _) => error,
             };
             if error.kind == Kind::WrongSecret && refused.is_none() {
                 self.state().refused.insert(index, (error.clone(), self.0.clock.monotonic_ms() + self.pause_ms() as u64));

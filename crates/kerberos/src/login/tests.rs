@@ -110,6 +110,15 @@ async fn a_new_keytab_and_a_new_key_of_the_kdc_need_no_restart() {
 }
 
 #[tokio::test]
+async fn a_cached_ticket_that_the_kdc_refuses_gives_way_to_the_next_source() {
+    let site = Site::new();
+    site.kinit("ann");
+    site.kdc.add("krbtgt/A", "new");
+    has(ticket(&site.login(vec![site.cache()])).await.unwrap_err(), "no longer takes the ticket of ann@A (error 31); run kinit");
+    ticket(&site.login(vec![site.cache(), site.password("p")])).await.unwrap();
+}
+
+#[tokio::test]
 async fn an_expired_cache_asks_for_kinit_and_the_next_user_gets_no_ticket_of_the_last() {
     let site = Site::new();
     let login = site.login(vec![site.cache()]);
