@@ -114,7 +114,9 @@ impl Acceptor {
         keys.sort_by_key(|entry| Some(entry.version) != version);
         for entry in keys.iter().take(MAX_KEYS_TRIED) {
             if let Some(plain) = request.ticket.open(&entry.key, Usage::Ticket) {
-                return Ok((entry.principal.clone(), EncTicketPart::read(&plain).ok_or_else(|| malformed("ticket"))?));
+                let unreadable =
+                    || Error::new(format!("{subject} is malformed, or its client's name is not UTF-8; check that name in the KDC"));
+                return Ok((entry.principal.clone(), EncTicketPart::read(&plain).ok_or_else(unreadable)?));
             }
         }
         let (keytab, enctype) = (self.keytab.name(), enctype.name());

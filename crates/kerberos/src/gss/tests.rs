@@ -132,6 +132,22 @@ fn a_ticket_for_another_service_of_the_keytab_is_refused_under_either_name() {
 }
 
 #[test]
+fn a_name_in_latin_1_is_refused_with_its_cause() {
+    let service = Service::new("");
+    let ticket = service.ticket();
+    let key = service.kdc.realm().accounts[&ticket.service].1.clone();
+    let (_, token) = Initiator::start(&ticket, true).unwrap();
+    let sealed = token::unframe(token::REQUEST, &token).and_then(ApRequest::read).unwrap().ticket;
+    let find = |bytes: &[u8], part: &[u8]| bytes.windows(part.len()).position(|window| window == part).unwrap();
+    let mut plain = sealed.open(&key, Usage::Ticket).unwrap();
+    let name = find(&plain, b"\x1b\x03ann");
+    plain[name + 2] = 0xe4;
+    let (mut changed, cipher) = (token.clone(), find(&token, &sealed.cipher));
+    changed[cipher..][..sealed.cipher.len()].copy_from_slice(&key.encrypt(Usage::Ticket, &plain).unwrap());
+    has(service.acceptor.accept(&changed).unwrap_err(), "name is not UTF-8");
+}
+
+#[test]
 fn a_service_may_have_any_name_of_its_keytab() {
     let mut service = Service::new("");
     let (config, keytab) = (Arc::new(Config::default()), Keytab::open(service.keytab.path().to_str().unwrap()).unwrap());
