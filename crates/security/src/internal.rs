@@ -11,6 +11,7 @@ pub use crate::command::words::split_command;
 pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, refuse_command, take_commands};
 pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
+pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::no_login::NoLogin;
 use crate::sasl::{ClientExchange, SaslClient};

@@ -39,6 +39,23 @@ fn the_rules_of_the_listener_name_the_user_or_keep_the_principal_out() {
 }
 
 #[test]
+fn a_dynamic_setting_that_would_end_the_next_start_is_refused() {
+    let realm = Realm::new();
+    let node = realm.serve(&format!("{BROKER_OPTIONS} serviceName=kafka"), "");
+    let alter = format!("configs --bootstrap-server {} --alter --broker 1 --add-config sasl.kerberos.", node.address("PLAINTEXT"));
+    for (setting, refusal) in [
+        ("principal.to.local.rules=junk", Some("expected DEFAULT or RULE")),
+        ("service.name=other", Some("contradicts serviceName")),
+        ("ticket.renew.jitter=7", Some("is not between 0 and 1")),
+        ("ticket.renew.jitter=0.1", None),
+    ] {
+        let output = realm.ottla(&format!("{alter}{setting}")).output().expect("runs");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() == refusal.is_none() && said.contains(refusal.unwrap_or_default()), "{setting}: {said}");
+    }
+}
+
+#[test]
 fn a_new_key_counts_without_a_restart() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_security::internal::check_gssapi;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tracing::{info, warn};
@@ -138,6 +139,13 @@ impl Reconfigurable for Authentication {
         for endpoint @ Endpoint { listener, security_protocol, .. } in &new.listeners {
             if security_protocol.uses_tls() && (is_changed(listener) || !old.listeners.contains(endpoint)) {
                 ServerTls::new(&new.settings().of_listener(listener), *security_protocol).map_err(|error| refuse(listener, error))?;
+            }
+        }
+        // These count only at the next start, and a node that cannot start takes no correction.
+        if new.differences(old).any(|name| name.starts_with("sasl.kerberos.")) {
+            for gate in self.gates().iter().filter(|gate| gate.mechanisms().contains(&"GSSAPI")) {
+                let listener = &gate.listener;
+                check_gssapi(&new.settings().of_listener(listener), listener).map_err(|error| refuse(listener, error))?;
             }
         }
         let mut verdict = Ok(());

@@ -182,7 +182,7 @@ fn sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingErr
     Ok(sources)
 }
 
-fn refresh(settings: &Settings) -> Result<Refresh, SettingError> {
+pub(super) fn refresh(settings: &Settings) -> Result<Refresh, SettingError> {
     let default = Refresh::default();
     let fraction = |key: &str, default: f64| match settings.number(key, default)? {
         value if (0.0..=1.0).contains(&value) => Ok(value),

@@ -12,7 +12,7 @@ pub(crate) mod client;
 mod host_name;
 mod krb5_conf;
 pub(super) mod options;
-pub(super) mod server;
+pub(crate) mod server;
 pub(crate) mod short_namer;
 
 /// A message that offers or chooses no security layer, and therefore a buffer of no bytes.

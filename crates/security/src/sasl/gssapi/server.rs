@@ -8,6 +8,7 @@
 
 use ottla_kerberos::{Acceptor, Context};
 
+use super::client::refresh;
 use super::options::{self, ANY_PRINCIPAL, Options};
 use super::short_namer::{RULES, ShortNamer};
 use super::{NO_LAYER, allows_no_layer, krb5_conf};
@@ -78,6 +79,13 @@ impl GssapiServer {
             None => accepted.step(&[]),
         }
     }
+}
+
+/// Checks that the next start could set up GSSAPI with the `settings` of `listener`.
+pub fn check_gssapi(settings: &Settings, listener: &str) -> Result<(), SettingError> {
+    let of_mechanism = settings.of_mechanism(GSSAPI);
+    GssapiServer::new(settings, &JaasContext::for_kerberos(&of_mechanism, Some(listener))?, &mut Vec::new())?;
+    refresh(&of_mechanism).map(drop)
 }
 
 impl Accepted {
