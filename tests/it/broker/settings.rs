@@ -84,6 +84,8 @@ fn a_guard_that_reaches_no_listener_is_refused() {
         "listener.name.extern.max.connections",
         "listener.names.external.ssl.client.auth",
         "listener.external.ssl.truststore.location",
+        "listener.name.extrenal.sasl.kerberos.principal.to.local.rules",
+        "sasl.kerberos.principal.to.local.rule",
         "ssl.clients.auth",
         "authorizer.classname",
     ] {

@@ -9,12 +9,16 @@ use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_
 use crate::common::suggest;
 use crate::metadata::config::{self, ConfigError, variables};
 
+/// Without it, the whole realm gets in, and `kafka/ANYTHING` is the user `kafka`.
+const KERBEROS_RULES: &str = "sasl.kerberos.principal.to.local.rules";
+
 /// The beginnings of the configs without which a listener lets in more clients.
-const GUARDS: [&str; 15] = [
+const GUARDS: [&str; 16] = [
     "connections.max.reauth.ms",
     "max.connection",
     "sasl.enabled.mechanisms",
     "sasl.jaas.config",
+    KERBEROS_RULES,
     "sasl.oauthbearer.expected.",
     "sasl.oauthbearer.jwks.endpoint.url",
     "sasl.server.callback.handler.class",
@@ -30,8 +34,9 @@ const GUARDS: [&str; 15] = [
 
 /// The configs whose absence nobody notices, because every client still gets in. A name that is
 /// nearly one of these is refused.
-const SILENT_GUARDS: [&str; 6] = [
+const SILENT_GUARDS: [&str; 7] = [
     "authorizer.class.name",
+    KERBEROS_RULES,
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",
     "sasl.oauthbearer.jwks.endpoint.url",
@@ -96,7 +101,7 @@ fn misspelt(config: &BrokerConfig, name: &str) -> Option<Stray> {
     if is_known(name) {
         return None;
     }
-    let near = config::suggestion(base, config::broker()).filter(|near| SILENT_GUARDS.contains(near))?;
+    let near = config::suggestion(base, config::broker()).filter(|near| SILENT_GUARDS.contains(near) && is_needed(config, near))?;
     let meant = format!("{}{near}", &name[..name.len() - base.len()]);
     let is_set = config.originals().contains_key(&meant);
     (!is_set).then(|| Stray { problem: format!("it is unknown, and probably means {meant}"), may_be_meant: true })
@@ -108,7 +113,7 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
     if !lower.starts_with("listener") {
         return None;
     }
-    let guard = GUARDS.into_iter().find(|guard| lower.contains(&format!(".{guard}")));
+    let guard = GUARDS.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_needed(config, guard));
     let could_read = |endpoint: &&Endpoint| guard.is_some_and(|guard| reads(endpoint.security_protocol, guard));
     let readers: Vec<&Endpoint> = config.listeners.iter().filter(could_read).collect();
     let Some((listener, rest)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
@@ -145,6 +150,16 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
         return Some(Stray { problem: format!("{base} counts only for the whole node, without a prefix"), may_be_meant: is_read });
     }
     (!reads(protocol, base)).then(|| Stray { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
+}
+
+/// Kerberos's rules are a guard only where a listener has no other mechanism. Files that name
+/// GSSAPI beside another one start with a warning, whatever their Kerberos settings are.
+fn is_needed(config: &BrokerConfig, guard: &str) -> bool {
+    let has_only_gssapi = |endpoint: &Endpoint| {
+        let settings = config.settings().of_listener(&endpoint.listener);
+        endpoint.security_protocol.uses_sasl() && settings.list("sasl.enabled.mechanisms").iter().all(|name| *name == "GSSAPI")
+    };
+    guard != KERBEROS_RULES || config.listeners.iter().any(has_only_gssapi)
 }
 
 /// Returns whether a listener with this protocol reads a config.
