@@ -24,6 +24,7 @@ class Site:
 
     def __init__(self, suite):
         self.suite, self.kdc, self.nodes = suite, Kdc(suite, f"realm-{suite.running.test}"), []
+        self.protocol, self.trust = "SASL_PLAINTEXT", ""
         for principal in (SERVICE, "alice", "bob"):
             self.kdc.add(principal)
 
@@ -49,10 +50,10 @@ class Site:
                 node.id={id}
                 log.dirs={node.dir}
                 controller.quorum.voters={voters}
-                listeners=SASL_PLAINTEXT://localhost:{node.port},CONTROLLER://localhost:{node.port + 1}
-                listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+                listeners={self.protocol}://localhost:{node.port},CONTROLLER://localhost:{node.port + 1}
+                listener.security.protocol.map={self.protocol}:{self.protocol},CONTROLLER:{self.protocol}
                 controller.listener.names=CONTROLLER
-                inter.broker.listener.name=SASL_PLAINTEXT
+                inter.broker.listener.name={self.protocol}
                 sasl.kerberos.service.name=kafka
                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
                 super.users=User:kafka;User:alice
@@ -74,7 +75,7 @@ class Site:
 
     def words(self, kind, node, line, login):
         tool, *words = line.split()
-        properties = f"security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\nsasl.jaas.config={login or self.by_keytab('alice')}\n"
+        properties = f"security.protocol={self.protocol}\n{self.trust}\nsasl.kerberos.service.name=kafka\nsasl.jaas.config={login or self.by_keytab('alice')}\n"
         file = self.kdc.write(f"client-{time.monotonic_ns()}.properties", properties)
         return [*self.program(kind, tool), "--bootstrap-server", node.bootstrap, "--command-config", file, *words]
 
@@ -191,6 +192,18 @@ def cluster(site, *kinds):
         assert len(copies) == 1 and b"199" in copies.pop(), f"the replicas of t{id} differ"
 
 
+def over_tls(site):
+    """Nodes and both kinds of tools use SASL_SSL. The ticket names the user, also beside a certificate."""
+    folder = site.kdc.dir / "certificates"
+    sh(site.suite.tool("ottla"), "certificates", folder)
+    keys = folder / "server"
+    site.protocol = "SASL_SSL"
+    site.trust = f"ssl.truststore.type=PEM\nssl.truststore.location={keys}/ca.pem\nssl.keystore.type=PEM\nssl.keystore.location={keys}/server.pem"
+    (node,) = site.start("ottla", more=f"{site.trust}\nlistener.name.sasl_ssl.ssl.client.auth=required\nssl.principal.mapping.rules=RULE:.+/kafka/")
+    site.round_trip("apache", node)
+    site.refuses("uthorization", node, "topics --create --topic of-bob", site.by_keytab("bob"))
+
+
 def wrong_credentials(site):
     (node,) = site.start("ottla")
     site.refuses("kinit", node, login=BY_CACHE)
@@ -284,7 +297,7 @@ def security_kerberos(suite):
             body(site, *arguments)
 
     suite.test("security-kerberos-rules-as-apache", lambda: rules_as_apache(suite))
-    for body in (apache_on_ottla, ottla_on_apache, kcat, everyday_commands, image_variables,
+    for body in (apache_on_ottla, ottla_on_apache, kcat, everyday_commands, image_variables, over_tls,
                  wrong_credentials, rotated_key, renewed_tickets, kdc_down, replay):
         suite.test(f"security-kerberos-{body.__name__.replace('_', '-')}", lambda body=body: run(body))
     suite.test("security-kerberos-cluster", lambda: run(cluster, "ottla", "ottla", "ottla"))
