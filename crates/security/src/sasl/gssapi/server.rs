@@ -6,8 +6,9 @@
 //!
 //! Differs: a principal without a rule fails its login; Kafka closes the connection afterwards.
 
-use ottla_kerberos::{Acceptor, Context, ServiceKeys};
+use ottla_kerberos::{Acceptor, Context};
 
+use super::client::refresh;
 use super::options::{self, ANY_PRINCIPAL, Options};
 use super::short_namer::{RULES, ShortNamer};
 use super::{NO_LAYER, allows_no_layer, krb5_conf};
@@ -50,7 +51,7 @@ impl GssapiServer {
             None if !is_unbound => Some(options::sole_principal(&keytab)?),
             principal => principal,
         };
-        let acceptor = Acceptor::new(config, ServiceKeys::Keytab { principal, keytab }).map_err(options::unusable)?;
+        let acceptor = Acceptor::new(config, principal, keytab).map_err(options::unusable)?;
         if settings.prefixed_text(RULES).is_some() {
             warnings.push(format!("{} is ignored, as in Kafka: a node reads {}", settings.name(RULES), listener.prefixed(RULES)));
         }
@@ -80,6 +81,13 @@ impl GssapiServer {
     }
 }
 
+/// Checks that the next start could set up GSSAPI with the `settings` of `listener`.
+pub fn check_gssapi(settings: &Settings, listener: &str) -> Result<(), SettingError> {
+    let of_mechanism = settings.of_mechanism(GSSAPI);
+    GssapiServer::new(settings, &JaasContext::for_kerberos(&of_mechanism, Some(listener))?, &mut Vec::new())?;
+    refresh(&of_mechanism).map(drop)
+}
+
 impl Accepted {
     pub(crate) fn step(mut self: Box<Self>, message: &[u8]) -> Result<Progress, Refusal> {
         if !self.has_offered_layers {
@@ -87,7 +95,7 @@ impl Accepted {
                 return Err(refused("the client has answered the broker's proof with a message that is not empty"));
             }
             self.has_offered_layers = true;
-            let offer = self.context.wrap(&NO_LAYER, false).map_err(refused)?;
+            let offer = self.context.wrap(&NO_LAYER);
             return Ok(Progress::Challenge(offer, self));
         }
         let client = quote(&self.context.client().to_string());
