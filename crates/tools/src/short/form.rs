@@ -28,13 +28,17 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
     // The other actions fail unless a flag says what they are about.
     let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
     let has_subject = given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
-    if has("version") || (has_action && (works_alone || has_subject)) {
+    // The tool reads `-v` as `--version`, but a verb may have that letter for another flag.
+    let is_typed = |short: &Short| words.iter().any(|word| short.verbs.contains(&word.as_str()));
+    let defines_v = |short: &Short| short.letters.iter().any(|(letter, _)| *letter == 'v');
+    let is_verbose = words.iter().any(|word| word == "-v") && shorts.iter().any(|&short| is_typed(short) && defines_v(short));
+    if (has("version") && !is_verbose) || (has_action && (works_alone || has_subject)) {
         return Ok(Form::Kafkas(tool));
     }
     // Flags may stand before the verb, and only the verb's definition says which take a value.
     let mut first_operand = words.first().filter(|word| !word.starts_with('-')).cloned();
     let mut mistaken = None;
-    for &short in shorts.iter().filter(|short| words.iter().any(|word| short.verbs.contains(&word.as_str()))) {
+    for &short in shorts.iter().filter(|short| is_typed(short)) {
         match Options::parse(short.command(), words, false).map(|options| options.stray().first().cloned()) {
             Ok(Some(verb)) if short.verbs.contains(&verb.as_str()) => return Ok(Form::Short(short, true)),
             Ok(_) => {}

@@ -46,6 +46,8 @@ fn sentences_become_flags() {
         ("produce t -H a=b:c -H d:e=f", "--topic=t --header=a:b:c --header=d:e=f"),
         ("lag --watch readers", "--watch --group=readers --describe"),
         ("lag -w 5", "--watch=5 --all-groups --describe"),
+        ("groups describe g -v", "--verbose --group=g --describe"),
+        ("groups -v", "Kafka's"),
         ("groups describe --state =g", "--state --group==g --describe"),
         ("configs set users CN=a producer_byte_rate=1", "--user=CN=a --add-config=producer_byte_rate=1 --alter"),
         ("configs unset --broker 1 a b", "--broker=1 --delete-config=a --delete-config=b --alter"),
