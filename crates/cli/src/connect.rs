@@ -35,6 +35,9 @@ pub fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<Str
     for warning in file.warnings {
         session.warn(format_args!("{path}: {warning}"));
     }
+    if let Some(local) = session.local_broker() {
+        file.properties.keys().for_each(|name| local.consider(name));
+    }
     Ok(file.properties)
 }
 

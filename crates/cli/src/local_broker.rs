@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::client::ClientError;
 use crate::client::conn::ConnectError;
+use crate::client_properties::BOOTSTRAP_PROPERTIES;
 
 /// Where `ottla serve` listens unless it is told otherwise.
 pub(crate) const ADDRESS: &str = "localhost:9092";
@@ -18,9 +19,24 @@ pub(crate) const ADVICE: &str = "start a broker here with 'ottla serve', or name
 #[derive(Debug, Default)]
 pub(crate) struct LocalBroker {
     is_taken: AtomicBool,
+    is_ruled_out: AtomicBool,
 }
 
 impl LocalBroker {
+    /// Rules the address out if a property names brokers in a way that no client reads, such as rpk's
+    /// `brokers` or Spring's `spring.kafka.bootstrap-servers`. The user has another cluster in mind.
+    pub(crate) fn consider(&self, property: &str) {
+        let name = property.to_ascii_lowercase();
+        let names_brokers = name.ends_with("brokers") || (name.contains("bootstrap") && name.contains("server"));
+        if names_brokers && !BOOTSTRAP_PROPERTIES.contains(&property) {
+            self.is_ruled_out.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn is_ruled_out(&self) -> bool {
+        self.is_ruled_out.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn take(&self) -> &'static str {
         self.is_taken.store(true, Ordering::Relaxed);
         ADDRESS

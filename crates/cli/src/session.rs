@@ -161,6 +161,11 @@ impl Session {
             self.consent.give();
         }
         self.asked_profile = options.profile().map(str::to_owned);
+        if let Some(local) = &self.local_broker {
+            for (_, pair) in options.occurrences(&["command-property", "consumer-property", "producer-property"]) {
+                local.consider(pair.split('=').next().unwrap_or_default());
+            }
+        }
     }
 
     /// Limits the wait for the first connection, and each call after it.

@@ -180,7 +180,7 @@ impl Choice {
 
     pub(crate) fn into_chooser(self) -> ProfileChooser {
         Arc::new(move |named: Option<&str>, variable: Option<&str>| match &self.local_broker {
-            Some(local) if named.is_none() && variable.is_none() && !self.has_address() => {
+            Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_ruled_out() => {
                 let address = local.take();
                 let mut profile = self.choose(Some(address), None)?;
                 profile.properties.insert("bootstrap.servers".to_owned(), address.to_owned());
@@ -308,6 +308,9 @@ mod tests {
         if is_own {
             session.default_to_local_broker();
         }
+        if let Some(local) = session.local_broker() {
+            file.iter().for_each(|(name, _)| local.consider(name));
+        }
         let builder = ClientConfig::builder(kind).profile_from(Choice::read(&session, None).unwrap().into_chooser());
         let built = builder.environment(session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)).file(file.iter().copied()).build();
         built.map_or_else(|error| error.to_string(), |config| config.bootstrap_servers()[0].to_string())
@@ -322,6 +325,15 @@ mod tests {
         assert_eq!(own(&[("KAFKA_BOOTSTRAP_SERVERS", "variable:1"), ("KAFKA_CLI_COMPAT", "4.3")], &[]), "variable:1");
         assert_eq!(own(&[("KAFKA_PROFILE", "far"), ("KAFKA_CLI_COMPAT", "4.3")], &[]), "far:1");
         assert!(address(ClientKind::Admin, false, &[], &[]).contains("bootstrap.servers"));
+    }
+
+    #[test]
+    fn an_address_under_a_wrong_name_is_not_replaced_by_the_local_broker() {
+        let with = |name: &str| address(ClientKind::Admin, true, &[], &[(name, "1")]);
+        for name in ["brokers", "bootstrap.server", "spring.kafka.bootstrap-servers", "KAFKA_BOOTSTRAP_SERVERS"] {
+            assert!(with(name).contains("bootstrap.servers"), "{name}");
+        }
+        assert_eq!(with("metadata.recovery.rebootstrap.trigger.ms"), "localhost:9092");
     }
 
     #[test]
