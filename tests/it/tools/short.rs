@@ -236,6 +236,8 @@ async fn groups_are_shown_reset_and_deleted() {
     says(&broker, "groups delete-offsets two -t t").await;
     assert_eq!(lags("lag").await, "one=2");
     fails(ottla(&broker, "groups delete o.e"), "group 'o.e' does not exist").await;
+    fails(ottla(&broker, "groups delete one t"), "group 't' does not exist").await;
+    fails(ottla(&broker, "groups reset o.e --to-earliest --execute"), "group 'o.e' does not exist").await;
     assert!(says(&broker, "groups").await.contains("one"));
     says(&broker, "groups rm one").await;
     assert!(!says(&broker, "groups list").await.contains("one"));

@@ -3,11 +3,22 @@
 use crate::args::Options;
 use crate::client::admin::Admin;
 use crate::exit::Exit;
-use crate::group_tools::{Kind, delete_offsets, deletion, group_ids};
+use crate::group_tools::{Kind, delete_offsets, deletion, explain, group_ids};
+use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 
 pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
+    if options.is_short() && !options.has("all-groups") {
+        // In `groups delete readers orders` the user may mean only the offsets for a topic.
+        for (id, description) in admin.describe_consumer_groups(&ids).await {
+            if let Err(error) = description
+                && error.is(ErrorCode::GroupIdNotFound)
+            {
+                return Err(explain(admin, Kind::Consumer, &id, error).await);
+            }
+        }
+    }
     deletion::run(session, options, (admin, servers), Kind::Consumer, &ids, "all committed offsets").await
 }
 

@@ -35,6 +35,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     }
     let mut exit = Exit::SUCCESS;
     let mut new_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
+    // A group that does not exist has no topics, so its reset would succeed and do nothing.
+    let must_exist = options.is_short() && options.has("all-topics") && !options.has("from-group") && !options.has("from-file");
     let described = session.with_progress("Describing groups", admin.describe_consumer_groups(&ids)).await;
     for (id, description) in described {
         match description {
@@ -50,7 +52,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
                 }
                 continue;
             }
-            Err(error) if !error.is(ErrorCode::GroupIdNotFound) => {
+            Err(error) if must_exist || !error.is(ErrorCode::GroupIdNotFound) => {
                 if session.compat() {
                     return Err(java_exception::thrown(error));
                 }
