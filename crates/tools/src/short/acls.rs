@@ -1,10 +1,12 @@
 //! `ottla acls`, the short form of `kafka-acls`: who, what, and with which resources.
 
 use clap::Arg;
+use ottla_security::acl::host_text;
 
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
 use crate::args::{flag, listed, value};
+use crate::common::topic_name;
 use crate::exit::Usage;
 use crate::suggest;
 
@@ -121,14 +123,44 @@ fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
         return Err(Usage::new("OPERATIONS is missing after the user, such as read, write or all"));
     }
     for host in sentence.take("host") {
-        sentence.add(&format!("{side}-host"), host);
+        // Brokers compare the text, so a name, a network or `::1` would match no client.
+        let text = match host.parse() {
+            Ok(address) => host_text(address),
+            Err(_) if host == "*" => host,
+            Err(_) => return Err(Usage(format!("--host takes one IP address, not '{host}'; repeat it for each address"))),
+        };
+        sentence.add(&format!("{side}-host"), text);
     }
     resources(sentence)?;
+    check_effect(sentence)?;
     sentence.require(&RESOURCE_TYPES, "RESOURCE, such as 'topic orders',")
+}
+
+/// Returns an error if the rule would have no effect on one of its resources.
+fn check_effect(sentence: &Sentence) -> Result<(), Usage> {
+    if let Some(name) = sentence.values("topic").into_iter().find(|name| *name != "*" && topic_name::validate(name).is_err()) {
+        return Err(Usage(format!("no topic can have the name '{name}'; write 'topic NAME' for each, or a beginning and --prefixed")));
+    }
+    let is_left_out = |type_: &str| match type_ {
+        "topic" | "transactional-id" => false,
+        "group" => !sentence.has("consumer"),
+        "cluster" => !sentence.has("idempotent"),
+        _ => true,
+    };
+    let role = ROLES.into_iter().find(|(_, flag)| sentence.has(flag));
+    match (role, RESOURCE_TYPES.into_iter().find(|type_| sentence.has(type_) && is_left_out(type_))) {
+        (Some((role, _)), Some(type_)) => Err(Usage(format!("'{role}' does not apply to a {type_}; give it a command of its own"))),
+        _ => Ok(()),
+    }
 }
 
 fn principal(sentence: &mut Sentence, flag: &str) -> Result<(), Usage> {
     let user = sentence.operand("USER")?;
+    // The name in a certificate has commas too, as in `CN=alice,O=shop`.
+    let name = user.strip_prefix("User:").unwrap_or(&user);
+    if name != "*" && name.contains([',', '*']) && !name.contains('=') {
+        return Err(Usage(format!("'{user}' would be the name of one user; give each user a command, or write '*' for all")));
+    }
     sentence.add(flag, if user.contains(':') { user } else { format!("User:{user}") });
     Ok(())
 }
@@ -162,6 +194,9 @@ fn resources(sentence: &mut Sentence) -> Result<(), Usage> {
         // The tool leaves the cluster out of such a call.
         if sentence.has_any(&["cluster", "idempotent"]) {
             return Err(Usage::new("--prefixed does not apply to the cluster; give it a command of its own"));
+        }
+        if RESOURCE_TYPES.into_iter().any(|type_| sentence.values(type_).contains(&"*")) {
+            return Err(Usage::new("'*' means all names only without --prefixed"));
         }
         sentence.add("resource-pattern-type", "prefixed");
     }

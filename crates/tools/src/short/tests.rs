@@ -53,10 +53,25 @@ fn sentences_become_flags() {
         ("configs unset --broker 1 a b", "--broker=1 --delete-config=a --delete-config=b --alter"),
         (
             "acls deny * cluster-action cluster --host ::1",
-            "--deny-principal=User:* --operation=clusteraction --deny-host=::1 --cluster --add",
+            "--deny-principal=User:* --operation=clusteraction --deny-host=0:0:0:0:0:0:0:1 --cluster --add",
         ),
     ] {
         assert_eq!(translated(line), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_sentence_that_would_not_do_what_it_says_is_refused() {
+    for (line, expected) in [
+        ("acls deny bob read topic a,b", "no topic can have the name 'a,b'"),
+        ("acls deny bob read topic *.dlq", "no topic can have the name '*.dlq'"),
+        ("acls deny bob read topic * --prefixed", "'*' means all names only without --prefixed"),
+        ("acls deny alice,bob read topic t", "'alice,bob' would be the name of one user"),
+        ("acls deny bob read topic t --host 10.0.0.0/8", "--host takes one IP address"),
+        ("acls allow bob produce topic t group g", "'produce' does not apply to a group"),
+        ("acls allow CN=a,O=b produce,consume topic * group g", "--allow-principal=User:CN=a,O=b --producer --consumer"),
+    ] {
+        assert!(translated(line).starts_with(expected), "{line}: {}", translated(line));
     }
 }
 
