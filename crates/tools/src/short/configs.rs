@@ -60,6 +60,9 @@ pub(super) const SET: Short = Short {
             return Err(Usage::new("a word is not CONFIG=VALUE; put a value with blanks in quotes"));
         }
         for pair in pairs {
+            if let Some(config) = config_in_value(&pair) {
+                return Err(Usage(format!("each config is one word; put a blank in place of the comma before {config}")));
+            }
             sentence.add("add-config", bracketed(pair));
         }
         sentence.require(&["add-config", "add-config-file", "append-config", "subtract-config"], "CONFIG=VALUE")
@@ -113,6 +116,13 @@ fn one_entity(sentence: &mut Sentence) -> Result<(), Usage> {
     }
     sentence.add(flag, name);
     Ok(())
+}
+
+/// Returns a config that follows a comma in the value, as Kafka's `--add-config` would take it.
+fn config_in_value(pair: &str) -> Option<&str> {
+    let (_, value) = pair.split_once('=').filter(|(_, value)| !value.starts_with('['))?;
+    let mut names = value.split(',').skip(1).filter_map(|part| part.split_once('=')).map(|(name, _)| name);
+    names.find(|name| TYPE_FLAGS.into_iter().any(|(_, type_)| names_of(type_).contains(name)))
 }
 
 /// Puts a value with commas in brackets, without which the tool reads it as several configs.

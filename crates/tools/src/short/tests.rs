@@ -63,6 +63,8 @@ fn sentences_become_flags() {
 #[test]
 fn a_sentence_that_would_not_do_what_it_says_is_refused() {
     for (line, expected) in [
+        ("configs set client-metrics m metrics=a,interval.ms=1000", "each config is one word; put a blank"),
+        ("configs set user u SCRAM-SHA-256=password=p,iterations=8192", "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]"),
         ("acls deny bob read topic a,b", "no topic can have the name 'a,b'"),
         ("acls deny bob read topic *.dlq", "no topic can have the name '*.dlq'"),
         ("acls deny bob read topic * --prefixed", "'*' means all names only without --prefixed"),
