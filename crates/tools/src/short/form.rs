@@ -62,6 +62,8 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
     let Some(word) = first_operand else { return Ok(Form::Short(default, false)) };
     let word = crate::secret_text::hide(&word);
     Err(Usage(match suggest::closest(&word, shorts.iter().flat_map(|short| short.verbs).copied()) {
+        // Users of rpk write `topic consume`.
+        _ if word == "produce" || word == "consume" => format!("unknown command '{word}'; use 'ottla {word} TOPIC'"),
         Some(near) => format!("unknown command '{word}'; did you mean '{near}'?"),
         None => format!("unknown command '{word}'; choose {}", listed(shorts.iter().map(|short| short.verbs[0]), "or")),
     }))

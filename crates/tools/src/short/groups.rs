@@ -129,5 +129,5 @@ fn one_group(sentence: &mut Sentence) -> Result<(), Usage> {
         let group = sentence.operand("GROUP")?;
         sentence.add("group", group);
     }
-    Ok(())
+    sentence.end("name one group, each topic with -t, and a value with blanks in quotes")
 }

@@ -24,13 +24,17 @@ impl Sentence {
 
     /// Returns the flags as `--name` and `--name=value`, or an error if an operand is left.
     pub(super) fn into_words(self) -> Result<Vec<String>, Usage> {
-        if let Some(word) = self.operands.front() {
-            // The word may be the end of a password.
-            let word = crate::secret_text::hide(word);
-            return Err(Usage(format!("unexpected argument '{word}'; put a value with blanks in quotes")));
-        }
+        self.end("put a value with blanks in quotes")?;
         let word = |(name, value): (String, Option<String>)| value.map_or_else(|| format!("--{name}"), |value| format!("--{name}={value}"));
         Ok(self.flags.into_iter().map(word).collect())
+    }
+
+    /// Returns an error with this advice if an operand is left.
+    pub(super) fn end(&self, advice: &str) -> Result<(), Usage> {
+        let Some(word) = self.operands.front() else { return Ok(()) };
+        // The word may be the end of a password.
+        let word = crate::secret_text::hide(word);
+        Err(Usage(format!("unexpected argument '{word}'; {advice}")))
     }
 
     pub(super) fn peek(&self) -> Option<&str> {

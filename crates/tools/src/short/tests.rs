@@ -65,6 +65,9 @@ fn a_sentence_that_would_not_do_what_it_says_is_refused() {
     for (line, expected) in [
         ("configs set client-metrics m metrics=a,interval.ms=1000", "each config is one word; put a blank"),
         ("configs set user u SCRAM-SHA-256=password=p,iterations=8192", "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]"),
+        ("topic consume t", "unknown command 'consume'; use 'ottla consume TOPIC'"),
+        ("topics list t", "unexpected argument 't'; to list only some topics use --topic"),
+        ("groups reset g t --to-earliest", "unexpected argument 't'; name one group, each topic with -t"),
         ("acls deny bob read topic a,b", "no topic can have the name 'a,b'"),
         ("acls deny bob read topic *.dlq", "no topic can have the name '*.dlq'"),
         ("acls deny bob read topic * --prefixed", "'*' means all names only without --prefixed"),

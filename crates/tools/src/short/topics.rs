@@ -17,7 +17,7 @@ pub(super) const LIST: Short = Short {
     own_flags: || vec![crate::args::value("topic", "REGEX", "Only topics whose whole name matches; may be repeated")],
     letters: &[],
     examples: &[("--exclude-internal", "--list --exclude-internal")],
-    translate: |_| Ok(()),
+    translate: |sentence| sentence.end("to list only some topics use --topic REGEX"),
 };
 
 pub(super) const CREATE: Short = Short {
