@@ -46,15 +46,37 @@ fn sentences_become_flags() {
         ("produce t -H a=b:c -H d:e=f", "--topic=t --header=a:b:c --header=d:e=f"),
         ("lag --watch readers", "--watch --group=readers --describe"),
         ("lag -w 5", "--watch=5 --all-groups --describe"),
+        ("groups describe g -v", "--verbose --group=g --describe"),
+        ("groups -v", "Kafka's"),
         ("groups describe --state =g", "--state --group==g --describe"),
         ("configs set users CN=a producer_byte_rate=1", "--user=CN=a --add-config=producer_byte_rate=1 --alter"),
         ("configs unset --broker 1 a b", "--broker=1 --delete-config=a --delete-config=b --alter"),
         (
             "acls deny * cluster-action cluster --host ::1",
-            "--deny-principal=User:* --operation=clusteraction --deny-host=::1 --cluster --add",
+            "--deny-principal=User:* --operation=clusteraction --deny-host=0:0:0:0:0:0:0:1 --cluster --add",
         ),
     ] {
         assert_eq!(translated(line), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_sentence_that_would_not_do_what_it_says_is_refused() {
+    for (line, expected) in [
+        ("configs set client-metrics m metrics=a,interval.ms=1000", "each config is one word; put a blank"),
+        ("configs set user u SCRAM-SHA-256=password=p,iterations=8192", "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]"),
+        ("topic consume t", "unknown command 'consume'; use 'ottla consume TOPIC'"),
+        ("topics list t", "unexpected argument 't'; to list only some topics use --topic"),
+        ("groups reset g t --to-earliest", "unexpected argument 't'; name one group, each topic with -t"),
+        ("acls deny bob read topic a,b", "no topic can have the name 'a,b'"),
+        ("acls deny bob read topic *.dlq", "no topic can have the name '*.dlq'"),
+        ("acls deny bob read topic * --prefixed", "'*' means all names only without --prefixed"),
+        ("acls deny alice,bob read topic t", "'alice,bob' would be the name of one user"),
+        ("acls deny bob read topic t --host 10.0.0.0/8", "--host takes one IP address"),
+        ("acls allow bob produce topic t group g", "'produce' does not apply to a group"),
+        ("acls allow CN=a,O=b produce,consume topic * group g", "--allow-principal=User:CN=a,O=b --producer --consumer"),
+    ] {
+        assert!(translated(line).starts_with(expected), "{line}: {}", translated(line));
     }
 }
 
