@@ -123,6 +123,8 @@ async fn a_key_is_looked_for_in_its_partition() {
     refused(search("--key x --key-deserializer long"), "is not something that LongDeserializer prints").await;
     // `--key` was an abbreviation of `--key-deserializer` first.
     assert!(done(search("--key long --skip-message-on-error --format %k;")).await == "17;");
+    refused(search("--key com.example.KeyDeserializer"), "unknown deserializer").await;
+    assert_eq!(done(search("--key eu").variable("KAFKA_CLI_COMPAT", "4.3")).await, "home\n");
 }
 
 #[tokio::test]

@@ -10,12 +10,12 @@ use crate::readable;
 use crate::to_print::{Shown, ToPrint};
 
 /// Returns the value of `--key` if the flag stands for `--key-deserializer`, of which it was an
-/// abbreviation first. So it does in Kafka's tool, and here if it names one of Kafka's deserializers.
+/// abbreviation first. It does if it names a deserializer. Kafka's tool takes no abbreviations.
 pub(super) fn as_abbreviation(options: &Options, compat: bool) -> Option<&str> {
     let (_, value) = *options.occurrences(&["key"]).last()?;
     let is_kafkas = Deserializer::parse(value, false).is_some_and(|deserializer| !deserializer.is_encoding());
-    let is_class = is_kafkas || (value.starts_with("io.confluent.") && value.ends_with("Deserializer"));
-    (!options.has("key-deserializer") && (compat || is_class)).then_some(value)
+    let is_class = is_kafkas || (value.contains('.') && value.ends_with("Deserializer"));
+    (!options.has("key-deserializer") && !compat && is_class).then_some(value)
 }
 
 /// The key to look for, and what was seen of it.

@@ -57,7 +57,7 @@ pub(crate) fn read_printing(
         None => BTreeMap::new(),
     };
     let abbreviated = key::as_abbreviation(options, session.compat());
-    if let Some(class) = abbreviated.filter(|_| !session.compat() && !session.quiet()) {
+    if let Some(class) = abbreviated.filter(|_| !session.quiet()) {
         session
             .warn(format_args!("--key {class} is read as --key-deserializer {class}; to look for this key, add --key-deserializer string"));
     }
