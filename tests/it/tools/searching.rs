@@ -114,6 +114,9 @@ async fn a_key_is_looked_for_in_its_partition() {
     for flags in ["eu", "17 --key-deserializer long", "0x0000000000000011 --key-deserializer hex", "long --key-deserializer string"] {
         assert_eq!(told(search(&format!("--key {flags}"))).await, ("home\n".to_owned(), String::new()), "{flags}");
     }
+    let (out, err) = told(at(&broker, "kafka-console-consumer --from-beginning --exit-at-end --topic t --key eu")).await;
+    let place = format!("reading only t-{}; add --all-partitions", partition_for_key(b"eu", 5));
+    assert!(out == "home\n" && err.starts_with(&place), "{out}{err}");
     let (out, err) = told(search("--key us")).await;
     let place = format!("found no record with the key us in t-{}, ", partition_for_key(b"us", 5));
     assert!(out.is_empty() && err.starts_with(&place) && err.contains("--all-partitions"), "{err}");

@@ -29,6 +29,8 @@ pub(super) struct Found {
     pub(super) leaderless: BTreeSet<TopicPartition>,
     /// A partition that the user has named and its topic does not have.
     pub(super) absent: Option<TopicPartition>,
+    /// Whether the topics have partitions that were not chosen.
+    pub(super) has_others: bool,
 }
 
 /// What to read.
@@ -133,6 +135,7 @@ impl Finder {
             for partition in topic.partitions {
                 let number = partition.partition_index;
                 if !self.choice.takes(number, count) {
+                    found.has_others = true;
                     continue;
                 }
                 let topic_partition = TopicPartition::new(name.clone(), number);

@@ -10,7 +10,7 @@ use super::{End, Reading, not_read, now_ms};
 use crate::client::admin::OffsetSpec;
 use crate::common::topic_partition::TopicPartition;
 use crate::console_consumer::options::Start;
-use crate::console_consumer::partitions::{self, Found, Source};
+use crate::console_consumer::partitions::{self, Choice, Found, Source};
 use crate::console_consumer::tail::{self, Extent, Sieve};
 use crate::exit::Failure;
 use crate::session::Session;
@@ -24,6 +24,12 @@ impl Reading<'_> {
         let ends_now = self.request.ends_now();
         // Kafka's tool joins the group before the topic exists.
         let found = if self.request.by_group && self.compat && !ends_now { Found::default() } else { self.find(session).await? };
+        if found.has_others && matches!(self.request.partitions, Choice::OfKey(_)) && !session.quiet() {
+            session.warn(format_args!(
+                "reading only {}; add --all-partitions if partitions were added, or another partitioner has placed this key",
+                partitions::named(&found.all)
+            ));
+        }
         if let (Start::Tail(count), false) = (self.start, self.request.by_group) {
             return self.print_last(session, &found.all, count).await;
         }
