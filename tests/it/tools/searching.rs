@@ -123,6 +123,10 @@ async fn a_key_is_looked_for_in_its_partition() {
     assert_eq!(done(search("--key us --all-partitions")).await, "away\n");
     assert_eq!(done(search(&format!("--key eu --partition {}", elsewhere(b"eu")))).await, "away\n");
     assert!(told(search("--key 17 --all-partitions")).await.1.contains("--key-deserializer long"));
+    connection.create_topic("numbers", 1);
+    connection.produce("numbers", 0, batch(&[(&b"k"[..], &number[..])]), -1);
+    let selected = format!("{ALL} --topic numbers --value-deserializer long --filter-value ^17 --select .+1");
+    assert_eq!(done(at(&broker, &selected)).await, "18\n");
     refused(search("--key x --key-deserializer long"), "is not something that LongDeserializer prints").await;
     // `--key` was an abbreviation of `--key-deserializer` first.
     assert!(done(search("--key long --skip-message-on-error --format %k;")).await == "17;");

@@ -240,8 +240,12 @@ impl Request {
         let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         let skip_errors = options.has("skip-message-on-error");
-        let (formatter, decoding) = read_printing(session, options, confluents, skip_errors, &mut search)?;
+        let (mut formatter, decoding) = read_printing(session, options, confluents, skip_errors, &mut search)?;
         let filter = Filter::read(options, formatter.deserializers())?;
+        // The filter has taken the value's deserializer, which a selection does not need.
+        if search.selects() {
+            formatter.show_selections();
+        }
         // The bytes of a key with a schema begin with an id, which differs from version to version.
         let has_schema = options.has("key-schema") || (confluents.is_some() && formatter.deserializers()[0].is_none());
         let partitions = match (listed, &search.key) {

@@ -85,9 +85,6 @@ pub(crate) fn read_printing(
     let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.selects()], searched)?;
     let mut decoding = decodings.printed;
     search.decoding = decodings.searched;
-    if search.selects() {
-        formatter.show_selections();
-    }
     if session.terminals.stdout && session.format() == Format::Table && !session.compat() {
         formatter.show_to_people(session.color());
     }
