@@ -54,6 +54,14 @@ async fn conditions_choose_records_and_tell_what_they_left_out() {
     assert_eq!(done(search("--where|$offset > 0|--where|$offset < 3")).await, "{\"id\":2,\"amount\":150.10}\nhello\n");
     assert_eq!(done(search("--select|\"#\\(.id)\", .id|--raw-output|--max-messages|1|--format|%o=%s;")).await, "0=#1;0=1;");
     assert_eq!(done(consume(&broker, "--topic|t|--tail|1|--exit-at-end|--where|.id < 3|--select|.id")).await, "2\n");
+    let (_, err) = told(consume(&broker, "--topic|t|--tail|1|--exit-at-end|--where|.amount > 100")).await;
+    assert!(err.contains("a string with a number in 1 record,"), "{err}");
+    let before_text = consume(&broker, "--topic|t|--tail|1|--offset|..2|--where|.id > 0|--select|.id");
+    assert_eq!(told(before_text).await, ("2\n".to_owned(), String::new()));
+    let skipping =
+        "--topic|t|--tail|2|--exit-at-end|--skip-message-on-error|--select|def f: f + 1; if $offset == 3 then f else $offset end";
+    let (out, err) = told(consume(&broker, skipping)).await;
+    assert!(out == "4\n" && err.starts_with("skipped: the record at offset 3"), "{out}{err}");
     refused(search("--where|def f: f + 1; f"), "offset 0 of t-0 cannot be printed: --where was stopped, because").await;
     refused(call("kafka-console-consumer --topic t --where .a>"), "--where: value expected at the end").await;
 }

@@ -38,6 +38,7 @@ pub(super) struct Sieve<'a> {
     pub(super) decoding: Option<&'a mut Decoding>,
     pub(super) search: &'a mut Search,
     pub(super) progress: &'a mut Progress,
+    pub(super) skips_errors: bool,
 }
 
 impl Sieve<'_> {
@@ -46,7 +47,12 @@ impl Sieve<'_> {
         if let Some(decoding) = &mut self.search.decoding {
             decoding.decode_waiting(record).await?;
         }
-        let is_found = self.search.passes(record).transpose().map_err(|error| explained(record, error))? == Some(true);
+        let is_found = match self.search.passes(record).transpose() {
+            Ok(is_found) => is_found == Some(true),
+            // Like any record that cannot be printed, it is named and skipped when its turn comes.
+            Err(_) if self.skips_errors => true,
+            Err(error) => return Err(explained(record, error)),
+        };
         Ok(is_found && Decoding::passes(self.decoding.as_deref_mut(), self.filter, record).await?)
     }
 }
@@ -138,7 +144,9 @@ impl Pass {
         }
         while self.stretches.values().any(|stretch| !stretch.is_read) {
             for record in consumer.poll(LOOK).await? {
-                let is_wanted = sieve.passes(&ToPrint::from(&record)).await?;
+                let partition = TopicPartition::new(&*record.topic, record.partition);
+                let is_within = self.stretches.get(&partition).is_some_and(|stretch| record.offset < stretch.end);
+                let is_wanted = is_within && sieve.passes(&ToPrint::from(&record)).await?;
                 self.take(record, is_wanted);
             }
             sieve.progress.add(0, 0);

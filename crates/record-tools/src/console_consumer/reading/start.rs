@@ -157,9 +157,13 @@ impl Reading<'_> {
         let extents = beginnings.known.into_iter().map(extent).collect_map();
         let count = usize::try_from(count).unwrap_or_default();
         let (decoding, search, progress) = (self.decoding.as_deref_mut(), &mut self.search, &mut self.progress);
-        let last =
-            tail::last_records(self.consumer, &extents, count, Sieve { filter: &self.request.filter, decoding, search, progress }).await?;
-        self.print_all(session, &last).await?;
+        let sieve = Sieve { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
+        let last = tail::last_records(self.consumer, &extents, count, sieve).await?;
+        // Printing tests these records again, which must not count them twice.
+        self.explain_search(session, false);
+        let printed = self.print_all(session, &last).await;
+        self.search.restart();
+        printed?;
         let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
         if self.request.ends_now() {
             return Err(if missing.is_empty() { End::Done } else { End::Failed(not_read(&missing)) });
