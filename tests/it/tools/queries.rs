@@ -54,11 +54,16 @@ fn filters_give_what_jq_gives_and_numbers_stay_exact() {
             r#""ébab" | [match("(?:(a)|(b))+").captures[].offset], test("^É"; "i"), [splits("b")], capture("(?<n>\\w)")"#,
             r#"[2,3] true ["é","a",""] {"n":"é"}"#,
         ),
+        (r#"([1, null, "a"], [] | join("-")), .missing[1:], (try ([{}] | @csv) catch 0)"#, r#""1--a" "" null 0"#),
+        (r#""007", "-01.50", "+3", "0", "0.5", 4 | tonumber"#, "7 -1.50 3 0 0.5 4"),
+        (r#"[{name: "a", value: false}, {Key: "b", Value: 2}] | from_entries"#, r#"{"a":false,"b":2}"#),
+        (r#""b" | scan("(a)?(b)"), scan("b"), capture("(?<x>a)?b")"#, r#"[null,"b"] "b" {"x":null}"#),
         ("try (.tags[] |= error(1)) catch ., (label $out | .tags[] |= break $out)", "1"),
         (".a, .a.b", r#"! failed on and left out 1 record, at offset 7 of t-2: cannot index 2 with "b""#),
     ] {
         assert_eq!(outputs(filter, &ToPrint { headers: &headers, ..record(value) }).as_deref(), Ok(expected), "{filter}");
     }
+    assert_eq!(outputs(".a", &record("\u{feff}{\"a\":1}")).as_deref(), Ok("1"));
     assert_eq!(outputs("$key", &record("text")).as_deref(), Ok("\"k\""), "a value that is not read need not be JSON");
     assert_eq!(outputs(".", &ToPrint { value: None, ..record("") }).as_deref(), Ok("null"));
 }

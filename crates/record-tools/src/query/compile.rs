@@ -137,7 +137,7 @@ fn undefined(text: &str, name: &str, kind: &Undefined) -> String {
             let known = definitions.iter().map(|definition| definition.name).chain(functions.iter().map(|function| function.0));
             match suggest::closest(name, known) {
                 Some(near) if near == name => format!("; it does not take {count} arguments, which are separated by ;"),
-                Some(near) if *count > 0 => format!("; did you mean {near}?"),
+                Some(near) if *count > 0 || name.starts_with('@') => format!("; did you mean {near}?"),
                 Some(near) => format!("; did you mean {near}, the field .{name} or the string \"{name}\"?"),
                 None if *count == 0 && !name.starts_with('@') => format!("; did you mean the field .{name} or the string \"{name}\"?"),
                 None => String::new(),

@@ -26,6 +26,7 @@ pub(super) enum Unreadable {
 /// checked but left out.
 pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, Unreadable> {
     let text = str::from_utf8(bytes).map_err(|_| Unreadable::NotJson)?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     match fields {
         Some(fields) if text.trim_ascii_start().starts_with('{') => {
             let mut reader = serde_json::Deserializer::from_str(text);

@@ -1,5 +1,5 @@
 //! The functions that a filter can call: jaq's, without those that reach beyond the record, and a
-//! few of jq's that jaq lacks.
+//! few of jq's that jaq lacks or answers differently.
 
 use jaq_core::load::parse::Def;
 use jaq_core::native::{self, Filter, Fun, bome, unary, v};
@@ -18,7 +18,19 @@ const LEFT_OUT: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty"
 const DEFINITIONS: &str = r#"
 def IN(values): . as $wanted | any(values; . == $wanted);
 def IN(source; values): any(source | IN(values); .);
-def @csv: map(if isstring then "\"" + (. / "\"" | join("\"\"")) + "\"" elif . == null then "" else . end) | join(",");
+def join($separator): [.[] | if . == null then "" else tostring end] | .[1:][] |= $separator + . | add // "";
+def tonumber:
+  if isstring and (startswith("0") or startswith("-0") or startswith("+")) then
+    sub("^[+]?(?<sign>-?)0*(?<digit>[0-9])"; .sign + .digit)
+  end
+  | totype(isnumber; error("cannot parse as number"));
+def from_entries:
+  reduce .[] as $entry ({}; . + ($entry | {(.key // .Key // .name // .Name | tostring): (if has("value") then .value else .Value end)}));
+def scan(re; flags): matches(re; "g" + flags)[] | map(.string) | if length > 1 then .[1:] else .[0] end;
+def scan(re): scan(re; "");
+def @csv:
+  map(if isstring then "\"" + (. / "\"" | join("\"\"")) + "\"" elif isarray or isobject then error("a cell cannot be an array or an object") end)
+  | join(",");
 def @tsv:
   def escape($raw; $escaped): . / $raw | join($escaped);
   map(if . == null then "" else tostring end | escape("\\"; "\\\\") | escape("\t"; "\\t") | escape("\n"; "\\n") | escape("\r"; "\\r"))

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use jaq_core::{Cv, Error, ValR, ValT};
+use jaq_json::Val;
 use jaq_std::ValT as _;
 use regex::{Captures, Regex, RegexBuilder};
 
@@ -77,11 +78,12 @@ fn groups(regex: &Regex, captures: &Captures<'_>, text: &str, byte: usize, chara
     let string = |text: &str| Value::from(text.to_owned());
     let mut groups = Vec::new();
     for (group, name) in captures.iter().zip(regex.capture_names()) {
-        let Some(group) = group else { continue };
+        // A group that has not matched keeps its place, as in jq.
+        let offset = group.map_or(Value::from(-1isize), |group| Value::from(character + text[byte..group.start()].chars().count()));
         let mut members = vec![
-            (string("offset"), Value::from(character + text[byte..group.start()].chars().count())),
-            (string("length"), Value::from(group.as_str().chars().count())),
-            (string("string"), string(group.as_str())),
+            (string("offset"), offset),
+            (string("length"), Value::from(group.map_or(0usize, |group| group.as_str().chars().count()))),
+            (string("string"), group.map_or(Value(Val::Null), |group| string(group.as_str()))),
         ];
         members.extend(name.map(|name| (string("name"), string(name))));
         groups.push(Value::from_map(members)?);

@@ -171,6 +171,9 @@ impl ValT for Value {
     }
 
     fn range(self, range: Range<&Value>) -> ValR<Value> {
+        if matches!(self.0, Val::Null) {
+            return Ok(self);
+        }
         if matches!(self.0, Val::TStr(_)) {
             meter::read(own_size(&self.0));
         }
