@@ -3,24 +3,25 @@
 //! Invariant: each field is copied only once, into the buffer that is written out. Source:
 //! `DefaultMessageFormatter`, `LoggingMessageFormatter`, `NoOpMessageFormatter`.
 
+mod columns;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io::Write;
 
 use bytes::Bytes;
 
+use columns::Columns;
+pub(super) use columns::named_deserializers;
+
 use super::coordinator_records::Kind;
-use super::deserializer::{self, Deserializer};
+use super::deserializer::Deserializer;
 use super::look::Look;
-use crate::exit::{Failure, Usage};
-use crate::readable::Layout;
+use crate::exit::Usage;
 use crate::record_json;
 use crate::suggest;
 use crate::template::{self, Field, Part};
 use crate::terminal::own_bytes;
-use crate::time::TimeFormat;
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::ToPrint;
 
 /// Why a record cannot be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,6 +57,22 @@ const NAMES: [&str; 7] = [
     "OffsetsMessageFormatter",
     "ShareGroupMessageFormatter",
     "TransactionLogMessageFormatter",
+];
+
+pub const KEYS: [&str; 13] = [
+    "print.timestamp",
+    "print.partition",
+    "print.offset",
+    "print.delivery",
+    "print.epoch",
+    "print.headers",
+    "print.key",
+    "print.value",
+    "key.separator",
+    "line.separator",
+    "headers.separator",
+    "null.literal",
+    "timestamp.format",
 ];
 
 /// Returns the names of all formatters, for help texts.
@@ -116,7 +133,9 @@ impl Formatter {
         properties.entry("null.literal".to_owned()).or_default();
         // The user chose the text of the template, so a terminal may obey the colours in it.
         let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(own_bytes(text)) } else { part }).collect();
-        Ok(Formatter::Template(parts, Columns { null_header, ..Columns::new(&properties, compat, warn)? }))
+        let mut columns = Columns::new(&properties, compat, warn)?;
+        columns.null_header = null_header;
+        Ok(Formatter::Template(parts, columns))
     }
 
     /// Returns whether a null value is printed exactly like an empty one.
@@ -211,276 +230,6 @@ impl Formatter {
             }
         }
     }
-}
-
-/// The default formatter, which prints the chosen columns in a fixed order.
-#[derive(Clone, Debug)]
-pub(crate) struct Columns {
-    timestamp: bool,
-    partition: bool,
-    offset: bool,
-    delivery: bool,
-    epoch: bool,
-    headers: bool,
-    key: bool,
-    value: bool,
-    key_separator: Vec<u8>,
-    line_separator: Vec<u8>,
-    headers_separator: Vec<u8>,
-    null_literal: Vec<u8>,
-    /// What a template prints for a header without a value.
-    null_header: Vec<u8>,
-    key_deserializer: Option<Deserializer>,
-    value_deserializer: Option<Deserializer>,
-    headers_deserializer: Option<Deserializer>,
-    time_format: TimeFormat,
-    /// What stands before the id of a schema, if ids are printed.
-    id_separator: Option<Vec<u8>>,
-    hides_header_values: bool,
-    look: Option<Look>,
-    /// With this, as in Kafka, there are never epochs, and a null is printed by deserializing the
-    /// bytes of its literal.
-    compat: bool,
-}
-
-impl Columns {
-    pub(crate) fn new(properties: &BTreeMap<String, String>, compat: bool, warn: &mut dyn FnMut(String)) -> anyhow::Result<Columns> {
-        let shown = |key: &str, default| properties.get(key).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"));
-        let bytes = |key: &str, default: &str| properties.get(key).map_or(default, String::as_str).as_bytes().to_vec();
-        let [key_deserializer, value_deserializer, headers_deserializer] = named_deserializers(properties, compat, warn)?;
-        if !compat {
-            let known = |key: &str| {
-                KEYS.contains(&key)
-                    || ["key.deserializer", "value.deserializer", "headers.deserializer", "header.deserializer"]
-                        .iter()
-                        .any(|it| key.starts_with(it))
-            };
-            for key in properties.keys().filter(|key| !known(key)) {
-                let near = suggest::closest(key, KEYS.iter().copied()).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-                warn(format!("the formatter has no property '{key}'{near}"));
-            }
-        }
-        let time_format = match properties.get("timestamp.format").filter(|_| !compat) {
-            Some(text) => TimeFormat::parse(text).map_err(|reason| Usage(format!("timestamp.format: {reason}")))?,
-            None => TimeFormat::default(),
-        };
-        Ok(Columns {
-            timestamp: shown("print.timestamp", false),
-            partition: shown("print.partition", false),
-            offset: shown("print.offset", false),
-            delivery: shown("print.delivery", false),
-            epoch: shown("print.epoch", false),
-            headers: shown("print.headers", false),
-            key: shown("print.key", false),
-            value: shown("print.value", true),
-            key_separator: own_bytes(&bytes("key.separator", "\t")),
-            line_separator: own_bytes(&bytes("line.separator", "\n")),
-            headers_separator: bytes("headers.separator", ","),
-            null_literal: bytes("null.literal", "null"),
-            null_header: Vec::new(),
-            key_deserializer,
-            value_deserializer,
-            headers_deserializer,
-            time_format,
-            id_separator: None,
-            hides_header_values: false,
-            look: None,
-            compat,
-        })
-    }
-
-    fn write(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        // The number of columns that are still to come decides which separator follows a column.
-        let mut left = [self.timestamp, self.partition, self.offset, self.delivery, self.epoch, self.headers, self.key, self.value]
-            .into_iter()
-            .filter(|shown| *shown)
-            .count();
-        let mut end_column = |out: &mut Vec<u8>| {
-            left -= 1;
-            out.extend_from_slice(if left == 0 { &self.line_separator } else { &self.key_separator });
-        };
-        if self.timestamp {
-            append(out, format_args!("{}:", record.timestamp_type.name()));
-            self.time(record.timestamp, out);
-            end_column(out);
-        }
-        if self.partition {
-            append(out, format_args!("Partition:{}", record.partition));
-            end_column(out);
-        }
-        if self.offset {
-            append(out, format_args!("Offset:{}", record.offset));
-            end_column(out);
-        }
-        if self.delivery {
-            match record.delivery_count {
-                Some(count) => append(out, format_args!("Delivery:{count}")),
-                None => out.extend_from_slice(b"Delivery:NOT_PRESENT"),
-            }
-            end_column(out);
-        }
-        if self.epoch {
-            match record.leader_epoch.filter(|_| !self.compat) {
-                Some(epoch) => append(out, format_args!("Epoch:{epoch}")),
-                None => out.extend_from_slice(b"Epoch:NOT_PRESENT"),
-            }
-            end_column(out);
-        }
-        if self.headers {
-            if record.headers.is_empty() {
-                out.extend_from_slice(b"NO_HEADERS");
-            }
-            for (at, header) in record.headers.iter().enumerate() {
-                if at > 0 {
-                    out.extend_from_slice(&self.headers_separator);
-                }
-                Deserializer::String.write(&header.key, out)?;
-                out.push(b':');
-                self.column(
-                    self.headers_deserializer,
-                    header.value.as_deref().filter(|_| !self.hides_header_values),
-                    Layout::OneLine,
-                    out,
-                )?;
-            }
-            end_column(out);
-        }
-        if self.key {
-            self.column(self.key_deserializer, record.key, Layout::OneLine, out)?;
-            if self.key_deserializer.is_none() {
-                self.schema_id(record.shown[0], &self.null_literal, out);
-            }
-            end_column(out);
-        }
-        if self.value {
-            self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
-            self.schema_id(record.shown[1], b"null", out);
-            end_column(out);
-        }
-        Ok(())
-    }
-
-    fn schema_id(&self, shown: Shown, missing: &[u8], out: &mut Vec<u8>) {
-        let Some(separator) = &self.id_separator else { return };
-        out.extend_from_slice(separator);
-        match shown {
-            Shown::Json(Some(id)) => append(out, format_args!("{id}")),
-            Shown::Json(None) | Shown::Bytes => out.extend_from_slice(missing),
-        }
-    }
-
-    fn time(&self, ms: i64, out: &mut Vec<u8>) {
-        match self.time_format {
-            TimeFormat::Millis => append(out, format_args!("{ms}")),
-            _ => out.extend_from_slice(self.time_format.text(ms).as_bytes()),
-        }
-    }
-
-    /// Appends a field of a template.
-    fn field(&self, field: Field, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
-        match field {
-            Field::Topic => out.extend_from_slice(record.topic.as_bytes()),
-            Field::Partition => append(out, format_args!("{}", record.partition)),
-            Field::Offset => append(out, format_args!("{}", record.offset)),
-            Field::Key => self.bytes(self.key_deserializer, record.key, out)?,
-            Field::KeyLength => append(out, format_args!("{}", length(record.key))),
-            Field::Value => self.bytes(self.value_deserializer, record.value, out)?,
-            Field::ValueLength => append(out, format_args!("{}", length(record.value))),
-            Field::ValueLengthBytes => out.extend_from_slice(&(length(record.value) as i32).to_be_bytes()),
-            Field::Timestamp => self.time(record.timestamp, out),
-            Field::Headers => {
-                for (at, header) in record.headers.iter().enumerate() {
-                    if at > 0 {
-                        out.extend_from_slice(&self.headers_separator);
-                    }
-                    Deserializer::String.write(&header.key, out)?;
-                    out.push(b'=');
-                    match header.value.as_deref() {
-                        None => out.extend_from_slice(&self.null_header),
-                        value => self.bytes(self.headers_deserializer, value, out)?,
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn column(
-        &self,
-        deserializer: Option<Deserializer>,
-        bytes: Option<&[u8]>,
-        layout: Layout,
-        out: &mut Vec<u8>,
-    ) -> Result<(), FormatError> {
-        match (&self.look, deserializer, bytes) {
-            (Some(look), None, Some(bytes)) => {
-                look.write(bytes, layout, out);
-                Ok(())
-            }
-            _ => self.bytes(deserializer, bytes, out),
-        }
-    }
-
-    fn bytes(&self, deserializer: Option<Deserializer>, bytes: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        match (deserializer, bytes) {
-            (Some(deserializer), None) if self.compat => deserializer.write(&self.null_literal, out),
-            (Some(deserializer), Some(bytes)) => deserializer.write(bytes, out),
-            (_, bytes) => {
-                out.extend_from_slice(bytes.unwrap_or(&self.null_literal));
-                Ok(())
-            }
-        }
-    }
-}
-
-/// Returns the deserializers that the properties name for keys, values and headers.
-pub(super) fn named_deserializers(
-    properties: &BTreeMap<String, String>,
-    compat: bool,
-    warn: &mut dyn FnMut(String),
-) -> anyhow::Result<[Option<Deserializer>; 3]> {
-    let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
-        let Some(class) = properties.get(key) else { return Ok(None) };
-        match Deserializer::parse(class, compat) {
-            Some(found) => Ok(Some(found)),
-            // Kafka's tool continues and prints the bytes unchanged.
-            None if compat => {
-                warn(format!("Unable to instantiate a deserializer from {class}"));
-                Ok(None)
-            }
-            None => {
-                let known = format!("use one of {}", deserializer::names());
-                Err(Failure::new(format!("unknown deserializer '{class}'")).advise(known).into())
-            }
-        }
-    };
-    let headers_deserializer = match deserializer("headers.deserializer")? {
-        // Kafka's own help uses this name.
-        None if !compat => deserializer("header.deserializer")?,
-        found => found,
-    };
-    Ok([deserializer("key.deserializer")?, deserializer("value.deserializer")?, headers_deserializer])
-}
-
-pub const KEYS: [&str; 13] = [
-    "print.timestamp",
-    "print.partition",
-    "print.offset",
-    "print.delivery",
-    "print.epoch",
-    "print.headers",
-    "print.key",
-    "print.value",
-    "key.separator",
-    "line.separator",
-    "headers.separator",
-    "null.literal",
-    "timestamp.format",
-];
-
-fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a Vec takes all that is written");
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! Invariant: in a group, everything before a position is written before the next poll, because
 //! that poll may commit the position.
 
+mod checks;
+mod group;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::decoding::Decoding;
 use super::formatter::FormatError;
@@ -37,19 +39,6 @@ use crate::to_print::{AS_BYTES, Shown, ToPrint};
 const BUFFER: usize = 256 << 10;
 /// How long a search keeps the records that it has found, so that it need not write each alone.
 const HELD: Duration = Duration::from_millis(100);
-/// After this time without a record, a search has probably read all that there is.
-const CAUGHT_UP: Duration = Duration::from_secs(2);
-/// How often the positions are checked while an end is near. The last offset may be a transaction's
-/// marker, so there may be no record that shows that the end is reached.
-const LOOK: Duration = Duration::from_millis(50);
-/// How often to look for new topics and partitions.
-const DISCOVERY: Duration = Duration::from_secs(30);
-/// How often to ask again for the end of a partition if it is not known.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// After this time, reading ends with an error if only partitions without a leader are left.
-const ELECTION: Duration = Duration::from_secs(10);
-/// The longest wait if there is no time limit.
-const LONG: Duration = Duration::from_secs(3600);
 
 /// Why reading ended.
 pub(crate) enum End {
@@ -240,104 +229,6 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Does the regular checks that are due while there is nothing to print.
-    async fn look(&mut self, session: &mut Session) -> Result<(), End> {
-        if let Some(idle_member) = &mut self.idle_member {
-            idle_member.look(session, self.consumer).await;
-        }
-        if self.owes_explanation() && self.idle_since.elapsed() >= CAUGHT_UP {
-            self.has_explained = true;
-            self.explain_search(session, true);
-        }
-        if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
-            let all = self.finder.find(self.consumer).await?.unwrap_or_default().all;
-            self.find_ends(&all).await?;
-        } else if !self.endless.is_empty() && self.asked.elapsed() >= ASK_AGAIN {
-            let endless = std::mem::take(&mut self.endless);
-            self.find_ends(&endless).await?;
-        }
-        self.check_ends().await?;
-        if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY {
-            self.discovered = Instant::now();
-            // Errors are ignored, because the cluster may work again at the next check.
-            if let Ok(Some(found)) = self.finder.find(self.consumer).await {
-                let assigned = self.consumer.assignment();
-                let new: Vec<TopicPartition> = found.all.into_iter().filter(|partition| !assigned.contains(partition)).collect();
-                if !new.is_empty() {
-                    self.consumer.assign(assigned.into_iter().chain(new.iter().cloned()));
-                    // The partition is new, so all its records are too.
-                    self.consumer.seek_to_beginning(&new)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Ends reading if every partition was read up to its end.
-    async fn check_ends(&mut self) -> Result<(), End> {
-        let Some(ends) = &self.ends else { return Ok(()) };
-        let assigned = self.consumer.assignment();
-        for partition in &assigned {
-            if self.reached.contains(partition) {
-                continue;
-            }
-            let Some(end) = ends.get(partition) else { continue };
-            // A position that is not known yet is checked again next time.
-            if let Ok(position) = timeout(Duration::ZERO, self.consumer.position(partition)).await
-                && position? >= *end
-            {
-                self.reached.insert(partition.clone());
-            }
-        }
-        if assigned.is_empty() && self.request.by_group {
-            // A member that has joined the group and has no partition has nothing to read.
-            let member = self.consumer.group_member().is_some();
-            self.looks_without_partition = if member { self.looks_without_partition + 1 } else { 0 };
-            return if self.looks_without_partition > 2 { Err(End::Done) } else { Ok(()) };
-        }
-        self.looks_without_partition = 0;
-        if !assigned.iter().all(|partition| self.reached.contains(partition) || !ends.contains_key(partition)) {
-            return Ok(());
-        }
-        // In a group, other members read the other partitions.
-        let missing: BTreeSet<TopicPartition> = self.endless.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
-        if missing.is_empty() {
-            Err(End::Done)
-        } else if self.began.elapsed() >= ELECTION {
-            Err(End::Failed(not_read(&missing)))
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Returns how long the next poll may wait for a record, or the reason to end if no record has
-    /// arrived for too long.
-    fn longest_wait(&self) -> Result<Duration, End> {
-        let mut wait = LONG;
-        if let Some(timeout) = self.request.timeout {
-            let left = timeout.saturating_sub(self.idle_since.elapsed());
-            if left.is_zero() {
-                return Err(if self.endless.is_empty() { End::Idle } else { End::Failed(not_read(&self.endless)) });
-            }
-            wait = wait.min(left);
-        }
-        if self.ends.is_some() {
-            wait = wait.min(LOOK);
-        } else if let Some(to) = self.request.to {
-            wait = wait.min(Duration::from_millis(u64::try_from(to - now_ms()).unwrap_or(0).max(1)));
-        }
-        if self.owes_explanation() {
-            wait = wait.min(CAUGHT_UP);
-        }
-        if self.idle_member.is_some() {
-            wait = wait.min(IdleMember::LOOK);
-        }
-        if !self.request.by_group {
-            wait = wait.min(DISCOVERY);
-        }
-        Ok(wait)
-    }
-
     /// Waits for records and formats them. Returns whether there were any. The future must not be
     /// dropped, because it may hold records while it waits for their schema.
     async fn poll(&mut self, session: &mut Session, wait: Duration) -> Result<bool, End> {
@@ -500,82 +391,6 @@ impl<'a> Reading<'a> {
         self.progress.hide();
         session.warn(format_args!("skipped: {}", crate::exit::one_line(&explained(record, error))));
         Ok(true)
-    }
-
-    /// Formats records. In a group, it also resets the positions to records that it did not print.
-    async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
-        let (count_before, bytes_before) = (self.count, self.buffer.len());
-        let mut result = Ok(());
-        let mut at = 0;
-        for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
-            result = self.take_run(session, run, &records[at..]).await;
-            at += run.len();
-            if result.is_err() {
-                break;
-            }
-        }
-        self.progress.add(self.count - count_before, (self.buffer.len().saturating_sub(bytes_before)) as u64);
-        result
-    }
-
-    /// Formats the records of one partition. `rest` starts with them and contains all records that
-    /// [`Reading::take`] has not formatted yet.
-    async fn take_run(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), End> {
-        let limited = self.request.by_group || self.ends.is_some();
-        let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
-        if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {
-            self.unwritten.entry(partition.clone()).or_insert(run[0].offset);
-        }
-        let end = partition.as_ref().and_then(|partition| self.ends.as_ref()?.get(partition).copied()).unwrap_or(i64::MAX);
-        // A group has one position in a partition, so it must stop at the first record that is too
-        // new to be printed.
-        let too_new = self.request.to.filter(|_| self.request.by_group).and_then(|to| run.iter().find(|record| record.timestamp >= to));
-        let end = too_new.map_or(end, |record| record.offset.min(end));
-        for (at, record) in run.iter().enumerate() {
-            if self.is_enough() {
-                self.give_back(&rest[at..]);
-                return Err(End::Done);
-            }
-            if record.offset >= end {
-                self.give_back(&run[at..]);
-                break;
-            }
-            let record = ToPrint::from(record);
-            loop {
-                let printed = self.print_one(session, &record);
-                let is_skipped = self.compat && matches!(printed, Err(End::Failed(_)));
-                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(is_skipped)..]))? {
-                    break;
-                }
-                let fetched = self.fetch_schemas(&record).await;
-                fetched.inspect_err(|_| self.give_back(&rest[at..]))?;
-            }
-        }
-        if let (Some(partition), Some(last)) = (partition, run.last())
-            && last.offset >= end.saturating_sub(1)
-        {
-            // Nothing after the end is needed, so the consumer can stop fetching this partition.
-            let _ = self.consumer.pause(std::slice::from_ref(&partition));
-            self.reached.insert(partition);
-        }
-        Ok(())
-    }
-
-    /// Resets each partition's position to the first of these records, so that the group reads them
-    /// again.
-    fn give_back(&self, records: &[ConsumerRecord]) {
-        if !self.request.by_group {
-            return;
-        }
-        let mut seen = BTreeSet::new();
-        for record in records {
-            let partition = TopicPartition::new(&*record.topic, record.partition);
-            if seen.insert(partition.clone()) {
-                // This fails if the partition now belongs to another member. This consumer will not
-                // commit it then.
-                let _ = self.consumer.seek(&partition, record.offset);
-            }
-        }
     }
 
     /// Passes the formatted records to the writer.

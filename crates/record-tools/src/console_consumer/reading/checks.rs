@@ -1,0 +1,127 @@
+//! What the console consumer checks while it waits for records: whether it has reached the ends, and
+//! whether there are new partitions.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_wire::internal::Collect;
+use tokio::time::{Instant, timeout};
+
+use super::{End, Reading, not_read, now_ms};
+use crate::common::topic_partition::TopicPartition;
+use crate::console_consumer::waiting::IdleMember;
+use crate::session::Session;
+
+/// After this time without a record, a search has probably read all that there is.
+const CAUGHT_UP: Duration = Duration::from_secs(2);
+/// How often the positions are checked while an end is near. The last offset may be a transaction's
+/// marker, so there may be no record that shows that the end is reached.
+const LOOK: Duration = Duration::from_millis(50);
+/// How often to look for new topics and partitions.
+const DISCOVERY: Duration = Duration::from_secs(30);
+/// How often to ask again for the end of a partition if it is not known.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// After this time, reading ends with an error if only partitions without a leader are left.
+const ELECTION: Duration = Duration::from_secs(10);
+/// The longest wait if there is no time limit.
+const LONG: Duration = Duration::from_secs(3600);
+
+impl Reading<'_> {
+    /// Does the regular checks that are due while there is nothing to print.
+    pub(super) async fn look(&mut self, session: &mut Session) -> Result<(), End> {
+        if let Some(idle_member) = &mut self.idle_member {
+            idle_member.look(session, self.consumer).await;
+        }
+        if self.owes_explanation() && self.idle_since.elapsed() >= CAUGHT_UP {
+            self.has_explained = true;
+            self.explain_search(session, true);
+        }
+        if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
+            let all = self.finder.find(self.consumer).await?.unwrap_or_default().all;
+            self.find_ends(&all).await?;
+        } else if !self.endless.is_empty() && self.asked.elapsed() >= ASK_AGAIN {
+            let endless = std::mem::take(&mut self.endless);
+            self.find_ends(&endless).await?;
+        }
+        self.check_ends().await?;
+        if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY {
+            self.discovered = Instant::now();
+            // Errors are ignored, because the cluster may work again at the next check.
+            if let Ok(Some(found)) = self.finder.find(self.consumer).await {
+                let assigned = self.consumer.assignment();
+                let new: Vec<TopicPartition> = found.all.into_iter().filter(|partition| !assigned.contains(partition)).collect();
+                if !new.is_empty() {
+                    self.consumer.assign(assigned.into_iter().chain(new.iter().cloned()));
+                    // The partition is new, so all its records are too.
+                    self.consumer.seek_to_beginning(&new)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends reading if every partition was read up to its end.
+    async fn check_ends(&mut self) -> Result<(), End> {
+        let Some(ends) = &self.ends else { return Ok(()) };
+        let assigned = self.consumer.assignment();
+        for partition in &assigned {
+            if self.reached.contains(partition) {
+                continue;
+            }
+            let Some(end) = ends.get(partition) else { continue };
+            // A position that is not known yet is checked again next time.
+            if let Ok(position) = timeout(Duration::ZERO, self.consumer.position(partition)).await
+                && position? >= *end
+            {
+                self.reached.insert(partition.clone());
+            }
+        }
+        if assigned.is_empty() && self.request.by_group {
+            // A member that has joined the group and has no partition has nothing to read.
+            let member = self.consumer.group_member().is_some();
+            self.looks_without_partition = if member { self.looks_without_partition + 1 } else { 0 };
+            return if self.looks_without_partition > 2 { Err(End::Done) } else { Ok(()) };
+        }
+        self.looks_without_partition = 0;
+        if !assigned.iter().all(|partition| self.reached.contains(partition) || !ends.contains_key(partition)) {
+            return Ok(());
+        }
+        // In a group, other members read the other partitions.
+        let missing: BTreeSet<TopicPartition> = self.endless.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
+        if missing.is_empty() {
+            Err(End::Done)
+        } else if self.began.elapsed() >= ELECTION {
+            Err(End::Failed(not_read(&missing)))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns how long the next poll may wait for a record, or the reason to end if no record has
+    /// arrived for too long.
+    pub(super) fn longest_wait(&self) -> Result<Duration, End> {
+        let mut wait = LONG;
+        if let Some(timeout) = self.request.timeout {
+            let left = timeout.saturating_sub(self.idle_since.elapsed());
+            if left.is_zero() {
+                return Err(if self.endless.is_empty() { End::Idle } else { End::Failed(not_read(&self.endless)) });
+            }
+            wait = wait.min(left);
+        }
+        if self.ends.is_some() {
+            wait = wait.min(LOOK);
+        } else if let Some(to) = self.request.to {
+            wait = wait.min(Duration::from_millis(u64::try_from(to - now_ms()).unwrap_or(0).max(1)));
+        }
+        if self.owes_explanation() {
+            wait = wait.min(CAUGHT_UP);
+        }
+        if self.idle_member.is_some() {
+            wait = wait.min(IdleMember::LOOK);
+        }
+        if !self.request.by_group {
+            wait = wait.min(DISCOVERY);
+        }
+        Ok(wait)
+    }
+}

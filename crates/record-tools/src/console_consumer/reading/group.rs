@@ -1,0 +1,88 @@
+//! Formats the records that a member of a group has polled, and gives back those that it does not
+//! print.
+
+use std::collections::BTreeSet;
+
+use super::{End, Reading};
+use crate::client::consumer::ConsumerRecord;
+use crate::common::topic_partition::TopicPartition;
+use crate::session::Session;
+use crate::to_print::ToPrint;
+
+impl Reading<'_> {
+    /// Formats records. In a group, it also resets the positions to records that it did not print.
+    pub(super) async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
+        let (count_before, bytes_before) = (self.count, self.buffer.len());
+        let mut result = Ok(());
+        let mut at = 0;
+        for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
+            result = self.take_run(session, run, &records[at..]).await;
+            at += run.len();
+            if result.is_err() {
+                break;
+            }
+        }
+        self.progress.add(self.count - count_before, (self.buffer.len().saturating_sub(bytes_before)) as u64);
+        result
+    }
+
+    /// Formats the records of one partition. `rest` starts with them and contains all records that
+    /// [`Reading::take`] has not formatted yet.
+    async fn take_run(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), End> {
+        let limited = self.request.by_group || self.ends.is_some();
+        let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
+        if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {
+            self.unwritten.entry(partition.clone()).or_insert(run[0].offset);
+        }
+        let end = partition.as_ref().and_then(|partition| self.ends.as_ref()?.get(partition).copied()).unwrap_or(i64::MAX);
+        // A group has one position in a partition, so it must stop at the first record that is too
+        // new to be printed.
+        let too_new = self.request.to.filter(|_| self.request.by_group).and_then(|to| run.iter().find(|record| record.timestamp >= to));
+        let end = too_new.map_or(end, |record| record.offset.min(end));
+        for (at, record) in run.iter().enumerate() {
+            if self.is_enough() {
+                self.give_back(&rest[at..]);
+                return Err(End::Done);
+            }
+            if record.offset >= end {
+                self.give_back(&run[at..]);
+                break;
+            }
+            let record = ToPrint::from(record);
+            loop {
+                let printed = self.print_one(session, &record);
+                let is_skipped = self.compat && matches!(printed, Err(End::Failed(_)));
+                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(is_skipped)..]))? {
+                    break;
+                }
+                let fetched = self.fetch_schemas(&record).await;
+                fetched.inspect_err(|_| self.give_back(&rest[at..]))?;
+            }
+        }
+        if let (Some(partition), Some(last)) = (partition, run.last())
+            && last.offset >= end.saturating_sub(1)
+        {
+            // Nothing after the end is needed, so the consumer can stop fetching this partition.
+            let _ = self.consumer.pause(std::slice::from_ref(&partition));
+            self.reached.insert(partition);
+        }
+        Ok(())
+    }
+
+    /// Resets each partition's position to the first of these records, so that the group reads them
+    /// again.
+    fn give_back(&self, records: &[ConsumerRecord]) {
+        if !self.request.by_group {
+            return;
+        }
+        let mut seen = BTreeSet::new();
+        for record in records {
+            let partition = TopicPartition::new(&*record.topic, record.partition);
+            if seen.insert(partition.clone()) {
+                // This fails if the partition now belongs to another member. This consumer will not
+                // commit it then.
+                let _ = self.consumer.seek(&partition, record.offset);
+            }
+        }
+    }
+}
