@@ -54,6 +54,14 @@ async fn conditions_choose_records_and_tell_what_they_left_out() {
     assert_eq!(done(search("--where|$offset > 0|--where|$offset < 3")).await, "{\"id\":2,\"amount\":150.10}\nhello\n");
     assert_eq!(done(search("--select|\"#\\(.id)\", .id|--raw-output|--max-messages|1|--format|%o=%s;")).await, "0=#1;0=1;");
     assert_eq!(done(consume(&broker, "--topic|t|--tail|1|--exit-at-end|--where|.id < 3|--select|.id")).await, "2\n");
+    let (_, err) = told(consume(&broker, "--topic|t|--tail|1|--exit-at-end|--where|.amount > 100")).await;
+    assert!(err.contains("a string with a number in 1 record,"), "{err}");
+    let before_text = consume(&broker, "--topic|t|--tail|1|--offset|..2|--where|.id > 0|--select|.id");
+    assert_eq!(told(before_text).await, ("2\n".to_owned(), String::new()));
+    let skipping =
+        "--topic|t|--tail|2|--exit-at-end|--skip-message-on-error|--select|def f: f + 1; if $offset == 3 then f else $offset end";
+    let (out, err) = told(consume(&broker, skipping)).await;
+    assert!(out == "4\n" && err.starts_with("skipped: the record at offset 3"), "{out}{err}");
     refused(search("--where|def f: f + 1; f"), "offset 0 of t-0 cannot be printed: --where was stopped, because").await;
     refused(call("kafka-console-consumer --topic t --where .a>"), "--where: value expected at the end").await;
 }
@@ -114,15 +122,24 @@ async fn a_key_is_looked_for_in_its_partition() {
     for flags in ["eu", "17 --key-deserializer long", "0x0000000000000011 --key-deserializer hex", "long --key-deserializer string"] {
         assert_eq!(told(search(&format!("--key {flags}"))).await, ("home\n".to_owned(), String::new()), "{flags}");
     }
+    let (out, err) = told(at(&broker, "kafka-console-consumer --from-beginning --exit-at-end --topic t --key eu")).await;
+    let place = format!("reading only t-{}; add --all-partitions", partition_for_key(b"eu", 5));
+    assert!(out == "home\n" && err.starts_with(&place), "{out}{err}");
     let (out, err) = told(search("--key us")).await;
     let place = format!("found no record with the key us in t-{}, ", partition_for_key(b"us", 5));
     assert!(out.is_empty() && err.starts_with(&place) && err.contains("--all-partitions"), "{err}");
     assert_eq!(done(search("--key us --all-partitions")).await, "away\n");
     assert_eq!(done(search(&format!("--key eu --partition {}", elsewhere(b"eu")))).await, "away\n");
     assert!(told(search("--key 17 --all-partitions")).await.1.contains("--key-deserializer long"));
+    connection.create_topic("numbers", 1);
+    connection.produce("numbers", 0, batch(&[(&b"k"[..], &number[..])]), -1);
+    let selected = format!("{ALL} --topic numbers --value-deserializer long --filter-value ^17 --select .+1");
+    assert_eq!(done(at(&broker, &selected)).await, "18\n");
     refused(search("--key x --key-deserializer long"), "is not something that LongDeserializer prints").await;
     // `--key` was an abbreviation of `--key-deserializer` first.
     assert!(done(search("--key long --skip-message-on-error --format %k;")).await == "17;");
+    refused(search("--key com.example.KeyDeserializer"), "unknown deserializer").await;
+    assert_eq!(done(search("--key eu").variable("KAFKA_CLI_COMPAT", "4.3")).await, "home\n");
 }
 
 #[tokio::test]

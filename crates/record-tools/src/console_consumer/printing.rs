@@ -57,7 +57,7 @@ pub(crate) fn read_printing(
         None => BTreeMap::new(),
     };
     let abbreviated = key::as_abbreviation(options, session.compat());
-    if let Some(class) = abbreviated.filter(|_| !session.compat() && !session.quiet()) {
+    if let Some(class) = abbreviated.filter(|_| !session.quiet()) {
         session
             .warn(format_args!("--key {class} is read as --key-deserializer {class}; to look for this key, add --key-deserializer string"));
     }
@@ -85,9 +85,6 @@ pub(crate) fn read_printing(
     let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.selects()], searched)?;
     let mut decoding = decodings.printed;
     search.decoding = decodings.searched;
-    if search.selects() {
-        formatter.show_selections();
-    }
     if session.terminals.stdout && session.format() == Format::Table && !session.compat() {
         formatter.show_to_people(session.color());
     }
