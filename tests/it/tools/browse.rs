@@ -228,6 +228,19 @@ async fn it_only_reads_and_recovers_from_an_outage() {
 }
 
 #[tokio::test]
+async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "earlier\n").await;
+    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    screen.selects("earlier").await;
+    done(at(&broker, "kafka-topics|--delete|--topic|t")).await;
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "first\nsecond\n").await;
+    screen.keys(UP).shows(&[" 0 1 - second ", " 0 0 - first "]).await.lacks("earlier").await;
+}
+
+#[tokio::test]
 async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = Broker::start_with(&["--ephemeral", "--override", authorizer, "--override", "allow.everyone.if.no.acl.found=true"]);

@@ -11,6 +11,7 @@ use super::list::Selection;
 use super::reading::pages::{self, Direction, Extent, Fresh, Origin, Progress};
 use super::reading::row::Row;
 use super::reading::source::{Offsets, Scope};
+use crate::common::uuid::Uuid;
 
 const MOST_ROWS: usize = 2000;
 
@@ -132,9 +133,15 @@ impl Window {
     /// Takes what the jobs have read, and starts those that are needed now.
     pub(super) fn update(&mut self, context: &Context) {
         while let Some((direction, progress)) = self.paging.as_mut().and_then(|(direction, job)| Some((*direction, job.take()?))) {
+            if self.is_outdated_by(progress.extent.topic_id) {
+                return self.begin_again(context);
+            }
             self.add_page(direction, progress);
         }
         while let Some(fresh) = self.following.as_mut().and_then(Job::take) {
+            if self.is_outdated_by(fresh.topic_id) {
+                return self.begin_again(context);
+            }
             self.add_fresh(fresh);
         }
         if self.extent.is_none() {
@@ -153,6 +160,15 @@ impl Window {
         } else if self.older.has_more() && self.rows.len() <= self.selection.at + margin {
             self.read(context, Origin::Edge(self.older.edge.clone()), Direction::Older);
         }
+    }
+
+    /// Returns whether the topic was deleted and created again, so that the edges mean nothing.
+    fn is_outdated_by(&self, topic_id: Uuid) -> bool {
+        self.extent.is_some_and(|extent| extent.topic_id != topic_id)
+    }
+
+    fn begin_again(&mut self, context: &Context) {
+        *self = Window { is_following: self.is_following, ..Window::open(context, self.scope.clone(), Origin::Newest) };
     }
 
     fn add_page(&mut self, direction: Direction, progress: Progress) {

@@ -97,7 +97,7 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
     };
     let left = |unread: &Ranges| unread.values().map(|range| range.end - range.start).sum::<i64>();
     let mut tally = Tally { total: left(&unread), ..Tally::default() };
-    let mut lines = Vec::new();
+    let (mut lines, mut first_id) = (Vec::new(), None);
     loop {
         unread.retain(|_, range| !range.is_empty());
         tally.read = tally.total - left(&unread);
@@ -114,6 +114,9 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
                 continue;
             }
         };
+        if source.topic_id().await.is_ok_and(|id| *first_id.get_or_insert(id) != id) {
+            return Err("the topic was deleted and created again".to_owned());
+        }
         for mut peeked in fetched {
             let Some(range) = unread.get_mut(&peeked.partition()) else { continue };
             while peeked.position() < range.end

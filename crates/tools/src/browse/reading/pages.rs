@@ -13,6 +13,7 @@ use crate::browse::job::{Context, Reporter};
 use crate::client::admin::OffsetSpec;
 use crate::client::internal::Peek;
 use crate::client::{ErrorCode, TopicPartition};
+use crate::common::uuid::Uuid;
 use crate::consumer_groups::Meter;
 
 /// The time between two reports of a long scan, and between two looks at a topic that grows.
@@ -38,12 +39,13 @@ pub(in crate::browse) enum Origin {
 /// The size of what the user looks at.
 #[derive(Clone, Copy)]
 pub(in crate::browse) struct Extent {
+    pub(in crate::browse) topic_id: Uuid,
     pub(in crate::browse) partitions: usize,
     pub(in crate::browse) records: i64,
 }
 
-fn extent(bounds: &Ranges) -> Extent {
-    Extent { partitions: bounds.len(), records: bounds.values().map(|range| range.end - range.start).sum() }
+fn extent(topic_id: Uuid, bounds: &Ranges) -> Extent {
+    Extent { topic_id, partitions: bounds.len(), records: bounds.values().map(|range| range.end - range.start).sum() }
 }
 
 /// The next rows of a page.
@@ -101,10 +103,9 @@ fn is_full(scan: &Scan, source: &Source, rows: usize) -> bool {
 }
 
 async fn begin(source: &Source, origin: &Origin, direction: Direction) -> Result<(Scan, Extent), String> {
-    if !matches!(origin, Origin::Edge(_)) {
-        source.forget_partitions();
-    }
+    source.forget_partitions();
     let bounds = source.bounds().await?;
+    let topic_id = source.topic_id().await?;
     let by_time = match origin {
         Origin::Time(ms) => source.offsets(OffsetSpec::Timestamp(*ms.max(&0))).await?,
         _ => Offsets::new(),
@@ -121,11 +122,12 @@ async fn begin(source: &Source, origin: &Origin, direction: Direction) -> Result
         let at = at.clamp(bounds.start, bounds.end);
         (*partition, if direction == Direction::Older { bounds.start..at } else { at..bounds.end })
     });
-    Ok((Scan::new(direction, ranges.collect_map()), extent(&bounds)))
+    Ok((Scan::new(direction, ranges.collect_map()), extent(topic_id, &bounds)))
 }
 
 /// What was written since the last look.
 pub(in crate::browse) struct Fresh {
+    pub(in crate::browse) topic_id: Uuid,
     /// At most a page, with the newest first.
     pub(in crate::browse) rows: Vec<Row>,
     pub(in crate::browse) ends: Offsets,
@@ -175,13 +177,14 @@ pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: 
 
 async fn look(source: &mut Source, seen: &Offsets) -> Result<Fresh, String> {
     let ends = source.offsets(OffsetSpec::Latest).await?;
-    let mut fresh = Fresh { rows: Vec::new(), ends, gap: None, extent: None, per_second: None, omission: None };
+    let topic_id = source.topic_id().await?;
+    let mut fresh = Fresh { topic_id, rows: Vec::new(), ends, gap: None, extent: None, per_second: None, omission: None };
     if fresh.ends == *seen {
         return Ok(fresh);
     }
     let mut ranges = source.bounds_up_to(&fresh.ends).await?;
-    fresh.extent = Some(extent(&ranges));
-    // A topic that was truncated or created again does not continue the rows on the screen.
+    fresh.extent = Some(extent(topic_id, &ranges));
+    // A topic that was truncated does not continue the rows on the screen.
     let has_shrunk = seen.iter().any(|(partition, offset)| fresh.ends.get(partition).is_none_or(|end| end < offset));
     for (partition, range) in ranges.iter_mut().filter(|_| !has_shrunk) {
         range.start = range.start.max(seen.get(partition).copied().unwrap_or(0));

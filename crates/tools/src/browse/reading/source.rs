@@ -11,6 +11,7 @@ use crate::client::admin::OffsetSpec;
 use crate::client::cluster::AutoCreate;
 use crate::client::internal::{Peek, Peeked, peek};
 use crate::client::{ClientError, ConsumerRecord, TopicPartition};
+use crate::common::uuid::Uuid;
 use crate::protocol::error_code::ErrorCode;
 
 /// The most bytes of a response, unless its first batch is larger.
@@ -53,9 +54,15 @@ impl Source {
         }
     }
 
-    /// Makes the next call notice partitions that were added.
+    /// Makes the next call notice partitions that were added, and a topic that was created again.
     pub(super) fn forget_partitions(&self) {
         self.context.admin.cluster().expire_topic(&self.scope.topic);
+    }
+
+    /// Returns the id that tells the topic from an earlier one of the same name.
+    pub(super) async fn topic_id(&self) -> Result<Uuid, String> {
+        let topic = self.context.admin.cluster().topic(&self.scope.topic, AutoCreate::Never).await;
+        topic.map(|topic| topic.id).map_err(|error| self.explain(&error))
     }
 
     pub(super) async fn offsets(&self, spec: OffsetSpec) -> Result<Offsets, String> {
