@@ -241,6 +241,17 @@ async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
 }
 
 #[tokio::test]
+async fn a_lost_broker_does_not_hide_other_trouble() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "1\n").await;
+    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    screen.shows(&["1 record in"]).await.keys("wlast(repeat(1))\r").shows(&["the condition was stopped"]).await;
+    broker.terminate();
+    screen.shows(&[" lost ", "the condition was stopped"]).await;
+}
+
+#[tokio::test]
 async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = Broker::start_with(&["--ephemeral", "--override", authorizer, "--override", "allow.everyone.if.no.acl.found=true"]);

@@ -154,7 +154,7 @@ impl App {
         };
         let mistake = self.prompt.as_ref().and_then(|prompt| prompt.mistake.as_ref());
         let failure = self.message.as_ref().filter(|message| message.tone == Tone::Bad).map(|message| &message.text);
-        let troubles = [lost.as_ref().or(trouble), mistake.or(failure)];
+        let troubles = [mistake.or(failure), trouble, lost.as_ref()];
         let mut troubles: Vec<String> = troubles.into_iter().flatten().flat_map(|text| wrapped(&printable(text), width)).collect();
         troubles.truncate(height / 4);
         let body = Rect { y: 1, height: height.saturating_sub(3 + troubles.len()) as u16, ..whole };
