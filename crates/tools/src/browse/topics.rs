@@ -21,7 +21,7 @@ const COLUMNS: [Column; 6] = [
     Column::number("RECORDS", 11),
     Column::number("SIZE", 10).optional(),
     Column::number("RECORDS/S", 0).optional(),
-    Column::text("", Cut::End, 0).optional(),
+    Column::text("", Cut::End, 0),
 ];
 
 type Weight = fn(&Figures) -> Option<i64>;
@@ -129,5 +129,18 @@ impl Topics {
         }
         row.resize(COLUMNS.len(), TableCell::default());
         row
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_is_shown_at_80_columns() {
+        let mut canvas = Canvas::new((80, 24), false);
+        let row = ["__consumer_offsets", "50", "156", "10.41 KiB", "0", "50 not in sync"].map(TableCell::from);
+        canvas.table(canvas.area(), &COLUMNS, vec![row.to_vec()], 0);
+        assert!(String::from_utf8(canvas.codes(None).unwrap()).unwrap().contains("50 not in sync"));
     }
 }
