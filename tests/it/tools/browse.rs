@@ -252,6 +252,20 @@ async fn a_lost_broker_does_not_hide_other_trouble() {
 }
 
 #[tokio::test]
+async fn a_partition_that_leaves_the_lag_is_no_progress() {
+    let broker = Broker::start();
+    for (topic, lines) in [("a", "1\n2\n3\n4\n5\n"), ("b", "1\n")] {
+        broker.connect().create_topic(topic, 1);
+        produce(&broker, topic, lines).await;
+    }
+    done(at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--topic|b|--reset-offsets|--to-earliest|--execute")).await;
+    let screen = Screen::start(at(&broker, "ottla browse"));
+    screen.shows(&["TOPIC"]).await.keys("\t").shows(&[" g Empty 6 █"]).await;
+    done(at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--delete-offsets")).await;
+    screen.shows(&[" g Empty 1 █"]).await.lacks("▂").await;
+}
+
+#[tokio::test]
 async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = Broker::start_with(&["--ephemeral", "--override", authorizer, "--override", "allow.everyone.if.no.acl.found=true"]);
