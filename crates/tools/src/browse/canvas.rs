@@ -5,9 +5,9 @@
 
 use std::io;
 
-use crossterm::{queue, terminal};
+use crossterm::{cursor, queue, terminal};
 use ratatui::backend::{Backend, CrosstermBackend};
-use ratatui::buffer::Buffer;
+use ratatui::buffer::{Buffer, Cell};
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use unicode_width::UnicodeWidthStr;
@@ -187,16 +187,50 @@ impl Canvas {
     /// Returns the codes that turn the frame before into this one. Without one they clear the screen.
     pub(super) fn codes(&self, before: Option<&Canvas>) -> io::Result<Vec<u8>> {
         let mut codes = Vec::new();
-        let changed = match before.filter(|before| before.area() == self.area()) {
-            Some(before) => before.buffer.diff(&self.buffer),
+        let mut shown = match before.filter(|before| before.area() == self.area()) {
+            Some(before) => before.buffer.clone(),
             None => {
                 queue!(codes, terminal::Clear(terminal::ClearType::All))?;
-                Buffer::empty(self.area()).diff(&self.buffer)
+                Buffer::empty(self.area())
             }
         };
-        if !changed.is_empty() {
+        let width = usize::from(self.area().width).max(1);
+        for (row, (old, new)) in (0_u16..).zip(shown.content.chunks_mut(width).zip(self.buffer.content.chunks(width))) {
+            if *old != *new && old.iter().chain(new).any(has_uncertain_width) {
+                queue!(codes, cursor::MoveTo(0, row), terminal::Clear(terminal::ClearType::CurrentLine))?;
+                old.fill(Cell::EMPTY);
+            }
+        }
+        let changed = shown.diff(&self.buffer);
+        if !changed.is_empty() || !codes.is_empty() {
             CrosstermBackend::new(&mut codes).draw(changed.into_iter())?;
         }
         Ok(codes)
+    }
+}
+
+/// Terminals disagree about the width of flags, emoji and combined letters. So their line may cover
+/// other cells than the frame says, and only clearing it removes all of it.
+fn has_uncertain_width(cell: &Cell) -> bool {
+    let symbol = cell.symbol();
+    !symbol.is_ascii() && (symbol.width() != 1 || symbol.chars().count() > 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_changed_line_with_an_uncertain_width_is_cleared() {
+        let frame = |text: &str| {
+            let mut canvas = Canvas::new((10, 1), false);
+            canvas.put(canvas.area(), text, Style::new());
+            canvas
+        };
+        let codes = |old: &str, new: &str| String::from_utf8(frame(new).codes(Some(&frame(old))).unwrap()).unwrap();
+        let cleared = codes("🇩🇪x", "abx");
+        assert!(cleared.contains("\x1b[2K") && cleared.contains("abx"), "{cleared:?}");
+        assert!(!codes("é█x", "abx").contains("\x1b[2K"));
+        assert_eq!(codes("🇩🇪x", "🇩🇪x"), "");
     }
 }
