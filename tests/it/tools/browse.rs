@@ -266,6 +266,16 @@ async fn a_partition_that_leaves_the_lag_is_no_progress() {
 }
 
 #[tokio::test]
+async fn a_jump_keeps_the_order_of_equal_times() {
+    let broker = Broker::start();
+    broker.connect().create_topic_with("t", 2, KEPT);
+    write(&broker, "t", [0, 1].map(|partition| json!({"partition": partition, "timestamp": NEW_YEAR, "value": "x"}))).await;
+    let rows = " 1 0 - x \n 2026-01-01 00:00:00 0 0 - x ";
+    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    screen.shows(&[rows]).await.keys("t2026-01-01\r").selects(" 0 0 - x ").await.shows(&[rows]).await;
+}
+
+#[tokio::test]
 async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = Broker::start_with(&["--ephemeral", "--override", authorizer, "--override", "allow.everyone.if.no.acl.found=true"]);

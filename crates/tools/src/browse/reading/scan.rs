@@ -109,7 +109,10 @@ impl Scan {
     pub(super) fn take(&mut self) -> Option<Row> {
         let direction = self.direction;
         let open = self.lanes.iter_mut().filter(|lane| !lane.rows.is_empty() || !lane.unread.is_empty());
-        let turn = |lane: &&mut Lane| lane.rows.front().map_or((lane.frontier, false), |row| (direction.rank(row.timestamp), true));
+        let turn = |lane: &&mut Lane| {
+            let by_time = lane.rows.front().map_or((lane.frontier, false), |row| (direction.rank(row.timestamp), true));
+            (by_time, direction.rank(i64::from(lane.partition)))
+        };
         open.max_by_key(turn)?.rows.pop_front()
     }
 
