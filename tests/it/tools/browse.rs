@@ -228,6 +228,54 @@ async fn it_only_reads_and_recovers_from_an_outage() {
 }
 
 #[tokio::test]
+async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "earlier\n").await;
+    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    screen.selects("earlier").await;
+    done(at(&broker, "kafka-topics|--delete|--topic|t")).await;
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "first\nsecond\n").await;
+    screen.keys(UP).shows(&[" 0 1 - second ", " 0 0 - first "]).await.lacks("earlier").await;
+}
+
+#[tokio::test]
+async fn a_lost_broker_does_not_hide_other_trouble() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "1\n").await;
+    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    screen.shows(&["1 record in"]).await.keys("wlast(repeat(1))\r").shows(&["the condition was stopped"]).await;
+    broker.terminate();
+    screen.shows(&[" lost ", "the condition was stopped"]).await;
+}
+
+#[tokio::test]
+async fn a_partition_that_leaves_the_lag_is_no_progress() {
+    let broker = Broker::start();
+    for (topic, lines) in [("a", "1\n2\n3\n4\n5\n"), ("b", "1\n")] {
+        broker.connect().create_topic(topic, 1);
+        produce(&broker, topic, lines).await;
+    }
+    done(at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--topic|b|--reset-offsets|--to-earliest|--execute")).await;
+    let screen = Screen::start(at(&broker, "ottla browse"));
+    screen.shows(&["TOPIC"]).await.keys("\t").shows(&[" g Empty 6 █"]).await;
+    done(at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--delete-offsets")).await;
+    screen.shows(&[" g Empty 1 █"]).await.lacks("▂").await;
+}
+
+#[tokio::test]
+async fn a_jump_keeps_the_order_of_equal_times() {
+    let broker = Broker::start();
+    broker.connect().create_topic_with("t", 2, KEPT);
+    write(&broker, "t", [0, 1].map(|partition| json!({"partition": partition, "timestamp": NEW_YEAR, "value": "x"}))).await;
+    let rows = " 1 0 - x \n 2026-01-01 00:00:00 0 0 - x ";
+    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    screen.shows(&[rows]).await.keys("t2026-01-01\r").selects(" 0 0 - x ").await.shows(&[rows]).await;
+}
+
+#[tokio::test]
 async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = Broker::start_with(&["--ephemeral", "--override", authorizer, "--override", "allow.everyone.if.no.acl.found=true"]);
