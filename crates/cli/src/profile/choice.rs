@@ -190,6 +190,20 @@ impl Choice {
         })
     }
 
+    /// See [`super::of_second_cluster`].
+    pub(super) fn into_second_chooser(self) -> ProfileChooser {
+        Arc::new(move |named: Option<&str>, _: Option<&str>| {
+            let profile = self.choose(named, None)?;
+            match &self.chosen {
+                Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => {
+                    Err(format!("profile '{}' has no address; give it one, or name the brokers too", asked.name))
+                }
+                Some((_, ChosenBy::Flag)) => Ok(profile),
+                _ => Ok(Profile { properties: BTreeMap::new(), ..profile }),
+            }
+        })
+    }
+
     /// Returns the profile for a client. `named` are the addresses on the command line, and
     /// `variable` those of `KAFKA_BOOTSTRAP_SERVERS`.
     fn choose(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {

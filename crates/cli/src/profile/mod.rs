@@ -24,6 +24,13 @@ pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileC
     Ok(Choice::read(session, asked)?.into_chooser())
 }
 
+/// Returns what chooses the profile for a second cluster of this call. Only the profile that `asked`
+/// names gives properties, because any other was chosen for the first cluster. All guards hold, and
+/// the local broker is no default.
+pub fn of_second_cluster(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
+    Ok(Choice::read(session, asked)?.into_second_chooser())
+}
+
 /// Returns the names of all profiles, or none if the file cannot be read.
 pub fn names(session: &Session) -> Vec<String> {
     Profiles::load(session).unwrap_or_default().profiles.into_keys().collect()

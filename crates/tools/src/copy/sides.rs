@@ -46,7 +46,8 @@ impl Side {
         if name.is_none() && servers.is_none() && !properties.contains_key("bootstrap.servers") {
             return Err(Usage::new("--to-command-config has no bootstrap.servers; add --to-bootstrap-server or --to-profile").into());
         }
-        let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile::active(session, name)?).file(properties);
+        let mut builder =
+            ClientConfig::builder(ClientKind::Admin).profile_from(profile::of_second_cluster(session, name)?).file(properties);
         if let Some(servers) = servers {
             builder = builder.flag("bootstrap.servers", servers);
         }
@@ -55,7 +56,9 @@ impl Side {
         for warning in config.warnings() {
             session.warn(warning);
         }
-        Side::reach(session, &config).await.map(Some)
+        let side = Side::reach(session, &config).await?;
+        // A profile that only guards this side may be the source's.
+        Ok(Some(if name.is_some() { side } else { Side { label: connect::describe_servers(&config), ..side } }))
     }
 
     async fn reach(session: &Session, config: &ClientConfig) -> anyhow::Result<Side> {

@@ -158,3 +158,21 @@ async fn a_target_that_would_harm_records_is_refused() {
     done(copy("t used --all-groups")).await;
     assert_eq!((committed(&broker, "g", "used").await, read(&mut connection, "used", 0, 0).len()), (Some(7), 10));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_target_gets_no_login_of_the_source() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    broker.connect().create_topic_with("t", 1, &[FOR_EVER]);
+    let stored = json!({"profiles": {"login": {"properties": {"security.protocol": "SSL"}}}});
+    std::fs::write(dir.path().join("profiles.json"), stored.to_string()).unwrap();
+    // The source's own file overrides the profile. The target would fail with TLS.
+    std::fs::write(dir.path().join("plain.properties"), "security.protocol=PLAINTEXT\n").unwrap();
+    let run = |words: &str| {
+        copy(dir.path(), &broker, &format!("t u --dry-run --command-config plain.properties {words}"))
+            .variable("KAFKA_CONFIG_DIR", &dir.path().display().to_string())
+            .variable("KAFKA_PROFILE", "login")
+    };
+    let plan = done(run(&format!("--to-bootstrap-server {}", broker.address))).await;
+    assert!(plan.contains(&format!("topic 'u' at {}", broker.address)), "{plan}");
+    refused(run("--to-profile login"), "profile 'login' has no address").await;
+}
