@@ -31,7 +31,7 @@ use crate::client::admin::IsolationLevel;
 use crate::client::pool::Use;
 use crate::client::{ApiError, ClientError};
 use crate::exit::Failure;
-use crate::protocol::batch::{BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP};
+use crate::protocol::batch::{BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP, TimestampType};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::ProduceRequest;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -135,13 +135,14 @@ impl TopicSink {
         Ok(())
     }
 
-    /// Reads a partition of the target from the last known record on, until nothing is in doubt.
+    /// Reads a partition of the target from the last known record on, until nothing is in doubt. It
+    /// reads at least one round, because a journal from a backup lacks the copy's latest records.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
         let (mut seen, mut doubted) = (self.journal.lane(partition).target_end, self.journal.lane(partition).doubted());
         // The offsets since the last batch of this copy that retention or compaction has emptied.
         let mut removed = 0;
-        while doubted > 0 && seen.max(range.start) < range.end {
+        while seen.max(range.start) < range.end {
             let before = seen;
             for data in self.topic.fetch(&[(partition, seen.max(range.start))], IsolationLevel::ReadUncommitted).await? {
                 if data.error_code == ErrorCode::OffsetOutOfRange.code() {
@@ -164,7 +165,9 @@ impl TopicSink {
                     }
                 }
             }
-            if seen == before {
+            if doubted == 0 {
+                break;
+            } else if seen == before {
                 return Err(Again(format!("{name} returns no records at offset {seen}")).into());
             }
         }
@@ -184,12 +187,20 @@ impl TopicSink {
         let (skip, count) = (header.base_offset - lane.target_end - ahead, header.count_from_offsets());
         if header.producer_epoch != self.epoch(partition) || ahead > removed || ahead + count > doubted {
             let name = self.topic.partition(partition);
-            let text = format!("{name} has records of this copy out of order at offset {}", header.base_offset);
-            return Err(Failure::new(text).advise(START_AGAIN).into());
+            let text = format!("{name} has records of this copy at offset {} that its journal does not expect", header.base_offset);
+            return Err(Failure::new(text).advise(format!("use the latest journal, or {START_AGAIN}")).into());
+        }
+        if header.timestamp_type() == TimestampType::LogAppendTime {
+            return Err(self.replaced_times(partition).into());
         }
         self.arrive(partition, 0, ahead, 0)?;
         self.arrive(partition, skip, count, header.size_bytes())?;
         Ok(ahead + count)
+    }
+
+    fn replaced_times(&self, partition: i32) -> Failure {
+        Failure::new(format!("{} has replaced the times of records, because it got LogAppendTime", self.topic.partition(partition)))
+            .advise(START_AGAIN)
     }
 
     fn epoch(&self, partition: i32) -> i16 {
@@ -305,8 +316,7 @@ impl TopicSink {
         }
         // For a batch that it already has, Apache Kafka returns that batch's own time.
         if ![NO_TIMESTAMP, sent.max_timestamp].contains(&answer.log_append_time_ms) {
-            let text = format!("{} has replaced the times of records, because it has LogAppendTime now", self.topic.partition(partition));
-            return Err(Failure::new(text).advise(START_AGAIN).into());
+            return Err(self.replaced_times(partition).into());
         }
         let skip = answer.base_offset - lane.target_end;
         let begins_epoch = lane.epochs > 0 && lane.arrived == 0;

@@ -153,3 +153,29 @@ async fn what_happens_to_the_target_meanwhile_is_noticed() {
     done(copy("source emptied --allow-gaps")).await;
     assert_eq!(read(&mut connection, "emptied", 0, 10), all[10..]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_journal_and_replaced_times_are_found_in_the_target() {
+    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    fill(&gate, "source", 1, 2);
+    let copy = |words: &str| copy(dir.path(), &gate.broker, words);
+    let mut connection = gate.broker.connect();
+
+    done(copy("source target --journal-dir journals")).await;
+    let journal = std::fs::read_dir(dir.path().join("journals")).unwrap().next().unwrap().unwrap().path();
+    let older = std::fs::read(&journal).unwrap();
+    write(&mut connection, ("source", 0), 20..30, 500, Compression::None);
+    done(copy("source target --journal-dir journals")).await;
+    std::fs::write(&journal, older).unwrap();
+    refused(copy("source target --journal-dir journals --append"), "at offset 20 that its journal does not expect").await;
+
+    let (mut child, held) = until_held(&gate, copy("source stamped"), 0);
+    child.kill().await.unwrap();
+    done(at(&gate.broker, "kafka-configs|--alter|--topic=stamped|--add-config=message.timestamp.type=LogAppendTime")).await;
+    let began = Instant::now();
+    while connection.produce("stamped", 0, batch(&["foreign"]), -1).log_append_time_ms < 0 {
+        assert!(began.elapsed() < Duration::from_secs(60), "the config does not arrive");
+    }
+    held.land();
+    refused(copy("source stamped --append"), "has replaced the times of records").await;
+}
