@@ -27,6 +27,8 @@ async fn a_copy_outlives_a_leader() {
         }
     }
     let bootstrap = cluster.bootstrap();
+    // This keeps the copy from merging the batches, so that it is still busy when the leader dies.
+    tool("kafka-configs", &["--bootstrap-server", &bootstrap, "--alter", "--topic", "target", "--add-config", "max.message.bytes=8000"]);
     let mut copy = Command::new(env!("CARGO_BIN_EXE_ottla"));
     copy.args(["copy", "source", "target", "--bootstrap-server", &bootstrap, "--journal-dir"]).arg(cluster.dir.path());
     let mut copy = copy.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();

@@ -11,9 +11,12 @@ use anyhow::ensure;
 use super::select::Piece;
 use crate::exit::Failure;
 use crate::protocol::batch::{BatchBuilder, BatchView, DecompressionLimits, TimestampType};
+use crate::protocol::compression::Compression;
 
-/// A batch below this size is merged with its neighbours.
+/// A compressed batch below this size is merged with its neighbours.
 const SMALL_BYTES: usize = 4 << 10;
+/// The same for a batch without compression, whose records only need to be moved.
+const SMALL_PLAIN_BYTES: usize = 64 << 10;
 /// The most uncompressed bytes in a batch that is built here.
 const BUILT_BYTES: usize = 512 << 10;
 /// By how much a record can grow in another batch, because its offset and time are relative.
@@ -38,8 +41,14 @@ pub(super) fn extend(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
 }
 
 pub(super) fn pack(piece: &Piece, max_batch_bytes: usize) -> anyhow::Result<Packed> {
+    // Brokers take records that the builder refuses, such as those from before 1970.
+    build(piece, max_batch_bytes, piece.batches.len() > 1).or_else(|_| build(piece, max_batch_bytes, false))
+}
+
+fn build(piece: &Piece, max_batch_bytes: usize, merges: bool) -> anyhow::Result<Packed> {
     // Compression can make records larger, for which this leaves room.
     let room = BUILT_BYTES.min(max_batch_bytes - max_batch_bytes / 4);
+    let expected_bytes = room.min(piece.batches.iter().map(|bytes| bytes.len()).sum());
     let mut packed = Packed::default();
     for bytes in &piece.batches {
         let batch = BatchView::parse(bytes)?;
@@ -47,13 +56,15 @@ pub(super) fn pack(piece: &Piece, max_batch_bytes: usize) -> anyhow::Result<Pack
         let is_as_produced = i64::from(header.record_count) == header.count_from_offsets()
             && header.timestamp_type() == TimestampType::CreateTime
             && header.delete_horizon_ms().is_none();
-        if is_as_produced && bytes.len() <= max_batch_bytes && (bytes.len() >= SMALL_BYTES || piece.batches.len() == 1) {
+        let compression = header.compression()?;
+        let small = if compression == Compression::None { SMALL_PLAIN_BYTES } else { SMALL_BYTES };
+        let is_merged = merges && bytes.len() < small.min(room / 2);
+        if is_as_produced && bytes.len() <= max_batch_bytes && !is_merged {
             packed.close(piece.partition, max_batch_bytes)?;
             packed.note(header.base_offset..header.next_offset(), piece.next)?;
             packed.batches.push(bytes.to_vec());
             continue;
         }
-        let compression = header.compression()?;
         batch.visit_records(DecompressionLimits::default(), |mut record| {
             let needed = record.size_bytes + GROWTH_BYTES;
             if packed.open.as_ref().is_some_and(|open| open.compression() != compression || open.uncompressed_size_bytes() + needed > room)
@@ -61,7 +72,7 @@ pub(super) fn pack(piece: &Piece, max_batch_bytes: usize) -> anyhow::Result<Pack
                 packed.close(piece.partition, max_batch_bytes)?;
             }
             packed.note(record.offset..record.offset.saturating_add(1), piece.next)?;
-            let open = packed.open.get_or_insert_with(|| BatchBuilder::new(compression));
+            let open = packed.open.get_or_insert_with(|| BatchBuilder::new(compression).reserve(expected_bytes));
             record.offset = open.next_offset();
             anyhow::Ok(open.append_record_ref(&record)?)
         })?;

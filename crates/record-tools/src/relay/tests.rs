@@ -67,6 +67,25 @@ fn packed_batches_have_exactly_the_committed_records_in_the_range() {
 }
 
 #[test]
+fn ordinary_batches_are_merged_unless_the_builder_refuses_their_times() {
+    let packed = |time: i64| {
+        let batch = |offset: i64| {
+            let mut builder = BatchBuilder::new(Compression::None).base_offset(offset);
+            builder.append(0, None, Some(&[0; 16_000]), &[]).unwrap();
+            let mut bytes = builder.finish_vec().unwrap();
+            // The base timestamp, and the CRC.
+            bytes[27..35].copy_from_slice(&time.to_be_bytes());
+            let crc = crc32c::crc32c(&bytes[21..]);
+            bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+            bytes
+        };
+        let log: Vec<u8> = (0..10).flat_map(batch).collect();
+        pack(&select(0, &log.into(), Vec::new(), 0..10).unwrap(), 1 << 20).unwrap().batches.len()
+    };
+    assert_eq!((packed(0), packed(-5000)), (1, 10));
+}
+
+#[test]
 fn a_message_of_the_old_format_becomes_a_batch() {
     // Offset 7, magic 1, time 1000, no key, and the value "old".
     let mut message = [&7_i64.to_be_bytes()[..], &25_i32.to_be_bytes(), &[0; 4], &[1, 0], &1000_i64.to_be_bytes(), &[255; 4]].concat();

@@ -20,10 +20,10 @@ fn until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, Held) {
     (child, gate.held())
 }
 
-/// Fills a topic with batches of ten records, which are too large to be merged.
+/// Fills a topic with batches of ten records, of which the topic's limit does not take two.
 fn fill(gate: &Gate, topic: &str, partitions: i32, batches: i64) {
     let mut connection = gate.broker.connect();
-    connection.create_topic_with(topic, partitions, &[FOR_EVER]);
+    connection.create_topic_with(topic, partitions, &[FOR_EVER, ("max.message.bytes", "8000")]);
     for (partition, batch) in (0..partitions).flat_map(|partition| (0..batches).map(move |batch| (partition, batch))) {
         write(&mut connection, (topic, partition), batch * 10..batch * 10 + 10, 500, Compression::None);
     }
