@@ -53,6 +53,8 @@ pub struct Writing {
 pub struct TopicSink {
     pub topic: Topic,
     pub journal: Journal,
+    /// The number of records that count as copied only because [`Writing::allows_gaps`] says so.
+    pub assumed: i64,
     writing: Writing,
     /// The partitions that have acknowledged a batch in this attempt.
     acknowledged: BTreeSet<i32>,
@@ -79,7 +81,16 @@ fn within<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i6
 
 impl TopicSink {
     pub fn new(topic: Topic, journal: Journal, writing: Writing) -> TopicSink {
-        TopicSink { topic, journal, writing, acknowledged: BTreeSet::new(), diverged: BTreeMap::new(), shared: None, arrived: (0, 0) }
+        TopicSink {
+            topic,
+            journal,
+            assumed: 0,
+            writing,
+            acknowledged: BTreeSet::new(),
+            diverged: BTreeMap::new(),
+            shared: None,
+            arrived: (0, 0),
+        }
     }
 
     /// Returns the source's offset at which a partition continues, if the copy has begun it.
@@ -176,6 +187,7 @@ impl TopicSink {
             let text = format!("{name} has already removed records that show how far the copy got");
             return Err(Failure::new(text).advise("add --allow-gaps to count them as copied").into());
         }
+        self.assumed += unknown;
         if unknown > 0 { self.arrive(partition, 0, unknown, 0) } else { Ok(()) }
     }
 

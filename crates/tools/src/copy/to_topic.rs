@@ -54,6 +54,12 @@ fn writing(options: &Options, values: &Configs) -> Writing {
     Writing { max_batch_bytes: configs::max_batch_bytes(values), appends: options.has("append"), allows_gaps: options.has("allow-gaps") }
 }
 
+/// Returns the warning about records that `--allow-gaps` counts as copied, if there are any.
+fn unproven(records: i64) -> Option<String> {
+    let records = usize::try_from(records).ok().filter(|records| *records > 0)?;
+    Some(format!("--allow-gaps counts {} as copied, which the target has removed or never got", counted(records, "record")))
+}
+
 impl Target {
     async fn inspect(options: &Options, origin: &Origin, side: &Side, name: &str, dir: &Path) -> anyhow::Result<Target> {
         let (source, given, replicas) = (&origin.description, super::options::configs(options)?, options.parsed("replication-factor")?);
@@ -131,6 +137,7 @@ impl Target {
         let for_programs =
             json!({"topic": name, "clusterId": side.cluster_id(), "created": is_new, "partitions": origin.description.partitions.len()});
         plan.target = (format!("topic '{name}' at {}, {state}", side.label), for_programs);
+        plan.warnings.extend(self.sink().and_then(|sink| unproven(sink.assumed)));
         if plan.offsets > 0 {
             self.sink().map_or(Ok(()), TopicSink::check_alone)?;
             self.check_configs(options, origin, name, &mut plan)?;
@@ -200,8 +207,14 @@ pub(super) async fn copy(session: &mut Session, options: &Options, mut origin: O
     if !plan.temporary.is_empty() {
         target::change(&mut sink, &plan.temporary, &own).await?;
     }
+    // The plan has told of these.
+    sink.assumed = 0;
     let (patience, mut signals) = (Patience::new(&sink.topic), Signals::listen()?);
     let ran = running::run(session, &mut plan, &mut origin.source, Sink::Topic(&mut sink), patience, &mut signals).await;
+    if let Some(warning) = unproven(sink.assumed) {
+        session.warn(&warning);
+        plan.warnings.push(warning);
+    }
     let changed = &sink.journal.notes().changed_configs;
     if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
         // A request may still be on its way, and its records need their times too.

@@ -150,7 +150,8 @@ async fn what_happens_to_the_target_meanwhile_is_noticed() {
     child.kill().await.unwrap();
     trim(dir.path(), &gate.broker, "emptied", 10).await;
     refused(copy("source emptied"), "has already removed records that show how far the copy got").await;
-    done(copy("source emptied --allow-gaps")).await;
+    let result = json(copy("source emptied --allow-gaps")).await;
+    assert!(result["warnings"][0].as_str().unwrap().contains("counts 10 records as copied"), "{result}");
     assert_eq!(read(&mut connection, "emptied", 0, 10), all[10..]);
 }
 
