@@ -20,10 +20,10 @@ fn until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, Held) {
     (child, gate.held())
 }
 
-/// Fills a topic with batches of ten records, which are too large to be merged.
+/// Fills a topic with batches of ten records, of which the topic's limit does not take two.
 fn fill(gate: &Gate, topic: &str, partitions: i32, batches: i64) {
     let mut connection = gate.broker.connect();
-    connection.create_topic_with(topic, partitions, &[FOR_EVER]);
+    connection.create_topic_with(topic, partitions, &[FOR_EVER, ("max.message.bytes", "8000")]);
     for (partition, batch) in (0..partitions).flat_map(|partition| (0..batches).map(move |batch| (partition, batch))) {
         write(&mut connection, (topic, partition), batch * 10..batch * 10 + 10, 500, Compression::None);
     }
@@ -150,6 +150,33 @@ async fn what_happens_to_the_target_meanwhile_is_noticed() {
     child.kill().await.unwrap();
     trim(dir.path(), &gate.broker, "emptied", 10).await;
     refused(copy("source emptied"), "has already removed records that show how far the copy got").await;
-    done(copy("source emptied --allow-gaps")).await;
+    let result = json(copy("source emptied --allow-gaps")).await;
+    assert!(result["warnings"][0].as_str().unwrap().contains("counts 10 records as copied"), "{result}");
     assert_eq!(read(&mut connection, "emptied", 0, 10), all[10..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_journal_and_replaced_times_are_found_in_the_target() {
+    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    fill(&gate, "source", 1, 2);
+    let copy = |words: &str| copy(dir.path(), &gate.broker, words);
+    let mut connection = gate.broker.connect();
+
+    done(copy("source target --journal-dir journals")).await;
+    let journal = std::fs::read_dir(dir.path().join("journals")).unwrap().next().unwrap().unwrap().path();
+    let older = std::fs::read(&journal).unwrap();
+    write(&mut connection, ("source", 0), 20..30, 500, Compression::None);
+    done(copy("source target --journal-dir journals")).await;
+    std::fs::write(&journal, older).unwrap();
+    refused(copy("source target --journal-dir journals --append"), "at offset 20 that its journal does not expect").await;
+
+    let (mut child, held) = until_held(&gate, copy("source stamped"), 0);
+    child.kill().await.unwrap();
+    done(at(&gate.broker, "kafka-configs|--alter|--topic=stamped|--add-config=message.timestamp.type=LogAppendTime")).await;
+    let began = Instant::now();
+    while connection.produce("stamped", 0, batch(&["foreign"]), -1).log_append_time_ms < 0 {
+        assert!(began.elapsed() < Duration::from_secs(60), "the config does not arrive");
+    }
+    held.land();
+    refused(copy("source stamped --append"), "has replaced the times of records").await;
 }
