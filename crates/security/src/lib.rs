@@ -43,3 +43,5 @@ mod text_file;
 pub mod tls;
 pub mod transport;
 pub mod x509;
+
+pub use command::runner::allow_commands;

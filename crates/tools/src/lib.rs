@@ -295,8 +295,12 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
     let program = if built_in.is_some() { format!("ottla {first}") } else { "ottla".to_owned() };
     let mut session = Session::of_process(program, Exit(2));
     let result = match (built_in, first.as_str()) {
-        (Some(built_in), _) => (built_in.run)(&mut session, &rest, &Executable { commands: &described, check_start }),
-        // The completions of the shells call this.
+        (Some(built_in), _) => {
+            ottla_security::allow_commands();
+            (built_in.run)(&mut session, &rest, &Executable { commands: &described, check_start })
+        }
+        // The completions of the shells call this. It allows no command for a secret, because the Tab
+        // key must not ask for a passphrase or a fingerprint.
         (None, "complete") => names::run(&mut session, &rest, &described),
         (None, "-V" | "--version" | "-version") => version(&mut session),
         (None, "help" | "-h" | "--help" | "-help") => overview(&mut session, &described, rest.iter().any(|word| word == "--all")),

@@ -66,6 +66,7 @@ pub(crate) fn parse_and_run(
 
 /// Runs a tool with options that the session has already chosen from.
 pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    ottla_security::allow_commands();
     for notice in options.notices() {
         session.warn(notice);
     }

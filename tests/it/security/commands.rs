@@ -1,6 +1,7 @@
 //! Passwords and tokens from commands: who may name one, how often it runs, and what a failure shows.
 
 use ottla::client::{Admin, ClientConfig, ClientKind};
+use ottla::security::allow_commands;
 use ottla::security::sasl::SaslClient;
 use serde_json::json;
 
@@ -49,6 +50,7 @@ async fn one_run_serves_all_connections_and_leaves_the_input_to_the_producer() {
     assert_eq!(script.runs(), 2);
 
     // A user who types a passphrase takes longer than a connection may. An agent keeps the pipes open.
+    allow_commands();
     let slow = Script::new("sleep 2.5; echo s3cret-a; (while [ -f script ]; do sleep 1; done) &");
     let config = node.config(ClientKind::Admin, "SASL_SSL", &(slow.login("PLAIN") + "\nsocket.connection.setup.timeout.ms=2000"));
     Admin::connect(&config).await.expect("logs in");
@@ -87,6 +89,7 @@ async fn a_failure_names_the_program_and_its_last_words_but_no_secret() {
 
 #[tokio::test]
 async fn a_secret_is_fetched_again_before_it_is_too_old() {
+    allow_commands();
     let client = |key: &str, mechanism: &str, script: &Script| {
         let properties = [("sasl.mechanism", mechanism), (key, &script.command())];
         let user = (mechanism == "PLAIN").then_some(("sasl.username", "u"));
@@ -122,7 +125,7 @@ async fn a_profile_keeps_a_command_that_completion_never_runs() {
     fails(create("--password-command", "true"), "needs a mechanism").await;
     succeeds(create("--token-command", &script.command())).await;
     assert!(succeeds(ottla("profile show p")).await.contains("sasl.oauthbearer.token.command=sh [hidden]\n"));
-    succeeds(ottla("complete topics").argument("kafka-topics --profile p --topic ")).await;
+    assert!(ottla("complete topics").argument("kafka-topics --profile p --topic ").output().await.stdout.is_empty());
     assert_eq!(script.runs(), 0);
     succeeds(ottla("topics --profile p --create --topic t")).await;
     assert_eq!(script.runs(), 1);
@@ -135,16 +138,16 @@ async fn a_profile_keeps_a_command_that_completion_never_runs() {
 #[tokio::test]
 async fn nobody_names_a_command_from_afar() {
     let (node, script) = (Secured::start(""), Script::new("echo s3cret-a"));
-    for key in ["sasl.password.command", "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.token.command"] {
-        let file = node.write("change.properties", &format!("{key}={}", script.command()));
-        for entity in ["--broker 1", "--broker-defaults"] {
-            let said = node.configs(&format!("--alter {entity} --add-config-file {file}")).await.expect_err("refused");
-            assert!(said.contains("runs a program"), "{said}");
-        }
-    }
+    let store = node.properties("SASL_SSL", &script.login("PLAIN")).replace('\n', "\nkafkastore.");
+    let file = node.write("registry.properties", &format!("listeners=http://127.0.0.1:0\nkafkastore.{store}"));
+    let output = call(&format!("ottla schema-registry {file}")).output().await;
+    assert!(!output.status.success() && format!("{output:?}").contains("this program runs no commands"), "{output:?}");
+
+    // A program that allows commands may embed a node.
+    allow_commands();
     let properties = [("sasl.username", "alice".to_owned()), ("listener.name.x.sasl.password.command", script.command())];
     let settings = properties.into_iter().collect::<ottla::security::settings::Settings>().of_listener("X");
-    assert!(SaslClient::of_node(&settings, "X", "PLAIN").expect_err("refused").0.contains("runs a program"));
+    assert!(SaslClient::of_node(&settings, "X", "PLAIN").expect_err("refused").0.contains("a node runs no command"));
 
     let stored = node.write("stored.properties", &format!("command={}", script.command()));
     let providers = "config.providers=f\nconfig.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider";

@@ -51,9 +51,7 @@ impl Config {
     /// defaults hold: the instance listens on all addresses, and waits for its brokers. `users` may
     /// log in if the properties name no others.
     pub(crate) fn new(mut properties: BTreeMap<String, String>, is_deployed: bool, users: Option<Users>) -> anyhow::Result<Config> {
-        let commands = ottla_security::internal::take_commands(&mut properties)?;
         let mut warnings = config_providers::resolve_strictly(&mut properties, |_| true)?;
-        properties.extend(commands);
         properties.retain(|key, _| !key.starts_with("config.providers"));
         let mut keys = Keys(properties);
         let listeners = listeners::read(&mut keys, if is_deployed { "0.0.0.0" } else { "localhost" }, &mut warnings)?;

@@ -1,7 +1,7 @@
 //! Takes a password or a token from the output of a program.
 //!
-//! Invariant: only the user who starts a client chooses a program. Code that takes properties from
-//! somebody else calls [`refuse_command`] for each, and no config provider fills in a command.
+//! Invariant: only the user who starts a client chooses a program. Nothing runs in a process that has
+//! not called [`runner::allow_commands`], and no config provider fills in a command.
 
 pub(crate) mod runner;
 pub(crate) mod words;
@@ -23,15 +23,6 @@ const COMMANDS: [&str; 2] = [PASSWORD_COMMAND, TOKEN_COMMAND];
 /// Returns whether the value of this property is run, whatever prefix its name has.
 pub fn is_command(name: &str) -> bool {
     COMMANDS.iter().any(|command| name.trim().ends_with(command))
-}
-
-/// Refuses a property that runs a program. It is for the properties of a node, of a request, and of
-/// anything else that somebody can set over the network.
-pub fn refuse_command(name: &str) -> Result<(), String> {
-    match is_command(name) {
-        true => Err(format!("{name} runs a program, which only a client's own properties may do: remove it")),
-        false => Ok(()),
-    }
 }
 
 /// Removes the commands from `properties` and returns them, so that config providers leave them as
@@ -56,10 +47,13 @@ pub(crate) fn refuse_unused(settings: &Settings, used: Option<&str>) -> Result<(
     }
 }
 
-/// Refuses the commands among a node's properties, since some of those can be set while it runs.
+/// Refuses the commands in a node's own login. Its properties can be set over the network, and a
+/// program that allows commands for its clients may embed a node.
 pub(crate) fn refuse_in_node(settings: &Settings) -> Result<(), SettingError> {
-    let mut set = COMMANDS.into_iter().filter(|key| settings.text(key).is_some());
-    set.try_for_each(|key| refuse_command(&settings.name(key))).map_err(SettingError)
+    match COMMANDS.into_iter().find(|key| settings.text(key).is_some()) {
+        Some(key) => Err(settings.error(key, "a node runs no command: remove it")),
+        None => Ok(()),
+    }
 }
 
 /// The command that a property names.
@@ -75,6 +69,7 @@ impl SecretCommand {
     /// Returns `None` if `key` is not set. Nothing runs yet.
     pub(crate) fn new(settings: &Settings, key: &'static str) -> Result<Option<SecretCommand>, SettingError> {
         let Some(line) = settings.text(key) else { return Ok(None) };
+        runner::check_allowed().map_err(|problem| settings.error(key, problem))?;
         Ok(Some(SecretCommand {
             key,
             words: words::split_command(line).map_err(|problem| settings.error(key, problem))?,
@@ -98,5 +93,22 @@ pub(crate) fn time_limit(settings: &Settings) -> Result<Duration, SettingError> 
     match settings.number(COMMAND_TIMEOUT, 45_000u32)? {
         0 => Err(settings.error(COMMAND_TIMEOUT, "must be at least 1")),
         millis => Ok(Duration::from_millis(millis.into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No test of this crate allows commands.
+    #[tokio::test]
+    async fn nothing_runs_in_a_process_that_has_not_allowed_it() {
+        for key in COMMANDS {
+            let settings: Settings = [(key, "true")].into_iter().collect();
+            assert!(SecretCommand::new(&settings, key).is_err_and(|error| error.0.contains("allow_commands")));
+        }
+        // A `credential_process` has no property, and takes this way.
+        let output = Runner::new(Duration::from_secs(60)).output(&["true".to_owned()]).await;
+        assert!(output.is_err_and(|problem| problem.contains("allow_commands")));
     }
 }

@@ -32,12 +32,20 @@ type Run = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
 
 /// The latest run of each command. A tool may have several clients, and should ask its user once.
 static RUNS: Mutex<Vec<(Vec<String>, Run)>> = Mutex::new(Vec::new());
-static IS_FORBIDDEN: AtomicBool = AtomicBool::new(false);
+static IS_ALLOWED: AtomicBool = AtomicBool::new(false);
 
-/// Lets every command fail from now on. It is for a process that must neither wait nor ask the user
-/// anything, such as the completion of a shell.
-pub fn forbid_commands() {
-    IS_FORBIDDEN.store(true, Ordering::Relaxed);
+/// Lets the clients of this process run `sasl.password.command`, `sasl.oauthbearer.token.command` and
+/// the `credential_process` of an AWS profile. Without this call, they refuse all three.
+///
+/// Call it before you build a client's configuration. It holds for the whole process and cannot be
+/// undone, so a program that takes client properties from other people must not call it.
+pub fn allow_commands() {
+    IS_ALLOWED.store(true, Ordering::Relaxed);
+}
+
+pub(super) fn check_allowed() -> Result<(), String> {
+    const REFUSAL: &str = "this program runs no commands, because it has not called allow_commands: give it the secret in another way";
+    if IS_ALLOWED.load(Ordering::Relaxed) { Ok(()) } else { Err(REFUSAL.to_owned()) }
 }
 
 /// Runs commands for one client.
@@ -61,9 +69,7 @@ impl Runner {
     }
 
     fn join_or_start(&self, words: &[String]) -> Result<Run, String> {
-        if IS_FORBIDDEN.load(Ordering::Relaxed) {
-            return Err(format!("{} may not run here", name(words)));
-        }
+        check_allowed()?;
         let (mut runs, taken) = (lock(&RUNS), lock(&self.taken));
         runs.retain(|(_, run)| {
             let is_recent = run.borrow().as_ref().is_none_or(|(ended_at, _)| ended_at.elapsed() < SHARE_FOR);

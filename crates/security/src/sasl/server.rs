@@ -18,7 +18,7 @@ use crate::jaas::{self, JaasContext};
 use crate::oauth::strimzi;
 use crate::oauth::validator::Validator;
 use crate::settings::{SettingError, Settings};
-use crate::{command, java_class, os_random};
+use crate::{java_class, os_random};
 
 const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 
@@ -63,7 +63,6 @@ impl SaslServer {
 
     async fn checker(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<Checker, SettingError> {
         let settings = &of_listener.of_mechanism(mechanism.name());
-        command::refuse_in_node(settings)?;
         // Strimzi's validator checks the classes beside it.
         if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_named(settings) {
             for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {

@@ -36,8 +36,6 @@ use crate::short::SHORT_COMMANDS;
 use crate::{OwnCommand, TOOLS, args};
 
 pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) -> anyhow::Result<Exit> {
-    // A command for a secret may ask for a passphrase or a fingerprint, which the Tab key must not cause.
-    ottla_security::internal::forbid_commands();
     let words: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
     let shell = Shell::ALL.into_iter().find(|(name, _)| words == [*name]);
     match (&words[..], shell, session.variable("OTTLA_COMPLETE_LINE")) {

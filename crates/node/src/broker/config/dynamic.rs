@@ -332,7 +332,6 @@ fn is_per_broker(name: &str) -> bool {
 /// Checks that every value has the type and the bounds of its config, and needs nothing that this
 /// program does not have.
 fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
-    configs.keys().try_for_each(|name| ottla_security::internal::refuse_command(name)).map_err(ConfigError::Config)?;
     super::structured::check(configs)?;
     let text_of = |name: &str| {
         configs
