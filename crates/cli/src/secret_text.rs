@@ -40,7 +40,9 @@ pub fn logins(text: &str) -> impl Iterator<Item = &str> {
 pub fn shown_value(name: &str, value: &str) -> String {
     // Users need to see which program a profile runs. Its arguments may be secrets.
     if let Some(words) = split_command(value).ok().filter(|_| is_command(name)) {
-        return if words.len() == 1 { value.to_owned() } else { format!("{} {HIDDEN}", words[0]) };
+        // Quotes around a whole command make the arguments part of the first word.
+        let program = words[0].split_whitespace().next().unwrap_or_default();
+        return if words == [program] { value.to_owned() } else { format!("{program} {HIDDEN}") };
     }
     if is_secret(name) {
         return HIDDEN.to_owned();

@@ -76,6 +76,7 @@ async fn a_failure_names_the_program_and_its_last_words_but_no_secret() {
     for (more, said) in [
         ("=sleep 1000\nsasl.login.command.timeout.ms=50", "\"sleep\" did not finish within 50 ms"),
         ("=/nonexistent/vault s3cret", "cannot find the program \"/nonexistent/vault\""),
+        ("=\"/nonexistent/vault s3cret\"", "put no quotes around the whole command"),
         ("=echo s3cret | head", "no shell runs the command, so | has no meaning"),
         ("=echo 's3cret", "has a ' that is not closed"),
         ("=true\nsasl.password=s3cret", "also have a password"),
@@ -129,6 +130,9 @@ async fn a_profile_keeps_a_command_that_completion_never_runs() {
     assert_eq!(script.runs(), 0);
     succeeds(ottla("topics --profile p --create --topic t")).await;
     assert_eq!(script.runs(), 1);
+
+    succeeds(ottla(&format!("profile create q --command-config {file} --token-command")).argument("'vault s3cret'")).await;
+    assert!(succeeds(ottla("profile show q")).await.contains("sasl.oauthbearer.token.command=vault [hidden]\n"));
 
     let chatty = Script::new(&format!("echo '{}'", json!({"accessToken": SECRET})));
     let login = format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.command={}", chatty.command());

@@ -91,13 +91,17 @@ impl Runner {
     }
 }
 
-/// Returns the program's name for a message.
+/// Returns the program's name for a message. It ends at the first space, because quotes around a whole
+/// command make the arguments part of the name.
 pub(crate) fn name(words: &[String]) -> String {
-    quote(words.first().map_or("", String::as_str))
+    quote(words.first().and_then(|program| program.split_whitespace().next()).unwrap_or_default())
 }
 
 fn cannot_run(words: &[String], error: &std::io::Error) -> String {
     match error.kind() {
+        ErrorKind::NotFound if words.first().is_some_and(|program| program.contains(char::is_whitespace)) => {
+            format!("cannot find the program whose name begins with {}: put no quotes around the whole command", name(words))
+        }
         ErrorKind::NotFound => format!("cannot find the program {}: install it, or give its whole path", name(words)),
         _ => format!("cannot run {}: {error}", name(words)),
     }
