@@ -60,6 +60,13 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
         let basic = BASE64_STANDARD.decode(asked.header("authorization").trim_start_matches("Basic ")).expect("base64");
         assert_eq!((&basic[..], asked.body.clone()), (login.as_bytes(), format!("grant_type={grant}")));
     }
+    let by_kafkas_names = client(&format!("oauth.token.endpoint.uri=\"{url}\" clientId=id clientSecret=s3cret"));
+    let by_strimzis = client(&format!("oauth.token.endpoint.uri=\"{url}\" oauth.client.id=id oauth.client.secret=s3cret"));
+    for login in [by_kafkas_names, by_strimzis] {
+        let call = node.tool("SASL_SSL", &login, "kafka-topics --list").variable("OAUTH_ENABLE_METRICS", "true");
+        succeeds(stray.iter().fold(call, |call, (name, value)| call.variable(name, value))).await;
+        assert_eq!(web.take()[0].header("authorization"), format!("Basic {}", BASE64_STANDARD.encode("id:s3cret")));
+    }
     let token = token(1, "kafka", 3600);
     for options in [format!("oauth.access.token=\"{token}\""), format!("oauth.access.token.location=\"{}\"", node.write("token", &token))] {
         succeeds(node.tool("SASL_SSL", &client(&options), "kafka-topics --list")).await;

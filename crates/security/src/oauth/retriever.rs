@@ -44,7 +44,7 @@ pub(super) struct Token {
 impl Retriever {
     pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<Retriever, SettingError> {
         let endpoint = issuer::endpoint(settings, module, TOKEN_URL, "sasl.login")?;
-        let client_id = settings.text(CLIENT_ID).or(module.text("clientId")).or(settings.text("sasl.oauthbearer.client.id"));
+        let client_id = client_id(settings, module);
         let mut form = Form { headers: Vec::new(), fields: vec![("grant_type", "client_credentials".to_owned())] };
         let mut encode: fn(&str) -> String = form_encode;
         let assertion = if JWT_RETRIEVER.read(settings)? == Some(JWT_BEARER_RETRIEVER) {
@@ -83,6 +83,10 @@ impl Retriever {
         let token = token.ok_or_else(|| format!("the response of {} has no access_token: check {TOKEN_URL}", self.endpoint))?;
         Ok(Token { expires_at_ms: token.expires_at_ms.min(now_ms.saturating_add(self.max_lifetime_ms)), ..token })
     }
+}
+
+pub(super) fn client_id<'a>(settings: &'a Settings, module: &'a LoginModule) -> Option<&'a str> {
+    settings.text(CLIENT_ID).or(module.text("clientId")).or(settings.text("sasl.oauthbearer.client.id"))
 }
 
 /// Returns the header for a client's id and secret.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::client;
-use super::options::{OF_BROKER, Options, REFUSED};
+use super::options::{OF_BROKER, Options, Outside, REFUSED};
 use crate::jaas::LoginModule;
 use crate::java_class::{LOGIN, LOGIN_HANDLER, SERVER_HANDLER};
 use crate::oauth::jwt::Jwt;
@@ -38,12 +38,13 @@ impl Rules {
         if !client::is_named(settings) {
             LOGIN_HANDLER.read(settings)?;
         }
-        let options = Options::read(settings, module, &[OF_BROKER, REFUSED], true)?;
+        let options = Options::read(settings, module, &[OF_BROKER, REFUSED], Outside::Wins)?;
         if let Some(name) = REFUSED.split(' ').find(|name| options.text(name).is_some()) {
             return Err(options.error(name, "is not supported: ottla checks a token by its signature, issuer, audience and type"));
         }
         let defaults = [
             ("access.token.is.jwt", true),
+            ("enable.metrics", false),
             ("fail.fast", true),
             ("jwks.ignore.key.use", false),
             ("force.jsonpath.username.extraction", false),

@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use super::options::{OF_CLIENT, Options};
+use super::options::{OF_CLIENT, Options, Outside};
 use crate::http::Form;
 use crate::jaas::LoginModule;
 use crate::java_class::LOGIN_HANDLER;
@@ -38,7 +38,9 @@ pub(crate) fn is_named(settings: &Settings) -> bool {
 
 /// Returns the source of tokens, and the module with Kafka's names for the SASL extensions.
 pub(crate) fn tokens(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
-    let options = Options::read(settings, module, &[OF_CLIENT], false)?;
+    // Variables would replace what is written under Kafka's names, and send its secret elsewhere.
+    let has_kafkas_names = settings.text(TOKEN_URL).or(retriever::client_id(settings, module)).is_some();
+    let options = Options::read(settings, module, &[OF_CLIENT], if has_kafkas_names { Outside::Ignored } else { Outside::Yields })?;
     let written = CREDENTIALS.into_iter().find(|name| module.text(&format!("oauth.{name}")).is_some());
     let credential = written.or_else(|| CREDENTIALS.into_iter().find(|name| options.text(name).is_some()));
     let (mut settings, mut module) = options.translated(settings, module)?;

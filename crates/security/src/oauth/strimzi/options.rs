@@ -29,6 +29,14 @@ pub(super) const REFUSED: &str = "introspection.endpoint.uri introspection.token
 
 pub(super) const EXTENSION: &str = "sasl.extension.";
 
+/// What Java's options and variables count for, beside the JAAS text.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Outside {
+    Wins,
+    Yields,
+    Ignored,
+}
+
 pub(super) struct Options {
     values: BTreeMap<String, String>,
     /// The name of the JAAS property, for messages.
@@ -37,7 +45,7 @@ pub(super) struct Options {
 
 impl Options {
     /// Reads the JAAS text, and looks outside it for the common options and for those in `lists`.
-    pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside_wins: bool) -> Result<Options, SettingError> {
+    pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside: Outside) -> Result<Options, SettingError> {
         let mut options = Options { values: BTreeMap::new(), property: settings.name(jaas::PROPERTY) };
         for (name, value) in module.below("oauth.") {
             let is_known = [COMMON, OF_CLIENT, OF_BROKER, REFUSED].iter().any(|list| list.split(' ').any(|known| known == name));
@@ -46,17 +54,21 @@ impl Options {
             }
             options.values.insert(name.to_owned(), value.to_owned());
         }
+        // A variable that asks other programs for metrics must not stop a login.
+        options.require("enable.metrics", false)?;
+        if outside == Outside::Ignored {
+            return Ok(options);
+        }
         let java = java_properties::all()?;
         for name in lists.iter().chain(&[COMMON]).flat_map(|list| list.split(' ')) {
             let key = format!("oauth.{name}");
             let value = java.get(&key).map(|option| option.value.clone());
             let value =
                 value.or_else(|| environment::variable(&key.to_uppercase().replace('.', "_"))).or_else(|| environment::variable(&key));
-            if let Some(value) = value.filter(|_| outside_wins || !options.values.contains_key(name)) {
+            if let Some(value) = value.filter(|_| outside == Outside::Wins || !options.values.contains_key(name)) {
                 options.values.insert(name.to_owned(), value);
             }
         }
-        options.require("enable.metrics", false)?;
         Ok(options)
     }
 
