@@ -76,7 +76,7 @@ async fn a_failure_names_the_program_and_its_last_words_but_no_secret() {
     for (more, said) in [
         ("=sleep 1000\nsasl.login.command.timeout.ms=50", "\"sleep\" did not finish within 50 ms"),
         ("=/nonexistent/vault s3cret", "cannot find the program \"/nonexistent/vault\""),
-        ("=\"/nonexistent/vault s3cret\"", "put no quotes around the whole command"),
+        ("=\"/nonexistent/vault s3cret\" x", "put no quotes around the whole command"),
         ("=echo s3cret | head", "no shell runs the command, so | has no meaning"),
         ("=echo 's3cret", "has a ' that is not closed"),
         ("=true\nsasl.password=s3cret", "also have a password"),
