@@ -15,6 +15,7 @@ pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::no_login::NoLogin;
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
+pub use crate::stream::Stream;
 use crate::tls::{CertificateInfo, ClientTls};
 use crate::transport::TlsStream;
 

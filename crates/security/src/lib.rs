@@ -39,6 +39,7 @@ pub mod secret;
 pub mod security_protocol;
 pub mod settings;
 pub mod stores;
+mod stream;
 mod text_file;
 pub mod tls;
 pub mod transport;

@@ -25,10 +25,10 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ottla_security::internal::Stream;
 use ottla_security::secret::Secret;
 use ottla_security::tls::ServerTls;
 use ottla_security::transport::TlsStream;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
@@ -93,11 +93,6 @@ impl Guard {
         Some(response)
     }
 }
-
-/// A connection with or without TLS. The HTTP server is compiled once for both.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// What went wrong with a connection to the endpoint.
 #[derive(Debug)]

@@ -15,10 +15,10 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::TokioIo;
+use ottla_security::internal::Stream;
 use ottla_security::settings::Settings;
 use ottla_security::tls::ClientTls;
 use ottla_security::transport::{self, TlsStream};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -104,10 +104,6 @@ struct Connection {
     /// Closes the socket when it is dropped, even in the middle of a request.
     _task: JoinSet<hyper::Result<()>>,
 }
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl HttpClient {
     /// Without `tls`, an `https` server needs a certificate that the operating system trusts.

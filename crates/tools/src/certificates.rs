@@ -9,7 +9,7 @@ use clap::{Arg, Command, ValueHint};
 use ottla_security::certificates::{ADMIN, Directory, Request, Validity};
 use serde_json::{Value, json};
 
-use super::args::{self, Options, value, with_general_args};
+use super::args::{value, with_general_args};
 use super::exit::{Exit, Usage};
 use super::output::{Format, print_json};
 use super::session::Session;
@@ -38,14 +38,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let options = Options::parse_among(super::other_tools, command(), &args::utf8(words.to_vec())?, false)?;
-    session.choose(&options);
-    if options.has("help") {
-        return super::help(session, command(), true, true);
-    }
-    if options.has("version") {
-        return super::version(session);
-    }
+    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let path = match options.stray() {
         [path] if !path.is_empty() => Path::new(path),
         [_, extra, ..] => return Err(Usage(format!("unexpected argument '{extra}'; repeat --host or --user for each name")).into()),

@@ -99,16 +99,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let words = args::utf8(words.iter().cloned())?;
-    session.hide_secrets_of(&words);
-    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
-    session.choose(&options);
-    if options.has("help") {
-        return super::help(session, command(), true, true);
-    }
-    if options.has("version") {
-        return super::version(session);
-    }
+    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let mut words = options.stray().iter().map(String::as_str);
     let (action, name) = (words.next().unwrap_or("list"), words.next());
     if let Some(extra) = words.next() {

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::io::{self, Write};
 
+use clap::Command;
 use ottla_cli::tool::{Parser, Tool};
 
 use crate::args::{self, Options};
@@ -73,6 +74,23 @@ pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyh
     session.warn_of_secrets(options);
     session.limit_waits(options.wait_limit()?);
     (tool.run)(session, options)
+}
+
+/// Parses the words after the name of a command that only `ottla` has. Returns `None` if it has
+/// answered `--help` or `--version`.
+pub(crate) fn parse_own(session: &mut Session, command: Command, words: &[OsString]) -> anyhow::Result<Option<Options>> {
+    let words = args::utf8(words.iter().cloned())?;
+    session.hide_secrets_of(&words);
+    let options = Options::parse_among(other_tools, command.clone(), &words, false)?;
+    session.choose(&options);
+    if options.has("help") {
+        help(session, command, true, true)?;
+    } else if options.has("version") {
+        version(session)?;
+    } else {
+        return Ok(Some(options));
+    }
+    Ok(None)
 }
 
 #[cfg(test)]

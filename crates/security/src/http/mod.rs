@@ -17,7 +17,6 @@ use hyper::{Method, Request, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 use ottla_wire::common::java_options::JavaOptions;
 use ottla_wire::common::text;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
@@ -25,6 +24,7 @@ use tokio_rustls::TlsConnector;
 use self::proxy::Proxy;
 use crate::quote::quote;
 use crate::renewal::Fetching;
+use crate::stream::Stream;
 use crate::tls::{self, ClientTls};
 
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -238,10 +238,6 @@ fn lasting(problem: impl fmt::Display) -> Failure {
 fn too_slow(what: &str, limit: Duration) -> Failure {
     passing(format!("no {what} within {} ms", limit.as_millis()))
 }
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 async fn exchange(stream: Box<dyn Stream>, request: Request<Full<Bytes>>) -> Result<(StatusCode, String), Failure> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(passing)?;

@@ -69,17 +69,8 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let words = args::utf8(words.iter().cloned())?;
-    session.hide_secrets_of(&words);
     session.default_to_local_broker();
-    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
-    session.choose(&options);
-    if options.has("help") {
-        return super::help(session, command(), true, true);
-    }
-    if options.has("version") {
-        return super::version(session);
-    }
+    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let topic = check(session, &options)?;
     session.limit_waits(options.wait_limit()?);
     let config = connect::admin_config(session, &options, None)?.with_call_timeout(session.wait_limit().unwrap_or(ANSWER_WITHIN));

@@ -21,7 +21,7 @@ mod to_topic;
 
 use std::ffi::OsString;
 
-use crate::args::{self, Options};
+use crate::args::Options;
 use crate::exit::Exit;
 use crate::session::{Session, runtime};
 use options::Route;
@@ -31,17 +31,8 @@ use sides::Side;
 pub(super) use options::command;
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let words = args::utf8(words.iter().cloned())?;
-    session.hide_secrets_of(&words);
     session.default_to_local_broker();
-    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
-    session.choose(&options);
-    if options.has("help") {
-        return super::help(session, command(), true, true);
-    }
-    if options.has("version") {
-        return super::version(session);
-    }
+    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     for notice in options.notices() {
         session.warn(notice);
     }

@@ -94,16 +94,7 @@ impl Question {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let words = args::utf8(words.iter().cloned())?;
-    session.hide_secrets_of(&words);
-    let options = Options::parse_among(super::other_tools, command(), &words, false)?;
-    session.choose(&options);
-    if options.has("help") {
-        return super::help(session, command(), true, true);
-    }
-    if options.has("version") {
-        return super::version(session);
-    }
+    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     for notice in options.notices() {
         session.warn(notice);
     }
