@@ -31,34 +31,36 @@ fn proxy(target: String) -> Web {
 async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_where_it_can() {
     let issuer = Issuer::start();
     let (node, address) = (issuer.broker(), issuer.url.trim_start_matches("http://"));
-    let proxy = proxy(address.to_owned());
+    // The broker's listener stands for a server that the client does not trust.
+    let (to_stranger, proxy) = (proxy(node.address("SSL").to_string()), proxy(address.to_owned()));
     // A port that is bound and does not listen refuses connections, as a firewall would.
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let closed = socket.local_addr().expect("bound").to_string();
-    let list = |at: &str| {
-        let properties = issuer.client("orders").replace(address, at) + "\nsasl.login.retry.backoff.max.ms=0";
+    let list_at = |url: &str| {
+        let properties = issuer.client("orders").replace(&issuer.url, url) + "\nsasl.login.retry.backoff.max.ms=0";
         node.tool("SASL_SSL", &properties, "kafka-topics --list")
     };
-    let by_variable = |at: &str, url: &str| list(at).variable("HTTP_PROXY", url).variable("NO_PROXY", "<-loopback>");
+    let list = |at: &str| list_at(&format!("http://{at}"));
+    let by_variable = |url: &str| list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", url).variable("NO_PROXY", "<-loopback>");
     let tunnels = || proxy.take().into_iter().map(|asked| asked.line).collect::<Vec<_>>();
     let url = format!("http://ann:s3cret%40@{}/", proxy.address);
 
-    succeeds(by_variable(&closed, &url)).await;
-    assert_eq!(tunnels(), [format!("CONNECT {closed}")]);
-    for url in [proxy.address.as_str(), closed.as_str(), "socks5://s3cret@127.0.0.1:0", "%"] {
-        succeeds(by_variable(address, url)).await;
-    }
-    fails(by_variable(&closed, &proxy.address), "through the proxy of HTTP_PROXY: the proxy answered 407: give it a user").await;
-    fails(by_variable(&closed, "socks5://s3cret@127.0.0.1:0"), "SOCKS and TLS to a proxy are not supported").await;
-    tunnels();
-    fails(list(&closed).variable("HTTP_PROXY", &url), "refused").await;
-    fails(by_variable(&closed, &url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
-    fails(list(&closed).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused").await;
+    // Only the handshake at the other end of the tunnel gives this advice.
+    fails(by_variable(&url.replace(&proxy.address, &to_stranger.address)), "ssl.* options for this URL").await;
+    fails(by_variable(&proxy.address), "through the proxy of HTTPS_PROXY: the proxy answered 407: give it a user").await;
+    assert_eq!(tunnels()[0], format!("CONNECT {closed}"));
+    fails(by_variable("socks5://s3cret@127.0.0.1:0"), "SOCKS and TLS to a proxy are not supported").await;
+    fails(list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", &url), "refused").await;
+    fails(by_variable(&url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
+    // No variable sends a secret through a proxy without TLS.
+    fails(list(&closed).variable("HTTP_PROXY", &url).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused").await;
 
     let options = format!("-Dhttp.proxyHost={} -Dhttp.proxyUser=ann", proxy.address.replace(':', " -Dhttp.proxyPort="));
     succeeds(list(address).variable("KAFKA_OPTS", &options)).await;
     assert_eq!(tunnels(), [""; 0]);
+    succeeds(list(&closed).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword=s3cret@ -Dhttp.nonProxyHosts="))).await;
+    assert_eq!(tunnels(), [format!("CONNECT {closed}")]);
     // Java's options put the proxy first. One that refuses leaves the direct way.
     for password in ["s3cret@", "wrong"] {
         succeeds(list(address).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="))).await;

@@ -44,9 +44,14 @@ impl Proxy {
             let proxy = Proxy { source: named.to_string(), is_preferred: true, server: server.map_err(|_| "proxyPort is not a port") };
             return (!is_non_proxy_host(java.get("http.nonProxyHosts").map(|list| list.value.as_str()), host)).then_some(proxy);
         }
-        let either = |name: String| [name.clone(), name.to_uppercase()].into_iter().find_map(|name| Some((variable(&name)?, name)));
-        let (url, source) = either(format!("{scheme}_proxy"))?;
-        let exempt = either("no_proxy".to_owned()).map(|(list, _)| list).unwrap_or_default();
+        // `HTTP_PROXY` is usually set for other programs, and its proxy could read a client's secret
+        // or replace an issuer's keys.
+        if scheme != "https" {
+            return None;
+        }
+        let either = |name: &str| [name.to_owned(), name.to_uppercase()].into_iter().find_map(|name| Some((variable(&name)?, name)));
+        let (url, source) = either("https_proxy")?;
+        let exempt = either("no_proxy").map(|(list, _)| list).unwrap_or_default();
         (!is_no_proxy_host(&exempt, host, port)).then(|| Proxy { source, is_preferred: false, server: Server::parse(&url) })
     }
 
