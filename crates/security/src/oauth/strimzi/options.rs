@@ -112,6 +112,8 @@ impl Options {
         let (mut settings, mut module) = (settings.clone(), module.clone());
         for kind in ["connect", "read"] {
             if let Some(seconds) = self.number(&format!("{kind}.timeout.seconds"))? {
+                // Strimzi takes zero for its default, while Kafka's property would never time out.
+                let seconds = if seconds == 0 { 60 } else { seconds };
                 settings.set(&format!("sasl.login.{kind}.timeout.ms"), format!("{seconds}000"));
             }
         }
@@ -137,5 +139,21 @@ impl Options {
             (patience.max_retries, patience.retry_for) = (retries.unwrap_or(0), Duration::MAX);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_of_zero_is_a_minute() {
+        let text = format!("{} required oauth.connect.timeout.seconds=\"0\" oauth.read.timeout.seconds=\"7\";", jaas::OAUTH_MODULE);
+        let settings: Settings = [(jaas::PROPERTY, text)].into_iter().collect();
+        let module = jaas::JaasContext::of_client(&settings).expect("valid").module(jaas::OAUTH_MODULE);
+        let options = Options::read(&settings, &module, &[], Outside::Ignored).expect("valid");
+        let (settings, _) = options.translated(&settings, &module).expect("valid");
+        assert_eq!(settings.text("sasl.login.connect.timeout.ms"), Some("60000"));
+        assert_eq!(settings.text("sasl.login.read.timeout.ms"), Some("7000"));
     }
 }
