@@ -79,7 +79,7 @@ impl User {
 #[tokio::test]
 async fn credentials_come_in_the_order_of_the_sdk() {
     let user = User::new().await;
-    let other = user.write("other", "[default]\naws_access_key_id=other\naws_secret_access_key=s3cret/other");
+    let other = user.write("other", "[default]\raws_access_key_id=other\raws_secret_access_key=s3cret/other");
     let cases: [(&str, &[(&str, &str)], &str); 8] = [
         ("", &[], "default eu-west-1"),
         ("", &[("AWS_PROFILE", "work")], "work us-east-2"),
@@ -129,7 +129,8 @@ async fn what_fails_never_gives_way_to_another_identity() {
     let user = User::new().await;
     user.process("ASIA-old", "2001-01-01T00:00:00Z");
     let (none, damaged) = ("/nonexistent", user.write("damaged", "[default]\n\ns3cret"));
-    let cases: [(&str, &[(&str, &str)], &str); 21] = [
+    let pasted = user.write("pasted", "[default]\nexport AWS_ACCESS_KEY_ID=\"id\"\nexport AWS_SECRET_ACCESS_KEY=\"s3cret\"");
+    let cases: [(&str, &[(&str, &str)], &str); 22] = [
         ("awsProfileName=missing", KEYS, "there is no AWS profile \"missing\" in /"),
         ("awsProfileName=\"\"", KEYS, "awsProfileName is empty"),
         ("awsProfilName=work", KEYS, "did you mean awsProfileName?"),
@@ -148,6 +149,7 @@ async fn what_fails_never_gives_way_to_another_identity() {
         ("", &KEYS[..1], "only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set"),
         ("", &[("AWS_PROFILE", "missing")], "there is no AWS profile \"missing\""),
         ("", &[("AWS_SHARED_CREDENTIALS_FILE", &damaged)], "damaged: line 3 is neither"),
+        ("", &[("AWS_SHARED_CREDENTIALS_FILE", &pasted)], "its keys are written for a shell"),
         ("", &[("AWS_SHARED_CREDENTIALS_FILE", none)], "there are no AWS credentials"),
         ("", &[("AWS_SHARED_CREDENTIALS_FILE", none), ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "x")], "the container role of"),
         ("", &[("AWS_CONFIG_FILE", none)], "has no region of AWS: set AWS_REGION"),

@@ -69,7 +69,7 @@ pub(crate) fn value(profile: &AwsProfile, key: &str) -> Option<String> {
 pub fn parse_aws_profiles(text: &str, is_config: bool) -> Result<BTreeMap<String, AwsProfile>, String> {
     let mut sections = BTreeMap::<String, AwsProfile>::new();
     let (mut section, mut indent_of_setting) = (None, None);
-    for (number, whole) in (1..).zip(text.lines()) {
+    for (number, whole) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
         let line = without_comment(whole).trim();
         let indent = whole.len() - whole.trim_start().len();
         // A line that is indented below a setting belongs to that setting, as those below `s3 =` do.

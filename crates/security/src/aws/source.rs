@@ -110,7 +110,11 @@ fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<Step,
         if let Some(key) = BY_BROWSER.into_iter().find(|key| value(key).is_some()) {
             return Err(unsupported(&format!("the login of {key}")));
         }
-        return Ok(Step::End(First::Keys(keys()?.ok_or("it has no credentials: add aws_access_key_id, role_arn or credential_process")?)));
+        let lack = match has_line_for_shell(profile) {
+            true => "its keys are written for a shell: remove export, set or $Env: before their names, and the quotes",
+            false => "it has no credentials: add aws_access_key_id, role_arn or credential_process",
+        };
+        return Ok(Step::End(First::Keys(keys()?.ok_or(lack)?)));
     };
     if value("mfa_serial").is_some() {
         return Err(unsupported("mfa_serial"));
@@ -138,7 +142,12 @@ const BY_BROWSER: [&str; 4] = ["sso_session", "sso_start_url", "sso_account_id",
 
 fn has_credentials(profile: &AwsProfile) -> bool {
     let others = ["role_arn", "credential_process", "aws_access_key_id", "aws_secret_access_key"];
-    BY_BROWSER.iter().chain(&others).any(|key| profiles::value(profile, key).is_some())
+    BY_BROWSER.iter().chain(&others).any(|key| profiles::value(profile, key).is_some()) || has_line_for_shell(profile)
+}
+
+/// AWS's portal shows keys as lines for a shell too, and people paste those into a profile.
+fn has_line_for_shell(profile: &AwsProfile) -> bool {
+    profile.keys().filter_map(|key| key.strip_suffix("aws_access_key_id")).any(|before| before.ends_with([' ', ':']))
 }
 
 fn keys_of_variables() -> Result<Option<AwsCredentials>, String> {
