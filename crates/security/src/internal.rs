@@ -13,6 +13,7 @@ use crate::jaas::LoginModule;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::no_login::NoLogin;
+pub use crate::sasl::server::check_mechanisms;
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
 use crate::tls::{CertificateInfo, ClientTls};

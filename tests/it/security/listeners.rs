@@ -52,6 +52,27 @@ async fn an_added_listener_opens_once_its_settings_are_mended() {
 }
 
 #[tokio::test]
+async fn a_dynamic_login_setting_that_would_end_the_next_start_is_refused() {
+    let node = Secured::start(
+        "inter.broker.listener.name=SASL_PLAINTEXT\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
+         listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+         username=\"alice\" password=\"s3cret-a\" user_alice=\"s3cret-a\";",
+    );
+    for (setting, refusal) in [
+        ("sasl.enabled.mechanisms=junk", "junk is not supported"),
+        ("sasl.enabled.mechanisms=GSSAPI", "GSSAPI needs a Kerberos login"),
+        ("sasl.enabled.mechanisms=OAUTHBEARER", "OAUTHBEARER needs the issuer's keys"),
+        ("sasl.mechanism.inter.broker.protocol=junk", "junk is not supported"),
+        ("principal.builder.class=junk", "cannot load the Java class junk"),
+    ] {
+        let said = node.configs(&format!("--alter --broker 1 --add-config {setting}")).await.expect_err(setting);
+        assert!(said.contains(refusal), "{said}");
+    }
+    node.configs("--alter --broker 1 --add-config sasl.enabled.mechanisms=PLAIN").await.expect("set");
+    node.restart().connect("SASL_SSL", ALICE).await.expect("open");
+}
+
+#[tokio::test]
 async fn the_properties_secure_a_listener_whatever_an_old_dynamic_map_says() {
     let map = "listener.security.protocol.map";
     let node = Secured::start(&format!("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0\n{map}=PLAINTEXT:PLAINTEXT,SSL:PLAINTEXT"));

@@ -71,12 +71,7 @@ impl Validator {
         if SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
             return Validator::unsecured(module).map_err(|problem| settings.error(jaas::PROPERTY, problem));
         }
-        if settings.text(JWKS_URL).is_none() {
-            let (handler, class) = (settings.prefixed(SERVER_HANDLER.key), java_class::full_name(UNSECURED_VALIDATOR));
-            return Err(SettingError(format!(
-                "OAUTHBEARER needs the issuer's keys: set {JWKS_URL} (or, to accept unsigned tokens in a test, {handler}={class})"
-            )));
-        }
+        Validator::check_source(settings)?;
         Ok(Validator {
             subject_claim: settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
             clock_skew_ms: i64::from(settings.number("sasl.oauthbearer.clock.skew.seconds", 30u32)?) * 1000,
@@ -86,6 +81,18 @@ impl Validator {
                 issuer: settings.text(ISSUER).map(str::to_owned),
             }),
         })
+    }
+
+    /// Checks that the properties name the issuer's keys, or a handler that needs no such property.
+    pub(crate) fn check_source(settings: &Settings) -> Result<(), SettingError> {
+        let has_source = strimzi::broker::is_named(settings) || settings.text(JWKS_URL).is_some();
+        if has_source || SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
+            return Ok(());
+        }
+        let (handler, class) = (settings.prefixed(SERVER_HANDLER.key), java_class::full_name(UNSECURED_VALIDATOR));
+        Err(SettingError(format!(
+            "OAUTHBEARER needs the issuer's keys: set {JWKS_URL} (or, to accept unsigned tokens in a test, {handler}={class})"
+        )))
     }
 
     fn unsecured(module: &LoginModule) -> Result<Validator, &'static str> {

@@ -14,7 +14,7 @@ mod oauthbearer;
 mod password_command;
 mod plain;
 mod scram;
-mod server;
+pub(crate) mod server;
 mod step;
 #[cfg(test)]
 pub(crate) mod tests;

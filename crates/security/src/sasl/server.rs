@@ -14,7 +14,7 @@ use super::scram::server::{Challenged, ScramServer};
 use super::step::{Refusal, Step};
 use super::users::Users;
 use crate::delegation_token::TokenKey;
-use crate::jaas::{self, JaasContext};
+use crate::jaas::{self, JaasContext, LoginModule};
 use crate::oauth::strimzi;
 use crate::oauth::validator::Validator;
 use crate::settings::{SettingError, Settings};
@@ -37,31 +37,63 @@ enum Checker {
     OAuthBearer(Arc<Validator>),
 }
 
+/// A mechanism whose properties have been read.
+enum Prepared {
+    Ready(Checker),
+    /// OAUTHBEARER, which has yet to load its keys.
+    AwaitsKeys(LoginModule),
+}
+
+/// Checks that the next start could set up the mechanisms of `listener`. It does not ask an issuer.
+pub fn check_mechanisms(settings: &Settings, listener: &str) -> Result<(), SettingError> {
+    let prepared = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() }.prepare_all(settings, listener)?;
+    let mut with_keys = prepared.iter().filter(|(_, prepared)| matches!(prepared, Prepared::AwaitsKeys(_)));
+    with_keys.try_for_each(|(name, _)| Validator::check_source(&settings.of_mechanism(name)))
+}
+
 impl SaslServer {
     /// Reads the properties of `listener`. For OAUTHBEARER it loads the issuer's keys, and keeps
     /// them current until the server and its exchanges are dropped.
     pub async fn new(settings: &Settings, listener: &str) -> Result<SaslServer, SettingError> {
         let mut server = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() };
+        for (name, prepared) in server.prepare_all(settings, listener)? {
+            let checker = match prepared {
+                Prepared::Ready(checker) => checker,
+                Prepared::AwaitsKeys(module) => {
+                    let validator = Validator::new(&settings.of_mechanism(name), &module).await?;
+                    if validator.is_unsecured() {
+                        server.warnings.push("OAUTHBEARER accepts tokens without a signature: anybody can log in as any user".to_owned());
+                    }
+                    Checker::OAuthBearer(Arc::new(validator))
+                }
+            };
+            server.mechanisms.push((name, checker));
+        }
+        Ok(server)
+    }
+
+    fn prepare_all(&mut self, settings: &Settings, listener: &str) -> Result<Vec<(&'static str, Prepared)>, SettingError> {
         let mut names = settings.list(ENABLED_MECHANISMS);
         if names.is_empty() {
             names.push(GSSAPI);
         }
         let has_others = names.iter().any(|name| *name != GSSAPI);
+        let mut all = Vec::new();
         for name in names {
             let mechanism = Mechanism::parse(name).map_err(|problem| settings.error(ENABLED_MECHANISMS, problem))?;
-            match server.checker(mechanism, settings, listener).await {
-                Ok(checker) => server.mechanisms.push((mechanism.name(), checker)),
-                Err(error) if name == GSSAPI && has_others => server.warnings.push(format!("GSSAPI is not offered: {error}")),
+            match self.prepare(mechanism, settings, listener) {
+                Ok(prepared) => all.push((mechanism.name(), prepared)),
+                Err(error) if name == GSSAPI && has_others => self.warnings.push(format!("GSSAPI is not offered: {error}")),
                 Err(error) if settings.text(ENABLED_MECHANISMS).is_none() => {
                     return Err(SettingError(format!("{ENABLED_MECHANISMS} is not set, so listener {listener} offers GSSAPI: {error}")));
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(server)
+        Ok(all)
     }
 
-    async fn checker(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<Checker, SettingError> {
+    fn prepare(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<Prepared, SettingError> {
         let settings = &of_listener.of_mechanism(mechanism.name());
         // Strimzi's validator checks the classes beside it.
         if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_named(settings) {
@@ -77,7 +109,7 @@ impl SaslServer {
         if settings.text(jaas::PROPERTY).is_some() && settings.prefixed_text(jaas::PROPERTY).is_none() {
             self.warnings.push(format!("{} is ignored: a node reads {property}", settings.name(jaas::PROPERTY)));
         }
-        Ok(match mechanism {
+        Ok(Prepared::Ready(match mechanism {
             Mechanism::Gssapi => Checker::Gssapi(Arc::new(GssapiServer::new(of_listener, &context, &mut self.warnings)?)),
             Mechanism::Plain => {
                 let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE));
@@ -89,14 +121,8 @@ impl SaslServer {
                 Checker::Plain(Arc::new(server))
             }
             Mechanism::Scram(mechanism) => Checker::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::of(settings)))),
-            Mechanism::OAuthBearer => {
-                let validator = Validator::new(settings, &context.module(jaas::OAUTH_MODULE)).await?;
-                if validator.is_unsecured() {
-                    self.warnings.push("OAUTHBEARER accepts tokens without a signature: anybody can log in as any user".to_owned());
-                }
-                Checker::OAuthBearer(Arc::new(validator))
-            }
-        })
+            Mechanism::OAuthBearer => return Ok(Prepared::AwaitsKeys(context.module(jaas::OAUTH_MODULE))),
+        }))
     }
 
     /// Returns the names of the enabled mechanisms.

@@ -11,11 +11,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_security::internal::check_gssapi;
+use ottla_security::internal::{check_gssapi, check_mechanisms};
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tracing::{info, warn};
 
+use super::gate::check_principal_builder;
 use super::{Authentication, Gate, advice};
 use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
 use crate::broker::net::ports::is_wildcard;
@@ -115,6 +116,30 @@ impl Authentication {
         }
         Ok(())
     }
+
+    /// Checks the settings of logins, which count only at the next start. A node that cannot start
+    /// takes no correction.
+    fn validate_next_start(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+        let is_changed = |prefix: &str| new.differences(old).any(|name| name.starts_with(prefix));
+        let check = |gate: &Gate| -> Result<(), SettingError> {
+            let settings = new.settings().of_listener(&gate.listener);
+            if is_changed("principal.builder.class") {
+                check_principal_builder(&settings)?;
+            }
+            if is_changed("sasl.") && gate.sasl.is_some() {
+                check_mechanisms(&settings, &gate.listener)?;
+            }
+            // Beside other mechanisms the listener would open, but without its Kerberos users.
+            if is_changed("sasl.kerberos.") && gate.mechanisms().contains(&"GSSAPI") {
+                check_gssapi(&settings, &gate.listener)?;
+            }
+            Ok(())
+        };
+        for gate in self.gates() {
+            check(&gate).map_err(|error| format!("listener {}: {error}", gate.listener))?;
+        }
+        if is_changed("sasl.") { self.outgoing.validate(new).map_err(|error| error.0) } else { Ok(()) }
+    }
 }
 
 fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
@@ -141,13 +166,7 @@ impl Reconfigurable for Authentication {
                 ServerTls::new(&new.settings().of_listener(listener), *security_protocol).map_err(|error| refuse(listener, error))?;
             }
         }
-        // These count only at the next start, and a node that cannot start takes no correction.
-        if new.differences(old).any(|name| name.starts_with("sasl.kerberos.")) {
-            for gate in self.gates().iter().filter(|gate| gate.mechanisms().contains(&"GSSAPI")) {
-                let listener = &gate.listener;
-                check_gssapi(&new.settings().of_listener(listener), listener).map_err(|error| refuse(listener, error))?;
-            }
-        }
+        self.validate_next_start(old, new)?;
         let mut verdict = Ok(());
         self.for_each_link(new, |listener, link| {
             if verdict.is_ok() && is_changed(listener) {

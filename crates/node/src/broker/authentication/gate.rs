@@ -108,7 +108,7 @@ impl Gate {
 }
 
 /// Refuses a Java class that names clients, because ACLs would apply to the wrong ones without it.
-fn check_principal_builder(settings: &Settings) -> Result<(), SettingError> {
+pub(super) fn check_principal_builder(settings: &Settings) -> Result<(), SettingError> {
     const KEY: &str = "principal.builder.class";
     match settings.text(KEY) {
         None | Some(DEFAULT_PRINCIPAL_BUILDER) => Ok(()),

@@ -44,6 +44,12 @@ impl Outgoing {
         [&self.brokers, &self.controllers].into_iter().try_for_each(|loaded| loaded.borrow().clone().map(drop))
     }
 
+    /// Returns an error if credentials that work now could not be read from `config`.
+    pub(super) fn validate(&self, config: &BrokerConfig) -> Result<(), SettingError> {
+        let all = [&self.brokers, &self.controllers].into_iter().zip(targets(config));
+        all.filter(|(current, _)| current.borrow().is_ok()).try_for_each(|(_, target)| load(config, target, None).map(drop))
+    }
+
     /// Returns the credentials that have TLS, by the listener that they are for.
     pub(super) fn with_tls(&self) -> BTreeMap<String, Credentials> {
         let config = Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner));
