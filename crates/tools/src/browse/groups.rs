@@ -94,9 +94,7 @@ impl Groups {
         let now = Instant::now();
         self.known.retain(|_, group| now - group.charted < FORGET_AFTER);
         for (members, offsets) in groups {
-            // The chart begins again, or a partition that goes offline would look like progress.
-            let lags = |offsets: &GroupOffsets| offsets.partitions.iter().filter(|row| row.lag.is_some()).count();
-            let before = self.known.remove(&offsets.group).filter(|group| lags(&group.offsets) == lags(&offsets));
+            let before = self.known.remove(&offsets.group);
             // Scrolling makes looks frequent, which must not speed up the chart.
             let charted = before.as_ref().map(|group| group.charted).filter(|at| now - *at < TICK * 3 / 4);
             let mut history = before.map(|group| group.history).unwrap_or_default();

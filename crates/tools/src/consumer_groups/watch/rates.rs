@@ -76,12 +76,19 @@ pub(crate) struct History {
     produced: Meter,
     /// The newest lag is the last.
     lags: VecDeque<(u64, Option<i64>)>,
+    /// The number of partitions that each of `lags` sums up.
+    summed: usize,
 }
 
 impl History {
     pub(crate) fn add(&mut self, at_ms: u64, group: &GroupOffsets) {
         self.consumed.add(at_ms, offsets(group, |row| row.current_offset));
         self.produced.add(at_ms, offsets(group, |row| row.log_end_offset));
+        // The lags begin again, or a partition that goes offline would look like progress.
+        let summed = group.partitions.iter().filter(|row| row.lag.is_some()).count();
+        if std::mem::replace(&mut self.summed, summed) != summed {
+            self.lags.clear();
+        }
         self.lags.push_back((at_ms, group.total_lag));
         while self.lags.len() > HISTORY {
             self.lags.pop_front();
@@ -155,6 +162,17 @@ mod tests {
         let rates = history(&[(0, None, 5000), (1000, Some(4000), 5000)]).rates();
         assert_eq!((rates.consumed_per_second, rates.seconds_to_catch_up), (None, None));
         assert_eq!(history(&[(0, None, 5000)]).rates().seconds_to_catch_up, None);
+    }
+
+    #[test]
+    fn a_partition_that_goes_offline_is_no_progress() {
+        let mut history = History::default();
+        for (at_ms, lag) in [(0, Some(900)), (1000, None), (2000, None)] {
+            let rows = [Some(100), lag].map(|lag| PartitionOffsets { lag, ..Default::default() });
+            history.add(at_ms, &GroupOffsets::new("g", "Empty", Vec::from(rows)));
+        }
+        assert_eq!(history.rates().seconds_to_catch_up, None);
+        assert_eq!(history.graph(), "██");
     }
 
     #[test]
