@@ -105,6 +105,8 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
     screen.keys("tsoon\r").shows(&["'soon' is not a time"]).await.keys(ESC).lacks("soon").await.selects(" k1200 ").await;
     screen.keys("o9:1\r").shows(&["the last partition is 3"]).await;
     screen.keys(CLEAR).keys("2:1\r").selects(" 2 1 k10 ").await.shows(&["partition 2", " 2 0 k3 ", " 2 2 k17 "]).await;
+    screen.lacks("No record at").await.keys("o9999\r").shows(&["No record at offset 9999"]).await.selects(" k2397 ").await;
+    screen.keys(DOWN).lacks("No record at").await;
     screen.keys("p").keys(CLEAR).keys("3\r").shows(&["There are no records"]).await;
     screen.keys("p").keys(CLEAR).keys("\r").selects(" k2399 ").await;
 }

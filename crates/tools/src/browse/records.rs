@@ -252,14 +252,14 @@ impl Records {
         }
         let window = &self.window;
         let Some(extent) = window.extent else { return "Reading…".to_owned() };
-        let following = if window.is_following { format!("Following, {}/s · ", rate(window.per_second).text) } else { String::new() };
+        let note = match window.missed() {
+            Some(offset) => format!("No {} at offset {offset} · ", if window.scope.search.is_some() { "match" } else { "record" }),
+            None if window.is_following => format!("Following, {}/s · ", rate(window.per_second).text),
+            None => String::new(),
+        };
         let Some(search) = &window.scope.search else {
             let reading = if window.is_reading() && !window.is_following { " · Reading…" } else { "" };
-            return format!(
-                "{following}{} in {}{reading}",
-                counted(extent.records, "record"),
-                counted(extent.partitions as i64, "partition")
-            );
+            return format!("{note}{} in {}{reading}", counted(extent.records, "record"), counted(extent.partitions as i64, "partition"));
         };
         let found = format!("{} found", count(window.rows.len() as i64));
         let state = match (window.is_complete(), window.is_reading()) {
@@ -268,7 +268,7 @@ impl Records {
             (false, false) if window.is_stopped => format!("Stopped, {found}; ↓ at the end goes on"),
             (false, false) => format!("{found} so far; more as you scroll"),
         };
-        format!("{following}{state} · {} {}", if search.is_condition() { "where" } else { "with" }, search.as_str())
+        format!("{note}{state} · {} {}", if search.is_condition() { "where" } else { "with" }, search.as_str())
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {

@@ -43,6 +43,8 @@ pub(super) struct Window {
     pub(super) is_stopped: bool,
     /// Whether the selected row stays in the middle, as it does after a jump.
     pub(super) is_centred: bool,
+    /// The offset to which the user has jumped.
+    sought: Option<i64>,
     pub(super) is_following: bool,
     following: Option<Job<Fresh>>,
     pub(super) per_second: Option<f64>,
@@ -65,6 +67,7 @@ impl Window {
             paging: None,
             is_stopped: false,
             is_centred: !is_newest,
+            sought: if let Origin::Offset(offset) = &origin { Some(*offset) } else { None },
             is_following: false,
             following: None,
             per_second: None,
@@ -83,6 +86,11 @@ impl Window {
 
     pub(super) fn selected(&self) -> Option<&Row> {
         self.rows.get(self.selection.at)
+    }
+
+    /// Returns the offset of a jump that has selected another record, until the user moves.
+    pub(super) fn missed(&self) -> Option<i64> {
+        self.sought.filter(|sought| self.is_centred && self.selected().is_some_and(|row| row.offset != *sought))
     }
 
     pub(super) fn is_reading(&self) -> bool {
