@@ -243,6 +243,18 @@ async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
 }
 
 #[tokio::test]
+async fn figures_that_stand_still_are_reported_before_the_call_has_failed() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let screen = Screen::start(at(&broker, "ottla browse|--timeout|600000"));
+    screen.shows(&[" t 1 0 "]).await;
+    broker.signal(Signal::STOP);
+    screen.shows(&["no answer for 3 s"]).await;
+    broker.signal(Signal::CONT);
+    screen.lacks("no answer").await;
+}
+
+#[tokio::test]
 async fn a_lost_broker_does_not_hide_other_trouble() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);

@@ -17,6 +17,10 @@ use crate::client::admin::{Admin, IsolationLevel};
 /// The pause between two looks at figures that change, and before another attempt after an error.
 pub(super) const TICK: Duration = Duration::from_secs(2);
 
+/// The time after which a call without an answer is reported, and what the report says.
+const PATIENCE: Duration = Duration::from_secs(3);
+const LATE: &str = "no answer for 3 s; still trying";
+
 type Work = Pin<Box<dyn Future<Output = ()>>>;
 
 /// What all jobs share.
@@ -72,6 +76,8 @@ impl<T> Job<T> {
                     self.trouble = None;
                     return Some(report);
                 }
+                // An earlier attempt has told more.
+                Err(trouble) if trouble == LATE && self.trouble.is_some() => {}
                 Err(trouble) => self.trouble = Some(trouble),
             }
         }
@@ -102,6 +108,17 @@ impl<T> Reporter<T> {
     pub(super) async fn suffer(&self, trouble: String) {
         self.complain(&trouble);
         tokio::time::sleep(TICK).await;
+    }
+
+    /// Awaits a call, and reports if it is late. Figures that stand still would else look current
+    /// until the call's time is over.
+    pub(super) async fn await_answer<A>(&self, call: impl Future<Output = A>) -> A {
+        let mut call = Box::pin(call);
+        if let Ok(answer) = tokio::time::timeout(PATIENCE, &mut call).await {
+            return answer;
+        }
+        self.send(Err(LATE.to_owned()));
+        call.await
     }
 
     fn send(&self, report: Result<T, String>) {

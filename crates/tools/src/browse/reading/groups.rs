@@ -23,7 +23,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
         let names = next_wanted(&mut wanted, pause).await;
         let round = Instant::now();
         if round >= list_at {
-            match context.admin.list_groups(&Kind::Consumer.filter()).await {
+            match reporter.await_answer(context.admin.list_groups(&Kind::Consumer.filter())).await {
                 Ok(listed) => {
                     // A larger cluster is asked less often.
                     list_at = round + TICK + Duration::from_millis(2 * listed.groups.len() as u64);
@@ -36,7 +36,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
                 }
             }
         }
-        let trouble = if names.is_empty() { None } else { describe(&context.admin, &names, &reporter).await };
+        let trouble = if names.is_empty() { None } else { reporter.await_answer(describe(&context.admin, &names, &reporter)).await };
         if let Some(trouble) = trouble.as_ref().or(unlisted.as_ref()) {
             reporter.complain(trouble);
         }

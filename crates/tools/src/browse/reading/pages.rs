@@ -152,7 +152,7 @@ pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: 
             source.forget_partitions();
             partitions_at = now + PARTITIONS_LAST;
         }
-        let mut fresh = match look(&mut source, &seen).await {
+        let mut fresh = match look(&mut source, &seen, &reporter).await {
             Ok(fresh) => fresh,
             Err(trouble) => {
                 reporter.suffer(trouble).await;
@@ -175,8 +175,8 @@ pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: 
     }
 }
 
-async fn look(source: &mut Source, seen: &Offsets) -> Result<Fresh, String> {
-    let ends = source.offsets(OffsetSpec::Latest).await?;
+async fn look(source: &mut Source, seen: &Offsets, reporter: &Reporter<Fresh>) -> Result<Fresh, String> {
+    let ends = reporter.await_answer(source.offsets(OffsetSpec::Latest)).await?;
     let topic_id = source.topic_id().await?;
     let mut fresh = Fresh { topic_id, rows: Vec::new(), ends, gap: None, extent: None, per_second: None, omission: None };
     if fresh.ends == *seen {

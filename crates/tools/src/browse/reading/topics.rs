@@ -61,7 +61,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
         let names = next_wanted(&mut wanted, pause).await;
         let round = Instant::now();
         if round >= list_at {
-            match list(&context.admin).await {
+            match reporter.await_answer(list(&context.admin)).await {
                 Ok((names, listed)) => {
                     // A larger cluster is asked less often.
                     list_at = round + TICK + Duration::from_millis(2 * names.len() as u64);
@@ -75,7 +75,8 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
             }
         }
         if !names.is_empty() {
-            reporter.report(Report::Figures(measure(&context.admin, &names, &listing, &mut measured, began).await));
+            let figures = reporter.await_answer(measure(&context.admin, &names, &listing, &mut measured, began)).await;
+            reporter.report(Report::Figures(figures));
         }
         pause = round.elapsed().saturating_mul(4).clamp(TICK, 5 * TICK);
     }
