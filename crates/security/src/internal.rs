@@ -6,6 +6,7 @@ pub use crate::aws::profiles::parse_aws_profiles;
 pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
 pub use crate::aws::sts::{sts_url, xml_text};
+pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
 pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands};
 pub use crate::http::proxy::is_no_proxy_host;

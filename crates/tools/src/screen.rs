@@ -2,10 +2,11 @@
 //! for Enter. `ottla browse` and `--watch` use it.
 //!
 //! Invariant: the terminal is restored when the [`Screen`] is dropped, before the message of a panic
-//! on any thread, and while Ctrl-Z has stopped the process. The caller listens for the signals that
-//! end it, so that it drops the screen then too.
+//! on any thread, while Ctrl-Z has stopped the process, and while a login's command runs. The caller
+//! listens for the signals that end it, so that it drops the screen then too.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
@@ -44,6 +45,12 @@ enum State {
 
 static STATE: Mutex<State> = Mutex::new(State::Normal);
 static PANIC: Notify = Notify::const_new();
+/// The number of logins' commands that are running. The terminal is theirs.
+static COMMANDS: AtomicUsize = AtomicUsize::new(0);
+static COMMAND_ENDED: Notify = Notify::const_new();
+/// Locked while a key may be read, which is for [`READ_FOR`] at a time.
+static READING: Mutex<()> = Mutex::new(());
+const READ_FOR: Duration = Duration::from_millis(200);
 
 fn state() -> MutexGuard<'static, State> {
     STATE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -64,6 +71,7 @@ impl Screen {
     pub(crate) fn open() -> io::Result<Screen> {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
+            ottla_security::internal::wrap_commands(step_aside);
             let report = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| {
                 restore();
@@ -103,6 +111,7 @@ impl Screen {
                 _ = self.quits.recv() => return Event::Ended(QUIT),
                 _ = self.stops.recv() => stop(),
                 _ = self.continues.recv() => self.awaits_foreground = true,
+                () = COMMAND_ENDED.notified() => self.awaits_foreground = true,
                 _ = self.looks.tick(), if self.awaits_foreground => {
                     // After `bg` or `kill` the terminal belongs to the shell, whose `fg` sends no
                     // signal to a job that runs.
@@ -147,6 +156,9 @@ impl Drop for Screen {
 
 fn lend() -> io::Result<()> {
     let mut state = state();
+    if COMMANDS.load(Ordering::SeqCst) > 0 {
+        return Ok(());
+    }
     if matches!(*state, State::Normal) {
         *state = State::Lent(io::stdin().is_terminal().then(|| termios::tcgetattr(io::stdin())).transpose()?);
     }
@@ -173,6 +185,26 @@ fn restore() {
     }
 }
 
+/// Leaves the terminal to a login's command, which may ask for a passphrase. Otherwise the screen
+/// would take some of its letters for keys, and show them.
+fn step_aside(command: &dyn Fn()) {
+    COMMANDS.fetch_add(1, Ordering::SeqCst);
+    drop(READING.lock());
+    let was_shown = matches!(*state(), State::Lent(_));
+    restore();
+    let settings = termios::tcgetattr(io::stdin()).ok().filter(|_| was_shown);
+    if was_shown {
+        let _ = writeln!(io::stdout(), "Running the login's command…");
+    }
+    command();
+    // A command that was ended at its prompt leaves the echo off, and half a passphrase unread.
+    if let Some(settings) = settings {
+        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &settings);
+    }
+    COMMANDS.fetch_sub(1, Ordering::SeqCst);
+    COMMAND_ENDED.notify_one();
+}
+
 /// Stops the process as Ctrl-Z usually does.
 fn stop() {
     // In the session's first process group, as under `ssh -t`, no shell could continue the process.
@@ -184,9 +216,9 @@ fn stop() {
 
 fn read_keys(events: &mpsc::Sender<Event>) {
     loop {
-        let event = match event::read() {
-            Ok(event::Event::Key(key)) => Event::Key(key),
-            Ok(event::Event::Paste(text)) => Event::Pasted(text),
+        let event = match next_input() {
+            Ok(Some(event::Event::Key(key))) => Event::Key(key),
+            Ok(Some(event::Event::Paste(text))) => Event::Pasted(text),
             Ok(_) => continue,
             Err(_) => Event::Ended(HUNG_UP),
         };
@@ -194,6 +226,17 @@ fn read_keys(events: &mpsc::Sender<Event>) {
             return;
         }
     }
+}
+
+/// Returns `None` after a while without input, and reads nothing while a login's command runs.
+fn next_input() -> io::Result<Option<event::Event>> {
+    let reading = READING.lock();
+    if COMMANDS.load(Ordering::SeqCst) > 0 {
+        drop(reading);
+        std::thread::sleep(READ_FOR);
+        return Ok(None);
+    }
+    event::poll(READ_FOR)?.then(event::read).transpose()
 }
 
 /// Ends the command when its terminal is closed, even if no SIGHUP arrives. Crossterm would read the

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::oauth::{Issuer, token};
 use super::{SECRET, Secured, fails, succeeds};
 use crate::tools::call;
+use crate::tools::screen::{Screen, is_normal, text};
 
 /// A script that counts its runs.
 struct Script {
@@ -55,6 +56,22 @@ async fn one_run_serves_all_connections_and_leaves_the_input_to_the_producer() {
     let config = node.config(ClientKind::Admin, "SASL_SSL", &(slow.login("PLAIN") + "\nsocket.connection.setup.timeout.ms=2000"));
     Admin::connect(&config).await.expect("logs in");
     assert_eq!(slow.runs(), 1);
+}
+
+#[tokio::test]
+async fn a_screen_leaves_the_terminal_to_a_command_that_asks() {
+    let node = Secured::start("");
+    succeeds(node.tool("PLAINTEXT", "", "kafka-console-producer --topic t").input(b"hello\n")).await;
+    let script = Script::new("if [ -f ask ]; then rm ask; printf Passphrase: >/dev/tty; head -n 1 /dev/tty >typed; fi; echo s3cret-a");
+    let login = script.login("PLAIN") + "\nsasl.login.command.reuse.ms=0";
+    let mut screen = Screen::start(node.tool("SASL_PLAINTEXT", &login, "ottla browse"));
+    screen.shows(&[" t 1 1 "]).await;
+    std::fs::write(script.dir.path().join("ask"), "").expect("written");
+    // Records are fetched on a connection of their own.
+    screen.keys("\r").until("the prompt", |screen| is_normal(screen) && text(screen).contains("Passphrase:")).await;
+    screen.keys("quite quiet\r").shows(&[" 0 0 - hello "]).await.keys("q");
+    assert_eq!(screen.ends().await, Some(0));
+    assert_eq!(std::fs::read_to_string(script.dir.path().join("typed")).expect("the file"), "quite quiet\n");
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ mod reassign_partitions;
 mod replica_verification;
 mod run_class;
 #[cfg(target_os = "linux")]
-mod screen;
+pub(crate) mod screen;
 mod searching;
 mod secrets;
 mod serve_secure;

@@ -34,7 +34,7 @@ struct Shown {
     is_closed: bool,
 }
 
-pub(super) struct Screen {
+pub(crate) struct Screen {
     child: Child,
     terminal: File,
     shown: watch::Sender<Shown>,
@@ -46,7 +46,7 @@ fn side(cells: u16) -> NonZeroU16 {
 
 impl Screen {
     /// Starts a call on a terminal of 80x24.
-    pub(super) fn start(call: Call) -> Screen {
+    pub(crate) fn start(call: Call) -> Screen {
         Screen::of(call.command.as_std())
     }
 
@@ -83,7 +83,7 @@ impl Screen {
     }
 
     /// Types keys. Wait for the effect of an Escape before the next key, or both are read as one.
-    pub(super) fn keys(&self, keys: &str) -> &Screen {
+    pub(crate) fn keys(&self, keys: &str) -> &Screen {
         (&self.terminal).write_all(keys.as_bytes()).expect("it takes keys");
         self
     }
@@ -105,7 +105,7 @@ impl Screen {
     }
 
     /// Waits until the screen meets a condition.
-    pub(super) async fn until(&self, what: &str, is_met: impl Fn(&vt100::Screen) -> bool) -> &Screen {
+    pub(crate) async fn until(&self, what: &str, is_met: impl Fn(&vt100::Screen) -> bool) -> &Screen {
         let mut was_met = false;
         let is_decided = |shown: &Shown| {
             // Ratatui ends each frame with this code, and half a frame says nothing.
@@ -119,7 +119,7 @@ impl Screen {
     }
 
     /// Waits until the screen has all these texts. Any number of blanks counts as one.
-    pub(super) async fn shows(&self, texts: &[&str]) -> &Screen {
+    pub(crate) async fn shows(&self, texts: &[&str]) -> &Screen {
         self.until(&format!("{texts:?}"), |screen| texts.iter().all(|wanted| text(screen).contains(wanted))).await
     }
 
@@ -140,7 +140,7 @@ impl Screen {
     }
 
     /// Waits for the end, checks that the terminal is as it was before, and returns the exit code.
-    pub(super) async fn ends(&mut self) -> Option<i32> {
+    pub(crate) async fn ends(&mut self) -> Option<i32> {
         let status = timeout(PATIENCE, self.child.wait()).await.expect("it ends").expect("a status");
         timeout(PATIENCE, self.shown.subscribe().wait_for(|shown| shown.is_closed)).await.map(drop).expect("the terminal is closed");
         self.until("its normal state", is_normal).await;
@@ -150,11 +150,11 @@ impl Screen {
     }
 }
 
-pub(super) fn is_normal(screen: &vt100::Screen) -> bool {
+pub(crate) fn is_normal(screen: &vt100::Screen) -> bool {
     !screen.alternate_screen() && !screen.hide_cursor() && !screen.inverse()
 }
 
 /// Returns the lines of a screen, each with one blank around each word.
-pub(super) fn text(screen: &vt100::Screen) -> String {
+pub(crate) fn text(screen: &vt100::Screen) -> String {
     screen.rows(0, screen.size().1.get()).map(|row| format!(" {} \n", row.split_whitespace().collect::<Vec<_>>().join(" "))).collect()
 }

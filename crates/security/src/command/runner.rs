@@ -9,7 +9,7 @@
 use std::io::ErrorKind;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_wire::common::text;
@@ -33,6 +33,10 @@ type Run = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
 /// The latest run of each command. A tool may have several clients, and should ask its user once.
 static RUNS: Mutex<Vec<(Vec<String>, Run)>> = Mutex::new(Vec::new());
 static IS_ALLOWED: AtomicBool = AtomicBool::new(false);
+static WRAPPER: OnceLock<Wrapper> = OnceLock::new();
+
+/// Must call its argument once, which runs a command to its end.
+type Wrapper = fn(&dyn Fn());
 
 /// Lets the clients of this process run `sasl.password.command`, `sasl.oauthbearer.token.command` and
 /// the `credential_process` of an AWS profile. Without this call, they refuse all three.
@@ -41,6 +45,12 @@ static IS_ALLOWED: AtomicBool = AtomicBool::new(false);
 /// undone, so a program that takes client properties from other people must not call it.
 pub fn allow_commands() {
     IS_ALLOWED.store(true, Ordering::Relaxed);
+}
+
+/// Makes all later commands run inside `wrapper`, so that a tool which reads keys can leave the
+/// terminal to them. Only the first call has an effect.
+pub fn wrap_commands(wrapper: Wrapper) {
+    let _ = WRAPPER.set(wrapper);
 }
 
 pub(super) fn check_allowed() -> Result<(), String> {
@@ -85,7 +95,11 @@ impl Runner {
             let output = runtime.map_err(|error| cannot_run(&command, &error)).and_then(|it| it.block_on(execute(&command, limit)));
             sender.send_replace(Some((Instant::now(), output)));
         };
-        std::thread::Builder::new().name("command".to_owned()).spawn(wait).map_err(|error| cannot_run(words, &error))?;
+        let wrapped = move || match WRAPPER.get() {
+            Some(wrapper) => wrapper(&wait),
+            None => wait(),
+        };
+        std::thread::Builder::new().name("command".to_owned()).spawn(wrapped).map_err(|error| cannot_run(words, &error))?;
         runs.push((words.to_vec(), run.clone()));
         Ok(run)
     }
