@@ -105,6 +105,8 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
     screen.keys("tsoon\r").shows(&["'soon' is not a time"]).await.keys(ESC).lacks("soon").await.selects(" k1200 ").await;
     screen.keys("o9:1\r").shows(&["the last partition is 3"]).await;
     screen.keys(CLEAR).keys("2:1\r").selects(" 2 1 k10 ").await.shows(&["partition 2", " 2 0 k3 ", " 2 2 k17 "]).await;
+    screen.lacks("No record at").await.keys("o9999\r").shows(&["No record at offset 9999"]).await.selects(" k2397 ").await;
+    screen.keys(DOWN).lacks("No record at").await;
     screen.keys("p").keys(CLEAR).keys("3\r").shows(&["There are no records"]).await;
     screen.keys("p").keys(CLEAR).keys("\r").selects(" k2399 ").await;
 }
@@ -238,6 +240,18 @@ async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "first\nsecond\n").await;
     screen.keys(UP).shows(&[" 0 1 - second ", " 0 0 - first "]).await.lacks("earlier").await;
+}
+
+#[tokio::test]
+async fn figures_that_stand_still_are_reported_before_the_call_has_failed() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let screen = Screen::start(at(&broker, "ottla browse|--timeout|600000"));
+    screen.shows(&[" t 1 0 "]).await;
+    broker.signal(Signal::STOP);
+    screen.shows(&["no answer for 3 s"]).await;
+    broker.signal(Signal::CONT);
+    screen.lacks("no answer").await;
 }
 
 #[tokio::test]
