@@ -10,6 +10,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use rustix::fs::{Access, access};
 
 use super::archive::{Flaw, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
 use super::description::{Description, Extent};
@@ -39,13 +40,15 @@ impl FileSink {
         let mut partial_path = path.as_os_str().to_owned();
         partial_path.push(".partial");
         let partial_path = PathBuf::from(partial_path);
-        let directory = frames::directory_of(path);
-        fs::metadata(directory).with_context(|| format!("cannot write into {}", directory.display()))?;
         for path in [path, &partial_path] {
             if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
                 return Err(Failure::new(format!("{} is not a plain file", path.display())).advise("choose another name").into());
             }
         }
+        let directory = frames::directory_of(&partial_path);
+        access(directory, Access::WRITE_OK)
+            .map_err(io::Error::from)
+            .with_context(|| format!("cannot write into {}", directory.display()))?;
         let refused = |path: &Path, why: &dyn std::fmt::Display| {
             Err(Failure::new(format!("{} {why}", path.display())).advise("choose another name, or add --overwrite").into())
         };

@@ -49,6 +49,9 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     done(copy("t --to-file h")).await;
     assert_eq!(fs::metadata(dir.path().join("h")).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(fs::read(&open).unwrap().is_empty());
+    for words in ["t --to-file missing/f --dry-run", "t --to-file missing/ --dry-run"] {
+        refused(copy(words), "cannot write into missing").await;
+    }
     refused(copy("t --to-file /dev/null --overwrite"), "is not a plain file").await;
     assert!(fs::read(&path).unwrap() == second && fs::read(dir.path().join("notes")).unwrap() == b"mine");
     done(copy("t --to-file notes --overwrite")).await;
