@@ -18,6 +18,9 @@ use crate::exit::Failure;
 pub(super) const HEADER_BYTES: usize = 13;
 /// The most that is allocated for a frame before its bytes are there.
 const READ_AHEAD: usize = 16 << 20;
+/// The largest content, because a frame is read whole. It has at most a round or a single batch, and
+/// by default a broker takes no request above 100 MiB.
+const MAX_BYTES: usize = 256 << 20;
 
 /// What is found at a position.
 pub(super) enum Found {
@@ -46,6 +49,9 @@ pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<Found>
         return Ok(Found::Damaged);
     }
     let length = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
+    if length > MAX_BYTES {
+        return Ok(Found::Damaged);
+    }
     let mut content = Vec::with_capacity(length.min(READ_AHEAD));
     if file.take(length as u64).read_to_end(&mut content)? < length {
         return Ok(Found::Cut);
@@ -59,7 +65,10 @@ pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<Found>
 
 /// Writes a frame at `position`, and advances the position.
 pub(super) fn write(file: &File, position: &mut u64, kind: u8, content: &[u8]) -> io::Result<()> {
-    let length = u32::try_from(content.len()).map_err(io::Error::other)?;
+    if content.len() > MAX_BYTES {
+        return Err(io::Error::other(format!("a frame would have {} bytes, and the limit is {MAX_BYTES}", content.len())));
+    }
+    let length = content.len() as u32;
     let mut header = vec![kind];
     header.extend(length.to_be_bytes());
     header.extend(crc32c::crc32c(content).to_be_bytes());

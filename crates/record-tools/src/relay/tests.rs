@@ -3,7 +3,7 @@ use std::fs;
 
 use bytes::Bytes;
 
-use super::archive::Scan;
+use super::archive::{Flaw, MAGIC, Scan};
 use super::journal::Step;
 use super::pack::pack;
 use super::select::select;
@@ -107,6 +107,17 @@ fn every_cut_and_every_changed_byte_of_a_file_is_noticed() {
         assert!(!is_whole(&SAMPLE[..at]) && !is_whole(&changed), "byte {at}");
         examine(&SAMPLE[at..]);
     }
+}
+
+#[test]
+fn a_frame_above_the_limit_is_not_read() {
+    let flaw = |length: u32| {
+        let fields = [&b"H"[..], &length.to_be_bytes(), &[0; 4]].concat();
+        let crc = crc32c::crc32c_append(crc32c::crc32c(&16_u64.to_be_bytes()), &fields);
+        let file = [MAGIC, &fields[..], &crc.to_be_bytes()[..]].concat();
+        Scan::of(&mut &file[..]).unwrap().1.unwrap_err()
+    };
+    assert_eq!((flaw(256 << 20), flaw((256 << 20) + 1)), (Flaw::Cut(16), Flaw::Damaged(16)));
 }
 
 #[test]
