@@ -24,6 +24,7 @@ pub(super) const MAGIC: &[u8] = b"ottla-copy\r\n\x1a\n\0\0";
 pub(super) const VERSION: u32 = 1;
 pub(super) const HEAD: u8 = b'H';
 pub(super) const RECORDS: u8 = b'R';
+pub(super) const GAP: u8 = b'G';
 pub(super) const TRAILER: u8 = b'T';
 /// The size of the partition and the offset with which a frame of records begins.
 const PLACE_BYTES: usize = 12;
@@ -51,13 +52,24 @@ pub(super) enum Flaw {
     Damaged(u64),
 }
 
+/// A frame of records, or one that stands for a gap.
+#[derive(Clone, Copy)]
+struct Entry {
+    partition: i32,
+    /// The offset after the frame.
+    next: i64,
+    position: u64,
+    /// Whether the file lacks the offsets before `next`, as it does those before a partition's start.
+    is_gap: bool,
+}
+
 /// The good part of a file.
 #[derive(Default)]
 pub(super) struct Scan {
     pub(super) head: Option<Head>,
     pub(super) partitions: BTreeMap<i32, Extent>,
-    /// For each frame of records: its partition, the offset after it, and its position.
-    index: Vec<(i32, i64, u64)>,
+    index: Vec<Entry>,
+    gaps: BTreeMap<i32, Vec<Range<i64>>>,
     /// The end of the last frame before the trailer.
     pub(super) length: u64,
     times: Option<(i64, i64)>,
@@ -79,6 +91,7 @@ impl Scan {
                     head => head.ok().map(|head| scan.head = Some(head)),
                 },
                 (Found::Frame(RECORDS, content), Some(_)) => scan.add_records(&content, start),
+                (Found::Frame(GAP, content), Some(_)) => scan.add_gap(&content, start),
                 (Found::Frame(TRAILER, content), Some(_)) => match (scan.check_trailer(&content), file.read(&mut [0])?) {
                     (Some(description), 0) => return Ok((scan, Ok(description))),
                     _ => None,
@@ -115,9 +128,20 @@ impl Scan {
         if partition < 0 || next < extent.end.max(0) {
             return None;
         }
+        self.index.push(Entry { partition, next, position, is_gap: !self.partitions.contains_key(&partition) });
         self.partitions.insert(partition, Extent { end: next, bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64), ..extent });
-        self.index.push((partition, next, position));
         self.times = times;
+        Some(())
+    }
+
+    /// Notes a frame that stands for deleted offsets. Returns `None` if it makes no sense.
+    fn add_gap(&mut self, content: &[u8], position: u64) -> Option<()> {
+        let (partition, next) = content.split_first_chunk()?;
+        let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(next.try_into().ok()?));
+        let extent = self.partitions.get_mut(&partition).filter(|extent| extent.end < next)?;
+        self.gaps.entry(partition).or_default().push(extent.end..next);
+        extent.end = next;
+        self.index.push(Entry { partition, next, position, is_gap: true });
         Some(())
     }
 
@@ -128,6 +152,7 @@ impl Scan {
             *stated = *self.partitions.get(&partition).filter(|found| (found.start, found.end) == (stated.start, stated.end))?;
         }
         (description.oldest_ms, description.newest_ms) = self.times.unzip();
+        description.gaps.clone_from(&self.gaps);
         let is_known = |partition: &i32| self.partitions.contains_key(partition);
         let is_whole = !self.partitions.is_empty() && description.partitions.len() == self.partitions.len();
         (is_whole && description.groups.values().all(|offsets| offsets.keys().all(is_known))).then_some(description)
@@ -138,7 +163,7 @@ impl Scan {
 pub struct Archive {
     path: PathBuf,
     file: File,
-    index: Vec<(i32, i64, u64)>,
+    index: Vec<Entry>,
     /// The number of frames that were read or passed over.
     done: usize,
 }
@@ -168,19 +193,22 @@ impl Archive {
     /// Returns the next round of these offsets, and takes them off.
     pub(super) fn next(&mut self, unread: &mut [Range<i64>]) -> anyhow::Result<Vec<Piece>> {
         let (mut pieces, mut size) = (BTreeMap::<i32, Piece>::new(), 0);
-        while let Some(&(partition, next, mut position)) = self.index.get(self.done).filter(|_| size < ROUND_BYTES) {
+        while let Some(&Entry { partition, next, mut position, is_gap }) = self.index.get(self.done).filter(|_| size < ROUND_BYTES) {
             self.done += 1;
             let Some(unread) = unread.get_mut(partition as usize).filter(|unread| unread.start < next) else { continue };
             let (path, start) = (self.path.display(), position);
             let found = self.file.seek(SeekFrom::Start(position)).and_then(|_| frames::read(&mut self.file, &mut position));
             let content = match found.with_context(|| format!("cannot read {path}"))? {
-                Found::Frame(RECORDS, content) if content.get(4..PLACE_BYTES) == Some(&next.to_be_bytes()[..]) => Bytes::from(content),
+                Found::Frame(RECORDS | GAP, content) if content.get(4..PLACE_BYTES) == Some(&next.to_be_bytes()[..]) => {
+                    Bytes::from(content)
+                }
                 _ => bail!("{path} has changed during the copy"),
             };
             size += content.len();
             let selected = select(partition, &content.slice(PLACE_BYTES..), Vec::new(), unread.start..next)
                 .with_context(|| format!("{path} {}", Flaw::Damaged(start)))?;
-            let piece = pieces.entry(partition).or_insert(Piece { partition, batches: Vec::new(), next });
+            let piece = pieces.entry(partition).or_insert_with(|| Piece::empty(partition, next));
+            piece.lost.extend(is_gap.then_some(unread.start..next));
             piece.batches.extend(selected.batches);
             (piece.next, unread.start) = (next, next);
         }

@@ -1,6 +1,7 @@
 //! What a copy knows about a topic besides its records. A file stores it as JSON.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,9 @@ pub struct Description {
     /// The defaults of its cluster that decide which records the topic accepts and keeps.
     pub inherited_configs: BTreeMap<String, String>,
     pub groups: GroupOffsets,
+    /// The offsets that a file lacks because the topic had deleted them, by partition and in order.
+    #[serde(skip)]
+    pub gaps: BTreeMap<i32, Vec<Range<i64>>>,
     /// The time of the first record, if it is known.
     #[serde(skip)]
     pub oldest_ms: Option<i64>,

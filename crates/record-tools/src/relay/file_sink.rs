@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use rustix::fs::{Access, access};
 
-use super::archive::{Flaw, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
+use super::archive::{Flaw, GAP, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
 use super::description::{Description, Extent};
 use super::frames;
 use super::select::Piece;
@@ -108,7 +108,7 @@ impl FileSink {
         self.check_name()?;
         self.write_beginning(source).map_err(|error| self.unwritable(error))?;
         let new = (0..).zip(&source.partitions).filter(|(partition, _)| !self.partitions.contains_key(partition));
-        let starts = new.map(|(partition, extent)| Piece { partition, batches: Vec::new(), next: extent.start }).collect();
+        let starts = new.map(|(partition, extent)| Piece::empty(partition, extent.start)).collect();
         self.write(starts).map(drop)
     }
 
@@ -160,7 +160,7 @@ impl FileSink {
     /// Writes a round. Returns the number of its records and bytes.
     pub(super) fn write(&mut self, pieces: Vec<Piece>) -> anyhow::Result<(u64, u64)> {
         let (mut records, mut bytes) = (0, 0);
-        for Piece { partition, batches, next } in pieces {
+        for Piece { partition, batches, next, lost } in pieces {
             let place = (partition.to_be_bytes(), next.to_be_bytes());
             let mut parts: Vec<&[u8]> = vec![&place.0, &place.1];
             for batch in &batches {
@@ -168,7 +168,9 @@ impl FileSink {
                 bytes += batch.len() as u64;
                 parts.push(batch);
             }
-            self.append(RECORDS, &parts.concat()).map_err(|error| self.unwritable(error))?;
+            // A topic returns a gap as a piece of its own.
+            let kind = if lost.is_empty() { RECORDS } else { GAP };
+            self.append(kind, &parts.concat()).map_err(|error| self.unwritable(error))?;
             self.partitions.entry(partition).or_insert(Extent { start: next, end: next, bytes: None }).end = next;
         }
         Ok((records, bytes))

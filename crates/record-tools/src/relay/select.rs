@@ -19,6 +19,14 @@ pub(super) struct Piece {
     pub(super) batches: Vec<Bytes>,
     /// The offset at which the next piece begins.
     pub(super) next: i64,
+    /// The offsets in it that the source had deleted before they were copied.
+    pub(super) lost: Vec<Range<i64>>,
+}
+
+impl Piece {
+    pub(super) fn empty(partition: i32, next: i64) -> Piece {
+        Piece { partition, batches: Vec::new(), next, lost: Vec::new() }
+    }
 }
 
 /// Returns the piece that begins at `wanted.start`. `aborted` has the first offset and the producer
@@ -27,7 +35,7 @@ pub(super) fn select(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>
     aborted.sort_unstable();
     let mut aborted = aborted.into_iter().peekable();
     let mut aborting = BTreeSet::new();
-    let mut piece = Piece { partition, batches: Vec::new(), next: wanted.start };
+    let mut piece = Piece::empty(partition, wanted.start);
     let mut at = 0;
     while piece.next < wanted.end {
         let batch = match BatchView::parse(&bytes[at..]) {

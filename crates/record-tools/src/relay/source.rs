@@ -87,7 +87,9 @@ impl Source {
                     return Err(gap(partition, &lost).into());
                 }
                 self.gaps.entry(partition).or_insert_with(|| lost.clone()).end = lost.end;
-                Piece { partition, batches: Vec::new(), next: lost.end }
+                let mut piece = Piece::empty(partition, lost.end);
+                piece.lost.push(lost);
+                piece
             } else {
                 let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id)).collect();
                 select(partition, &topic.bytes_of(&data)?, aborted, unread.clone())

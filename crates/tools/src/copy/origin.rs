@@ -119,8 +119,11 @@ impl Origin {
                 if !options.has("allow-gaps") {
                     return Err(gap(partition, &(position..extent.start)));
                 }
-                plan.gaps.insert(partition, position..extent.start);
+                plan.gaps.push((partition, position..extent.start));
             }
+            // Whoever wrote the file has accepted these.
+            let accepted = self.description.gaps.get(&partition).into_iter().flatten().filter(|lost| position < lost.end);
+            plan.gaps.extend(accepted.map(|lost| (partition, lost.start.max(position)..lost.end)));
             let left = extent.end - position.max(extent.start);
             let share = left as f64 / (extent.end - extent.start).max(1) as f64;
             plan.offsets = plan.offsets.saturating_add(left.unsigned_abs());

@@ -1,6 +1,5 @@
 //! The plan of a copy and its result, for people and as JSON.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
 
@@ -38,8 +37,8 @@ pub(super) struct Plan {
     pub(super) groups: GroupOffsets,
     pub(super) skipped: Skipped,
     pub(super) awaits_groups: bool,
-    /// The offsets that the source has deleted before they were copied, by partition.
-    pub(super) gaps: BTreeMap<i32, Range<i64>>,
+    /// The offsets that the source has deleted before they were copied, each with its partition.
+    pub(super) gaps: Vec<(i32, Range<i64>)>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -71,9 +70,8 @@ impl Plan {
         rows.extend([("Configs", pairs(&self.configs)), ("Meanwhile", pairs(&self.temporary)), ("Groups", groups)]);
         rows.extend(self.left_out.iter().map(|(name, reason)| ("Left out", format!("{name}: {reason}"))));
         rows.extend(self.skipped.iter().map(|(group, reason)| ("Left out", format!("group '{group}': {reason}"))));
-        let lost = |(partition, offsets): (&i32, &Range<i64>)| {
-            format!("offsets {} to {} of partition {partition}", offsets.start, offsets.end - 1)
-        };
+        let lost =
+            |(partition, offsets): &(i32, Range<i64>)| format!("offsets {} to {} of partition {partition}", offsets.start, offsets.end - 1);
         rows.extend(self.gaps.iter().map(|gap| ("Lost", lost(gap))));
         rows.retain(|(_, text)| !text.is_empty());
         rows
@@ -119,7 +117,7 @@ impl Plan {
     }
 
     fn json(&self, copied: Option<Tally>) -> Value {
-        let gap = |(partition, offsets): (&i32, &Range<i64>)| json!({"partition": partition, "start": offsets.start, "end": offsets.end});
+        let gap = |(partition, offsets): &(i32, Range<i64>)| json!({"partition": partition, "start": offsets.start, "end": offsets.end});
         json!({
             "dryRun": copied.is_none(),
             "source": self.source.1,

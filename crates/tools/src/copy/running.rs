@@ -49,7 +49,9 @@ pub(super) async fn run(
     };
     bar.finish_and_clear();
     for (partition, lost) in std::mem::take(&mut source.gaps) {
-        if plan.gaps.insert(partition, lost.clone()).as_ref() != Some(&lost) {
+        if !plan.gaps.contains(&(partition, lost.clone())) {
+            plan.gaps.retain(|(other, _)| *other != partition);
+            plan.gaps.push((partition, lost.clone()));
             session.warn(format_args!("the source has deleted offsets {} to {} of partition {partition}", lost.start, lost.end - 1));
         }
     }

@@ -87,3 +87,23 @@ async fn a_file_of_version_1_opens_whole() {
     assert!(configs(&broker, "orders").await.contains("retention.ms=-1"));
     assert_eq!(committed(&broker, "billing", "orders").await, Some(2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_says_which_records_it_does_not_bring() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let copy = |words: &str| copy(dir.path(), &broker, words);
+    let mut connection = broker.connect();
+    connection.create_topic_with("t", 1, &[FOR_EVER]);
+    write(&mut connection, ("t", 0), 0..4, 10, Compression::None);
+    done(copy("t --to-file holed")).await;
+    write(&mut connection, ("t", 0), 4..10, 10, Compression::None);
+    done(copy("t --to-file full")).await;
+    let all = read(&mut connection, "t", 0, 0);
+    trim(dir.path(), &broker, "t", 8).await;
+    done(copy("t --to-file holed --allow-gaps")).await;
+    // The gap outlasts a run that extends the file.
+    done(copy("t --to-file holed")).await;
+    let result = json(copy("--from-file holed a")).await;
+    assert_eq!(result["gaps"], serde_json::json!([{"partition": 0, "start": 4, "end": 8}]));
+    assert_has(&mut connection, "a", 0, &[&all[..4], &all[8..]].concat());
+}
