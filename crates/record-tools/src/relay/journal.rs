@@ -46,6 +46,9 @@ pub(super) enum Step {
     /// After `skip` offsets of the target that others have written, the next `count` records have
     /// arrived.
     Arrive { skip: i64, count: i64 },
+    /// The source lacked `count` offsets from `start` on, whose records another file may have. This
+    /// does not move the copy.
+    Miss { start: i64, count: i64 },
     /// The records in doubt will not be sent again as they were. The next epoch begins.
     Abandon,
 }
@@ -63,6 +66,8 @@ pub(super) struct Lane {
     pub(super) epochs: i16,
     /// The number of records that have arrived in the current epoch.
     pub(super) arrived: i64,
+    /// The source's offsets before the start of the copy, and its gaps.
+    pub(super) missed: Vec<Range<i64>>,
 }
 
 impl Lane {
@@ -104,9 +109,11 @@ impl Lane {
                     (self.target_end, self.arrived, count) = (end, self.arrived + taken, count - taken);
                 }
             }
+            Step::Miss { start, count } => self.missed.extend((count > 0).then_some(start..start.checked_add(count)?)),
             Step::Abandon => {
                 (self.read, self.epochs, self.arrived) = (self.position(), self.epochs.checked_add(1)?, 0);
                 self.in_doubt.clear();
+                self.missed.retain(|offsets| offsets.start < self.read);
             }
         }
         Some(())
@@ -141,7 +148,7 @@ impl Journal {
         }
         journal.write_notes(Notes { version: VERSION, ..notes })?;
         for (partition, &(start, target_end)) in (0..).zip(partitions) {
-            journal.take(partition, Step::Send { skip: start, count: 0 })?;
+            journal.begin(partition, start)?;
             journal.take(partition, Step::Arrive { skip: target_end, count: 0 })?;
         }
         journal.sync()?;
@@ -150,9 +157,13 @@ impl Journal {
     }
 
     fn read(path: &Path, file: File) -> anyhow::Result<Journal> {
+        Journal::read_with(path, file, &mut |_, _, _| {})
+    }
+
+    fn read_with(path: &Path, file: File, arrived: &mut dyn FnMut(i32, Range<i64>, i64)) -> anyhow::Result<Journal> {
         let mut journal =
             Journal { path: path.to_owned(), file, length: 0, notes: Notes::default(), lanes: BTreeMap::new(), unwritten: Vec::new() };
-        journal.replay(&mut |_, _, _| {})?;
+        journal.replay(arrived)?;
         Ok(journal)
     }
 
@@ -204,8 +215,14 @@ impl Journal {
     }
 
     pub(super) fn lane(&self, partition: i32) -> &Lane {
-        static UNUSED: Lane = Lane { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0 };
+        static UNUSED: Lane = Lane { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0, missed: Vec::new() };
         self.lanes.get(&partition).unwrap_or(&UNUSED)
+    }
+
+    /// Begins a partition at this offset of the source.
+    pub(super) fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
+        self.take(partition, Step::Miss { start: 0, count: start })?;
+        self.take(partition, Step::Send { skip: start, count: 0 })
     }
 
     /// Applies a step in memory. [`Journal::sync`] stores it.
@@ -216,6 +233,7 @@ impl Journal {
             Step::Send { skip, count } => (0, skip, count),
             Step::Arrive { skip, count } => (1, skip, count),
             Step::Abandon => (2, 0, 0),
+            Step::Miss { start, count } => (3, start, count),
         };
         for number in [kind, partition.into(), skip, count] {
             let mut number = number.cast_unsigned();
@@ -243,6 +261,18 @@ impl Journal {
         written.and_then(|()| self.file.sync_data()).with_context(|| format!("cannot write {}", self.path.display()))?;
         self.length = end;
         Ok(())
+    }
+
+    /// Counts the copied records that the source still has and the target has deleted. Each partition
+    /// has its first offset in both. This looks only at the steps on the disk, and changes nothing.
+    pub(super) fn count_deleted(&self, starts: &[(i64, i64)]) -> anyhow::Result<i64> {
+        let mut deleted = 0_i64;
+        Journal::read_with(&self.path, self.file.try_clone()?, &mut |partition, source, target| {
+            let Some(&(source_start, target_start)) = starts.get(partition as usize) else { return };
+            let end = source.end.min(source.start.saturating_add(target_start - target));
+            deleted = deleted.saturating_add(end.saturating_sub(source.start.max(source_start)).max(0));
+        })?;
+        Ok(deleted)
     }
 
     /// Replaces each offset of the source by the target's offset of the first record at or after it,
@@ -278,6 +308,7 @@ fn decode(rest: &mut &[u8]) -> Option<(i32, Step)> {
         0 => Step::Send { skip, count },
         1 => Step::Arrive { skip, count },
         2 => Step::Abandon,
+        3 => Step::Miss { start: skip, count },
         _ => return None,
     };
     Some((partition.try_into().ok()?, step))

@@ -23,11 +23,12 @@ use anyhow::Context;
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
 
+use super::description::Description;
 use super::journal::{Journal, Step};
 use super::pack::{extend, pack};
 use super::select::Piece;
 use super::topic::{Again, Topic};
-use crate::client::admin::IsolationLevel;
+use crate::client::admin::{IsolationLevel, OffsetSpec};
 use crate::client::pool::Use;
 use crate::client::{ApiError, ClientError};
 use crate::exit::Failure;
@@ -105,7 +106,25 @@ impl TopicSink {
 
     /// Begins a partition that the journal does not know yet at this offset of the source.
     pub fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
-        if self.journal.has_lane(partition) { Ok(()) } else { self.journal.take(partition, Step::Send { skip: start, count: 0 }) }
+        if self.journal.has_lane(partition) { Ok(()) } else { self.journal.begin(partition, start) }
+    }
+
+    /// Returns the first offsets that `source` has and an earlier run went without, and their partition.
+    pub fn passed_over(&self, source: &Description) -> Option<(i32, Range<i64>)> {
+        (0..).zip(&source.partitions).find_map(|(partition, extent)| {
+            let gaps = source.gaps.get(&partition).map(Vec::as_slice).unwrap_or_default();
+            let starts = std::iter::once(extent.start).chain(gaps.iter().map(|gap| gap.end));
+            let ends = gaps.iter().map(|gap| gap.start).chain([extent.end]);
+            let missed = &self.journal.lane(partition).missed;
+            Some((partition, starts.zip(ends).find_map(|(start, end)| within(missed, start..end).into_iter().next())?))
+        })
+    }
+
+    /// Returns the number of copied records that the target has deleted, and `source` has not.
+    pub async fn deleted(&self, source: &Description) -> anyhow::Result<i64> {
+        let first = self.topic.list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await?;
+        let starts: Vec<(i64, i64)> = source.partitions.iter().zip(first).map(|(extent, first)| (extent.start, first.offset)).collect();
+        self.journal.count_deleted(&starts)
     }
 
     /// Returns whether somebody else has written to the target since the copy last did.
@@ -245,7 +264,11 @@ impl TopicSink {
                 self.diverged.insert(partition, lane.position());
                 continue;
             }
-            for offsets in within(&packed.offsets, lane.read..piece.next) {
+            let unsent = lane.read..piece.next;
+            for lost in within(&piece.lost, unsent.clone()) {
+                self.journal.take(partition, Step::Miss { start: lost.start, count: lost.end - lost.start })?;
+            }
+            for offsets in within(&packed.offsets, unsent) {
                 let skip = offsets.start - self.journal.lane(partition).read;
                 self.journal.take(partition, Step::Send { skip, count: offsets.end - offsets.start })?;
             }

@@ -60,6 +60,30 @@ fn unproven(records: i64) -> Option<String> {
     Some(format!("--allow-gaps counts {} as copied, which the target has removed or never got", counted(records, "record")))
 }
 
+/// Refuses a run after which the target would lack records that the source has, because a copy only
+/// goes forward. Returns warnings for what the user accepts.
+async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink) -> anyhow::Result<Vec<String>> {
+    let (name, mut warnings) = (&sink.topic.name, Vec::new());
+    let refused = |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to go on without them"));
+    if let Some((partition, offsets)) = sink.passed_over(&origin.description) {
+        let (first, last) = (offsets.start, offsets.end - 1);
+        let text = format!("topic '{name}' lacks offsets {first} to {last} of partition {partition}, and its copy is already past them");
+        if !options.has("allow-gaps") {
+            return Err(refused(text, "--allow-gaps").into());
+        }
+        warnings.push(text);
+    }
+    if let deleted @ 1.. = usize::try_from(sink.deleted(&origin.description).await?)? {
+        let text = format!("topic '{name}' has deleted {} of an earlier run, and no record is copied twice", counted(deleted, "record"));
+        // Two topics with the same retention delete their records at different moments.
+        if origin.topic.is_none() && !options.has("allow-cleanup") {
+            return Err(refused(text, "--allow-cleanup").into());
+        }
+        warnings.push(text);
+    }
+    Ok(warnings)
+}
+
 impl Target {
     async fn inspect(options: &Options, origin: &Origin, side: &Side, name: &str, dir: &Path) -> anyhow::Result<Target> {
         let (source, given, replicas) = (&origin.description, super::options::configs(options)?, options.parsed("replication-factor")?);
@@ -138,6 +162,9 @@ impl Target {
             json!({"topic": name, "clusterId": side.cluster_id(), "created": is_new, "partitions": origin.description.partitions.len()});
         plan.target = (format!("topic '{name}' at {}, {state}", side.label), for_programs);
         plan.warnings.extend(self.sink().and_then(|sink| unproven(sink.assumed)));
+        if let Some(sink) = self.sink() {
+            plan.warnings.extend(check_behind(options, origin, sink).await?);
+        }
         if plan.offsets > 0 {
             self.sink().map_or(Ok(()), TopicSink::check_alone)?;
             self.check_configs(options, origin, name, &mut plan)?;

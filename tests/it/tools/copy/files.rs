@@ -106,4 +106,19 @@ async fn a_restore_says_which_records_it_does_not_bring() {
     let result = json(copy("--from-file holed a")).await;
     assert_eq!(result["gaps"], serde_json::json!([{"partition": 0, "start": 4, "end": 8}]));
     assert_has(&mut connection, "a", 0, &[&all[..4], &all[8..]].concat());
+    done(copy("--from-file holed a")).await;
+    refused(copy("--from-file full a"), "lacks offsets 4 to 7 of partition 0").await;
+
+    done(copy("t --to-file late")).await;
+    done(copy("--from-file late b")).await;
+    refused(copy("--from-file full b"), "lacks offsets 0 to 7 of partition 0").await;
+    let result = json(copy("--from-file full b --allow-gaps")).await;
+    assert!(result["warnings"][0].as_str().unwrap().contains("lacks offsets 0 to 7"), "{result}");
+
+    done(copy("--from-file full c")).await;
+    trim(dir.path(), &broker, "c", 9).await;
+    refused(copy("--from-file full c"), "has deleted 9 records of an earlier run").await;
+    done(copy("--from-file full c --allow-cleanup")).await;
+    let result = json(copy("t c")).await;
+    assert!(result["warnings"][0].as_str().unwrap().contains("has deleted 1 record of"), "{result}");
 }
