@@ -49,6 +49,9 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     done(copy("t --to-file h")).await;
     assert_eq!(fs::metadata(dir.path().join("h")).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(fs::read(&open).unwrap().is_empty());
+    for words in ["t --to-file missing/f --dry-run", "t --to-file missing/ --dry-run"] {
+        refused(copy(words), "cannot write into missing").await;
+    }
     refused(copy("t --to-file /dev/null --overwrite"), "is not a plain file").await;
     assert!(fs::read(&path).unwrap() == second && fs::read(dir.path().join("notes")).unwrap() == b"mine");
     done(copy("t --to-file notes --overwrite")).await;
@@ -83,4 +86,39 @@ async fn a_file_of_version_1_opens_whole() {
     assert_eq!((found.len(), found), (9, expected));
     assert!(configs(&broker, "orders").await.contains("retention.ms=-1"));
     assert_eq!(committed(&broker, "billing", "orders").await, Some(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_says_which_records_it_does_not_bring() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let copy = |words: &str| copy(dir.path(), &broker, words);
+    let mut connection = broker.connect();
+    connection.create_topic_with("t", 1, &[FOR_EVER]);
+    write(&mut connection, ("t", 0), 0..4, 10, Compression::None);
+    done(copy("t --to-file holed")).await;
+    write(&mut connection, ("t", 0), 4..10, 10, Compression::None);
+    done(copy("t --to-file full")).await;
+    let all = read(&mut connection, "t", 0, 0);
+    trim(dir.path(), &broker, "t", 8).await;
+    done(copy("t --to-file holed --allow-gaps")).await;
+    // The gap outlasts a run that extends the file.
+    done(copy("t --to-file holed")).await;
+    let result = json(copy("--from-file holed a")).await;
+    assert_eq!(result["gaps"], serde_json::json!([{"partition": 0, "start": 4, "end": 8}]));
+    assert_has(&mut connection, "a", 0, &[&all[..4], &all[8..]].concat());
+    done(copy("--from-file holed a")).await;
+    refused(copy("--from-file full a"), "lacks offsets 4 to 7 of partition 0").await;
+
+    done(copy("t --to-file late")).await;
+    done(copy("--from-file late b")).await;
+    refused(copy("--from-file full b"), "lacks offsets 0 to 7 of partition 0").await;
+    let result = json(copy("--from-file full b --allow-gaps")).await;
+    assert!(result["warnings"][0].as_str().unwrap().contains("lacks offsets 0 to 7"), "{result}");
+
+    done(copy("--from-file full c")).await;
+    trim(dir.path(), &broker, "c", 9).await;
+    refused(copy("--from-file full c"), "has deleted 9 records of an earlier run").await;
+    done(copy("--from-file full c --allow-cleanup")).await;
+    let result = json(copy("t c")).await;
+    assert!(result["warnings"][0].as_str().unwrap().contains("has deleted 1 record of"), "{result}");
 }
