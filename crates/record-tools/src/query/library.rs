@@ -18,6 +18,30 @@ const LEFT_OUT: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty"
 const DEFINITIONS: &str = r#"
 def IN(values): . as $wanted | any(values; . == $wanted);
 def IN(source; values): any(source | IN(values); .);
+def INDEX(source; name): reduce source as $row ({}; .[$row | name | tostring] = $row);
+def INDEX(name): INDEX(.[]; name);
+def leaf_paths: paths(scalars);
+def tostream:
+  def events($at):
+    if (isarray or isobject) and length > 0 then
+      keys_unsorted as $keys | ($keys[] as $key | .[$key] | events($at + [$key])), [$at + $keys[-1:]]
+    else [$at, .] end;
+  events([]);
+# Each level is updated once, because the meter counts all that an update puts back.
+def delpaths($paths):
+  def from_start($length):
+    if .[0] | isobject then
+      [range($length)][.[0]] as $slice
+      | if length == 1 then $slice[] | [.] else .[1:] | from_start($slice | length) | .[0] = ($slice[.[0]] | values) end
+    elif .[0] | isnumber and . < 0 then .[0] += $length | select(.[0] >= 0) end;
+  def without($paths):
+    if $paths | any(. == []) then empty
+    elif . != null then
+      (if isarray then length as $length | $paths | map(from_start($length)) else $paths end) as $paths
+      | reduce ($paths | group_by(.[0]) | reverse[]) as $same (.; if has($same[0][0]) then .[$same[0][0]] |= without($same | map(.[1:])) end)
+    end;
+  first(without($paths), null);
+def del(f): delpaths([path(f)]);
 def join($separator): [.[] | if . == null then "" else tostring end] | .[1:][] |= $separator + . | add // "";
 def tonumber:
   if isstring and (startswith("0") or startswith("-0") or startswith("+")) then
