@@ -305,6 +305,9 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
         (None, "-V" | "--version" | "-version") => version(&mut session),
         (None, "help" | "-h" | "--help" | "-help") => overview(&mut session, &described, rest.iter().any(|word| word == "--all")),
         (None, "") => overview(&mut session, &described, false).map(|_| Exit(2)),
+        (None, flag) if flag.starts_with('-') && !rest.is_empty() => {
+            Err(exit::Usage::new("options go after the command, as in 'ottla topics -b HOST:PORT' or 'ottla topics --profile NAME'").into())
+        }
         (None, other) => Err(overview::unknown_command(other, &commands(&described)).into()),
     };
     session.conclude(result).into()

@@ -128,6 +128,7 @@ async fn a_word_from_elsewhere_gets_a_hint() {
         ("kafka-console-producer --from-begining", "; --from-beginning is an option of kafka-console-consumer\n"),
         ("kafka-topics --frobnicate", "unknown option --frobnicate\n"),
         ("kafka-topics list", "unexpected argument 'list' ignored; did you mean --list?\n"),
+        ("ottla --profile x topics", "ottla: options go after the command, as in"),
         ("ottla tail", "unknown command 'tail'; did you mean 'consume'?\n"),
     ] {
         let transcript = call(line).transcript().await;
