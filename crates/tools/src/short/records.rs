@@ -74,7 +74,15 @@ pub(super) const CONSUME: Short = Short {
 fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
     sentence.operands_to("topic", "TOPIC")?;
     sentence.require(&["topic", "include"], "TOPIC")?;
+    // Users of kcat and rpk write a template after `-f`.
+    if sentence.has("follow") && sentence.values("topic").iter().any(|topic| topic.contains('%')) {
+        return Err(Usage::new("-f means --follow here; write a template after --format"));
+    }
     sentence.check_topics(Some("ottla consume --include"))?;
+    // The tool would read without a limit, and a group would commit all of it.
+    if sentence.values("max-messages").iter().any(|count| count.starts_with('-')) {
+        return Err(Usage::new("-n cannot be negative; for the last records use --tail N"));
+    }
     let follows = !sentence.take("follow").is_empty();
     if follows && sentence.has("exit-at-end") {
         return Err(Usage::new("--follow and --exit-at-end cannot be used together"));

@@ -32,7 +32,7 @@ pub(super) const CREATE: Short = Short {
         "orders -p 3 -r 1 -c retention.ms=7d",
         "--create --topic orders --partitions 3 --replication-factor 1 --config retention.ms=7d",
     )],
-    translate: |sentence| named(sentence, None),
+    translate: create,
     ..LIST
 };
 
@@ -73,6 +73,18 @@ pub(super) const DELETE: Short = Short {
     translate: |sentence| named(sentence, Some("ottla topics --delete --topic")),
     ..ALTER
 };
+
+/// Takes the new topics. A number beside a name is more likely meant as the number of partitions.
+fn create(sentence: &mut Sentence) -> Result<(), Usage> {
+    let topics = sentence.operands("TOPIC")?;
+    let is_number = |topic: &str| topic.bytes().all(|byte| byte.is_ascii_digit());
+    let has_name = sentence.has("topic") || topics.iter().any(|topic| !is_number(topic));
+    if let Some(number) = topics.iter().find(|topic| has_name && is_number(topic)) {
+        return Err(Usage(format!("'{number}' would be another topic; write -p {number} for partitions, or --topic {number} for a topic")));
+    }
+    topics.into_iter().for_each(|topic| sentence.add("topic", topic));
+    named(sentence, None)
+}
 
 /// Takes at least one topic.
 fn named(sentence: &mut Sentence, for_patterns: Option<&str>) -> Result<(), Usage> {
