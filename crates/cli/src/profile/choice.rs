@@ -66,6 +66,10 @@ impl Known {
         self.cluster_id.as_deref().is_some_and(|id| !COMMON_IDS.contains(&id))
     }
 
+    fn lacks_address(&self) -> String {
+        format!("profile '{}' has no address; give it one, or name the brokers too", self.name)
+    }
+
     fn allows(&self, api: ApiKey, consent: &Consent) -> Result<(), String> {
         self.allows_change(format_args!("{} would change the cluster", api.name()), consent)
     }
@@ -108,6 +112,8 @@ pub(crate) struct Choice {
     clusters: Clusters,
     consent: Arc<Consent>,
     local_broker: Option<Arc<LocalBroker>>,
+    /// Whether `KAFKA_BOOTSTRAP_SERVERS` is set but empty.
+    has_empty_variable: bool,
 }
 
 impl Choice {
@@ -137,7 +143,8 @@ impl Choice {
         let mut guarded: Vec<Known> = guarded.map(|(name, entry)| lenient(name, entry)).collect();
         guarded.sort_by_key(|profile| !profile.read_only);
         let (consent, local_broker) = (Arc::clone(session.consent()), session.local_broker().cloned());
-        Ok(Choice { chosen, guarded, is_compat: session.compat(), clusters, consent, local_broker })
+        let has_empty_variable = session.variable("KAFKA_BOOTSTRAP_SERVERS").is_some_and(|servers| servers.trim().is_empty());
+        Ok(Choice { chosen, guarded, is_compat: session.compat(), clusters, consent, local_broker, has_empty_variable })
     }
 
     /// Returns whether the chosen profile says where to connect.
@@ -181,6 +188,13 @@ impl Choice {
     pub(crate) fn into_chooser(self) -> ProfileChooser {
         Arc::new(move |named: Option<&str>, variable: Option<&str>| match &self.local_broker {
             Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_ruled_out() => {
+                // In both cases the user has tried to name a cluster, which is hardly the local one.
+                if let Some((asked, ChosenBy::Flag)) = &self.chosen {
+                    return Err(asked.lacks_address());
+                }
+                if self.has_empty_variable {
+                    return Err("KAFKA_BOOTSTRAP_SERVERS is empty; give it an address, or unset it for the local broker".to_owned());
+                }
                 let address = local.take();
                 let mut profile = self.choose(Some(address), None)?;
                 profile.properties.insert("bootstrap.servers".to_owned(), address.to_owned());
@@ -195,9 +209,7 @@ impl Choice {
         Arc::new(move |named: Option<&str>, _: Option<&str>| {
             let profile = self.choose(named, None)?;
             match &self.chosen {
-                Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => {
-                    Err(format!("profile '{}' has no address; give it one, or name the brokers too", asked.name))
-                }
+                Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => Err(asked.lacks_address()),
                 Some((_, ChosenBy::Flag)) => Ok(profile),
                 _ => Ok(Profile { properties: BTreeMap::new(), ..profile }),
             }
@@ -314,6 +326,16 @@ mod tests {
 
     /// Returns the address that a client gets, or why it gets none. It connects to nothing.
     fn address(kind: ClientKind, is_own: bool, variables: &[(&str, &str)], file: &[(&str, &str)]) -> String {
+        address_with_profile(None, kind, is_own, variables, file)
+    }
+
+    fn address_with_profile(
+        asked: Option<&str>,
+        kind: ClientKind,
+        is_own: bool,
+        variables: &[(&str, &str)],
+        file: &[(&str, &str)],
+    ) -> String {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("profiles.json"), PROFILES).unwrap();
         let mut environment = BTreeMap::from([("KAFKA_CONFIG_DIR".to_owned(), dir.path().display().to_string())]);
@@ -325,7 +347,7 @@ mod tests {
         if let Some(local) = session.local_broker() {
             file.iter().for_each(|(name, _)| local.consider(name));
         }
-        let builder = ClientConfig::builder(kind).profile_from(Choice::read(&session, None).unwrap().into_chooser());
+        let builder = ClientConfig::builder(kind).profile_from(Choice::read(&session, asked).unwrap().into_chooser());
         let built = builder.environment(session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)).file(file.iter().copied()).build();
         built.map_or_else(|error| error.to_string(), |config| config.bootstrap_servers()[0].to_string())
     }
@@ -348,6 +370,15 @@ mod tests {
             assert!(with(name).contains("bootstrap.servers"), "{name}");
         }
         assert_eq!(with("metadata.recovery.rebootstrap.trigger.ms"), "localhost:9092");
+    }
+
+    #[test]
+    fn a_cluster_that_was_named_without_an_address_is_not_the_local_broker() {
+        let with = |asked: Option<&str>, variables: &[(&str, &str)]| address_with_profile(asked, ClientKind::Admin, true, variables, &[]);
+        assert!(with(None, &[("KAFKA_BOOTSTRAP_SERVERS", "")]).contains("KAFKA_BOOTSTRAP_SERVERS is empty"));
+        assert!(with(Some("bare"), &[]).contains("profile 'bare' has no address"));
+        assert_eq!(with(Some("bare"), &[("KAFKA_BOOTSTRAP_SERVERS", "variable:1")]), "variable:1");
+        assert_eq!(with(Some("far"), &[("KAFKA_BOOTSTRAP_SERVERS", "")]), "far:1");
     }
 
     #[test]
