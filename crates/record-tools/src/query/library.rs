@@ -38,7 +38,8 @@ def delpaths($paths):
     if $paths | any(. == []) then empty
     elif . != null then
       (if isarray then length as $length | $paths | map(from_start($length)) else $paths end) as $paths
-      | reduce ($paths | group_by(.[0]) | reverse[]) as $same (.; if has($same[0][0]) then .[$same[0][0]] |= without($same | map(.[1:])) end)
+      | reduce ($paths | group_by(.[0]) | reverse[]) as $same (.;
+          if has($same[0][0]) then .[$same[0][0]] |= without($same | map(.[1:])) end)
     end;
   first(without($paths), null);
 def del(f): delpaths([path(f)]);
