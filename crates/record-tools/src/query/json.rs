@@ -23,22 +23,22 @@ pub(super) enum Unreadable {
 }
 
 /// Returns the value of a text. If it is an object and `fields` are given, the other members are
-/// checked but left out.
+/// checked, but may be left out.
 pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, Unreadable> {
     let text = str::from_utf8(bytes).map_err(|_| Unreadable::NotJson)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    match fields {
-        Some(fields) if text.trim_ascii_start().starts_with('{') => {
-            let mut reader = serde_json::Deserializer::from_str(text);
-            let object = reader.deserialize_map(Only(fields)).and_then(|object| reader.end().map(|()| object));
-            object.map_err(|_| Unreadable::NotJson)?.ok_or(Unreadable::TooDeep)
+    if let Some(fields) = fields.filter(|_| text.trim_ascii_start().starts_with('{')) {
+        let mut reader = serde_json::Deserializer::from_str(text);
+        if let Ok(object) = reader.deserialize_map(Only(fields))
+            && reader.end().is_ok()
+        {
+            return object.ok_or(Unreadable::TooDeep);
         }
-        _ if is_json(text) => value(&mut Tokens::new(text), DEPTH).ok_or(Unreadable::TooDeep),
-        _ => Err(Unreadable::NotJson),
     }
+    if is_json(text) { value(&mut Tokens::new(text), DEPTH).ok_or(Unreadable::TooDeep) } else { Err(Unreadable::NotJson) }
 }
 
-/// Reads the members of an object that have these names.
+/// Reads the members of an object that have these names. It fails if a name has an escape.
 struct Only<'a>(&'a [String]);
 
 impl<'de> Visitor<'de> for Only<'_> {
@@ -50,14 +50,13 @@ impl<'de> Visitor<'de> for Only<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Option<Val>, A::Error> {
         let (mut object, mut is_too_deep) = (Map::default(), false);
-        while let Some(name) = members.next_key::<&RawValue>()? {
-            let name = unquoted(name.get());
-            if !self.0.iter().any(|field| *field == name) {
+        while let Some(name) = members.next_key::<&str>()? {
+            if !self.0.iter().any(|field| field == name) {
                 members.next_value::<IgnoredAny>()?;
                 continue;
             }
             match value(&mut Tokens::new(members.next_value::<&RawValue>()?.get()), DEPTH - 1) {
-                Some(value) => drop(object.insert(string(&name), value)),
+                Some(value) => drop(object.insert(string(name), value)),
                 None => is_too_deep = true,
             }
         }
