@@ -234,6 +234,19 @@ const CHANGES: &[&str] = &[
     "kafka-topics --delete --topic t",
     "kafka-transactions abort --topic t --partition 0 --start-offset 1",
     "kafka-transactions force-terminate --transactional-id x",
+    "ottla topics create new",
+    "ottla topics alter t -p 2",
+    "ottla topics delete t",
+    "ottla groups reset g --to-latest",
+    "ottla groups delete g",
+    "ottla groups delete-offsets g -t t",
+    "ottla configs set topic t retention.ms=1d",
+    "ottla configs unset topic t retention.ms",
+    "ottla acls allow alice read topic t",
+    "ottla acls deny alice read topic t",
+    "ottla acls remove alice read topic t",
+    "ottla copy t new",
+    "ottla copy --from-group g --to-group new",
 ];
 
 /// Does the request change something? By the names of the APIs, so that a new one counts as a change.
@@ -315,7 +328,7 @@ async fn no_tools_dry_run_sends_a_change() {
         let has_dry_run = std::fs::read_to_string(&page).expect("readable").contains("dry\\-run");
         // It changes a registry and not a cluster, so tests/it/registry/schemas.rs tries its dry runs.
         let has_dry_run = has_dry_run && tool != "ottla-schemas";
-        assert!(!has_dry_run || CHANGES.iter().any(|line| line.split(' ').next() == Some(tool)), "{tool} has --dry-run");
+        assert!(!has_dry_run || CHANGES.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))), "{tool} has --dry-run");
     }
 }
 

@@ -122,7 +122,7 @@ fn tools_write_only_to_the_streams_of_their_session() {
         "consent.rs",
         "console_consumer/stop.rs",
         "console_producer/prompt.rs",
-        "watch/screen.rs",
+        "src/screen.rs",
     ];
     let mut folders = Vec::from(
         ["crates/cli/src", "crates/record-tools/src", "crates/tools/src"].map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)),

@@ -26,7 +26,7 @@ pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileC
 
 /// Returns what chooses the profile for a second cluster of this call. Only the profile that `asked`
 /// names gives properties, because any other was chosen for the first cluster. All guards hold, and
-/// the local broker is no default.
+/// the address does not default to the local broker.
 pub fn of_second_cluster(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
     Ok(Choice::read(session, asked)?.into_second_chooser())
 }

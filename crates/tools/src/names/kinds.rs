@@ -126,6 +126,7 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("get-offsets", "time") => Kind::OffsetSpecs,
         ("metadata-shell", "command") => Kind::Words(&["cat", "find", "ls", "tree"]),
         ("profile", "name") => Kind::Profiles,
+        ("profile", "password-command" | "token-command") => Kind::Files,
         ("run-class", "class") => Kind::Classes,
         (_, "broker-list") if value == "ID" => Kind::Cluster(Names::Brokers),
         _ => return None,
