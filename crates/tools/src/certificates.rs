@@ -9,7 +9,7 @@ use clap::{Arg, Command, ValueHint};
 use ottla_security::certificates::{ADMIN, Directory, Request, Validity};
 use serde_json::{Value, json};
 
-use super::args::{value, with_general_args};
+use super::args::{self, value, with_general_args};
 use super::exit::{Exit, Usage};
 use super::output::{Format, print_json};
 use super::session::Session;
