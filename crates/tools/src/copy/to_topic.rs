@@ -61,8 +61,8 @@ fn unproven(records: i64) -> Option<String> {
 }
 
 /// Refuses a run after which the target would lack records that the source has, because a copy only
-/// goes forward. Returns warnings for what the user accepts.
-async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink) -> anyhow::Result<Vec<String>> {
+/// goes forward. Returns warnings for what the user accepts. `values` are the target's configs.
+async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink, values: &Configs) -> anyhow::Result<Vec<String>> {
     let (name, mut warnings) = (&sink.topic.name, Vec::new());
     let refused = |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to go on without them"));
     if let Some((partition, offsets)) = sink.passed_over(&origin.description) {
@@ -75,8 +75,11 @@ async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink) -> a
     }
     if let deleted @ 1.. = usize::try_from(sink.deleted(&origin.description).await?)? {
         let text = format!("topic '{name}' has deleted {} of an earlier run, and no record is copied twice", counted(deleted, "record"));
-        // Two topics with the same retention delete their records at different moments.
-        if origin.topic.is_none() && !options.has("allow-cleanup") {
+        // Two topics with the same retention delete their records at different moments, and a file
+        // that is extended every night outlasts the retention of its target.
+        let cleanups = configs::cleanups(values, &origin.description, false, SystemClock::new().now_ms());
+        let is_expected = origin.topic.is_some() || cleanups.iter().any(|cleanup| cleanup.remedy.starts_with("retention."));
+        if !is_expected && !options.has("allow-cleanup") {
             return Err(refused(text, "--allow-cleanup").into());
         }
         warnings.push(text);
@@ -163,7 +166,7 @@ impl Target {
         plan.target = (format!("topic '{name}' at {}, {state}", side.label), for_programs);
         plan.warnings.extend(self.sink().and_then(|sink| unproven(sink.assumed)));
         if let Some(sink) = self.sink() {
-            plan.warnings.extend(check_behind(options, origin, sink).await?);
+            plan.warnings.extend(check_behind(options, origin, sink, &self.values).await?);
         }
         if plan.offsets > 0 {
             self.sink().map_or(Ok(()), TopicSink::check_alone)?;

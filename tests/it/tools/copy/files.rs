@@ -121,4 +121,13 @@ async fn a_restore_says_which_records_it_does_not_bring() {
     done(copy("--from-file full c --allow-cleanup")).await;
     let result = json(copy("t c")).await;
     assert!(result["warnings"][0].as_str().unwrap().contains("has deleted 1 record of"), "{result}");
+
+    // What the target's retention deletes does not stop the next restore.
+    done(copy("--from-file full d --config retention.ms=86400000 --allow-cleanup")).await;
+    trim(dir.path(), &broker, "d", 10).await;
+    write(&mut connection, ("t", 0), 10..12, 10, Compression::None);
+    done(copy("t --to-file full")).await;
+    let result = json(copy("--from-file full d")).await;
+    assert_eq!(result["copied"]["records"], 2);
+    assert!(result["warnings"][0].as_str().unwrap().contains("has deleted 10 records of"), "{result}");
 }
