@@ -301,3 +301,13 @@ async fn a_guard_holds_for_every_verb_that_changes() {
     }
     assert_eq!(done(at_home("topics --exclude-internal")).await, "t\n");
 }
+
+#[tokio::test]
+async fn a_key_may_have_the_name_of_a_deserializer() {
+    let broker = Broker::start();
+    says(&broker, "topics create t").await;
+    for key in ["long", "short"] {
+        done(ottla(&broker, &format!("produce t -k {key}")).input(format!("{key} one\n").as_bytes())).await;
+    }
+    assert_eq!(says(&broker, "consume t -k long").await, "long one\n");
+}

@@ -10,12 +10,13 @@ use crate::readable;
 use crate::to_print::{Shown, ToPrint};
 
 /// Returns the value of `--key` if the flag stands for `--key-deserializer`, of which it was an
-/// abbreviation first. It does if it names a deserializer. Kafka's tool takes no abbreviations.
+/// abbreviation first. It does if it names a deserializer. Kafka's tool takes no abbreviations,
+/// and `ottla consume` never had this one.
 pub(super) fn as_abbreviation(options: &Options, compat: bool) -> Option<&str> {
     let (_, value) = *options.occurrences(&["key"]).last()?;
     let is_kafkas = Deserializer::parse(value, false).is_some_and(|deserializer| !deserializer.is_encoding());
     let is_class = is_kafkas || (value.contains('.') && value.ends_with("Deserializer"));
-    (!options.has("key-deserializer") && !compat && is_class).then_some(value)
+    (!options.has("key-deserializer") && !compat && !options.is_short() && is_class).then_some(value)
 }
 
 /// The key to look for, and what was seen of it.
