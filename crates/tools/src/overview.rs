@@ -8,9 +8,12 @@ use crate::output::{Tone, paint, widest, wrapped};
 use crate::session::Session;
 use crate::suggest;
 
-/// The commands of `ottla --help`, each with its purpose and, if it is a short command, with Kafka's
-/// tool behind it. The whole text must fit on a screen of 24 lines, together with the next prompt.
-const EVERYDAY: &[(&str, &[(&str, &str, &str)])] = &[
+/// A command, its purpose and, if it is a short command, Kafka's tool behind it.
+type Row = (&'static str, &'static str, &'static str);
+
+/// The commands of `ottla --help`. The whole text must fit on a screen of 24 lines, together with
+/// the next prompt.
+const EVERYDAY: &[(&str, &[Row])] = &[
     (
         "Every day",
         &[

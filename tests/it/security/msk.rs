@@ -80,7 +80,7 @@ impl User {
 async fn credentials_come_in_the_order_of_the_sdk() {
     let user = User::new().await;
     let other = user.write("other", "[default]\raws_access_key_id=other\raws_secret_access_key=s3cret/other");
-    let cases: [(&str, &[(&str, &str)], &str); 8] = [
+    let cases: [(_, &[(&str, &str)], _); 8] = [
         ("", &[], "default eu-west-1"),
         ("", &[("AWS_PROFILE", "work")], "work us-east-2"),
         ("", &[("AWS_SHARED_CREDENTIALS_FILE", &other), ("AWS_REGION", "ap-south-1")], "other ap-south-1"),
@@ -130,7 +130,7 @@ async fn what_fails_never_gives_way_to_another_identity() {
     user.process("ASIA-old", "2001-01-01T00:00:00Z");
     let (none, damaged) = ("/nonexistent", user.write("damaged", "[default]\n\ns3cret"));
     let pasted = user.write("pasted", "[default]\nexport AWS_ACCESS_KEY_ID=\"id\"\nexport AWS_SECRET_ACCESS_KEY=\"s3cret\"");
-    let cases: [(&str, &[(&str, &str)], &str); 22] = [
+    let cases: [(_, &[(&str, &str)], _); 22] = [
         ("awsProfileName=missing", KEYS, "there is no AWS profile \"missing\" in /"),
         ("awsProfileName=\"\"", KEYS, "awsProfileName is empty"),
         ("awsProfilName=work", KEYS, "did you mean awsProfileName?"),

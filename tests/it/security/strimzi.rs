@@ -31,7 +31,7 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
     let (url, file) = (format!("http://{}/token", web.address), node.write("credential", "s3cret/file\n"));
     let assertion = "client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer&client_assertion";
     let stray = [("OAUTH_CLIENT_ID", "other"), ("OAUTH_ACCESS_TOKEN", "other")];
-    let cases: [(&str, &[(&str, &str)], &str, &str); 9] = [
+    let cases: [(_, &[(&str, &str)], _, &str); 9] = [
         ("oauth.client.secret=s3cret oauth.scope=a oauth.audience=b", &stray, "id:s3cret", "client_credentials&scope=a&audience=b"),
         ("", &[("OAUTH_CLIENT_SECRET", "s3cret"), ("OAUTH_CLIENT_CREDENTIALS_GRANT_TYPE", "own")], "id:s3cret", "own"),
         ("oauth.refresh.token=s3cret", &[], "", "refresh_token&client_id=id&refresh_token=s3cret"),

@@ -3,7 +3,7 @@
 use jaq_core::compile::Undefined;
 use jaq_core::load::parse::{BinaryOp, Def, Expect, Term};
 use jaq_core::load::{self, Arena, File, Loader};
-use jaq_core::{Bind, Compiler, Filter, Native};
+use jaq_core::{Compiler, Filter};
 
 use super::library;
 use super::meter::DEPTH;
@@ -65,7 +65,7 @@ fn compile_here(text: &str, is_condition: bool) -> Result<Compiled, String> {
     let is_named = |variable: &&str| terms.iter().any(|term| matches!(term, Term::Var(name) if name == variable));
     let variables: Vec<&'static str> = VARIABLES.into_iter().filter(is_named).collect();
     let names: Vec<&str> = variables.clone();
-    let functions: Vec<(&str, Box<[Bind]>, Native<Metered>)> = library::functions();
+    let functions: Vec<(&str, _, _)> = library::functions();
     let filter = Compiler::default().with_funs(functions).with_global_vars(names).compile(modules).map_err(|errors| {
         errors.iter().flat_map(|(_, errors)| errors).next().map(|(name, kind)| undefined(text, name, kind)).unwrap_or_default()
     })?;

@@ -18,6 +18,7 @@ const BETWEEN_ITEMS: char = '\x1f';
 const MOST_EXPANDED: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::enum_variant_names, reason = "PowerShell is its name")]
 pub(super) enum Shell {
     Bash,
     Zsh,
