@@ -351,6 +351,14 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
 }
 
 #[tokio::test]
+async fn no_key_is_left_unread() {
+    let broker = Broker::start();
+    let mut screen = Screen::start(at(&broker, "ottla browse"));
+    screen.shows(&["no topics"]).await.keys(&format!("{}?", "k".repeat(1500))).shows(&["Everywhere"]).await.keys("\x03");
+    assert_eq!(screen.ends().await, Some(130));
+}
+
+#[tokio::test]
 async fn the_terminal_is_restored_however_it_ends() {
     let broker = Broker::start();
     for (signal, code) in [(Signal::TERM, 143), (Signal::HUP, 129), (Signal::QUIT, 131)] {
