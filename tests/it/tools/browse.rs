@@ -381,7 +381,8 @@ async fn the_terminal_is_restored_however_it_ends() {
         .keys(&format!("\"$OTTLA\" browse --bootstrap-server {}\r", broker.address))
         .shows(&["no topics"])
         .await;
-    screen.keys("\x1a").until("the shell", |screen| is_normal(screen) && text(screen).contains("Stopped")).await;
+    let is_at_prompt = |text: String| text.contains("Stopped") && text.trim_end().ends_with("prompt>");
+    screen.keys("\x1a").until("the shell", |screen| is_normal(screen) && is_at_prompt(text(screen))).await;
     screen.keys("echo $((6 * 7))\r").shows(&["echo $((6 * 7))", " 42 "]).await;
     screen
         .keys("fg\r")
