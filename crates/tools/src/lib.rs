@@ -60,6 +60,7 @@ mod schemas;
 mod short;
 
 // Code that several tools share.
+mod counts;
 mod feature_levels;
 mod group_tools;
 mod json_file;

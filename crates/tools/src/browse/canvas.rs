@@ -13,6 +13,7 @@ use ratatui::style::{Color, Modifier, Style};
 use unicode_width::UnicodeWidthStr;
 
 use crate::common::inert;
+use crate::counts::counted_with_commas;
 use crate::output::{Cut, GAP, MISSING, TableCell, Tone, cut, printable};
 
 pub(super) const STRONG: Style = Style::new().add_modifier(Modifier::BOLD);
@@ -42,7 +43,7 @@ pub(super) fn count(number: i64) -> String {
 
 /// Returns `1 record` or `1,200 records`.
 pub(super) fn counted(number: i64, noun: &str) -> String {
-    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+    counted_with_commas(number.max(0).unsigned_abs(), noun)
 }
 
 /// Formats records a second, with a fraction only if they are few.

@@ -12,9 +12,9 @@ use super::{configs, groups};
 use crate::args::Options;
 use crate::client::admin::{IsolationLevel, OffsetSpec};
 use crate::common::topic_name;
+use crate::counts::counted;
 use crate::exit::{Failure, one_line};
 use crate::group_tools::partitions::no_such_topic;
-use crate::moves::counted;
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 

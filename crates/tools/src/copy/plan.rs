@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::configs::Configs;
 use super::groups::Skipped;
 use crate::args::{Options, listed};
+use crate::counts::{counted, counted_with_commas};
 use crate::exit::Exit;
-use crate::moves::counted;
 use crate::output::{Format, Tone, paint, print_json, printable, wrapped};
 use crate::session::Session;
 
@@ -47,7 +47,7 @@ fn pairs(configs: &Configs) -> String {
 }
 
 fn records(count: u64) -> String {
-    format!("{} record{}", HumanCount(count), if count == 1 { "" } else { "s" })
+    counted_with_commas(count, "record")
 }
 
 impl Plan {

@@ -7,9 +7,9 @@ use serde_json::json;
 use super::groups;
 use super::sides::Side;
 use crate::args::Options;
+use crate::counts::counted;
 use crate::exit::{Exit, Failure};
 use crate::group_tools::other_group::{self, all_offsets};
-use crate::moves::counted;
 use crate::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, printable, text};
 use crate::session::Session;
 

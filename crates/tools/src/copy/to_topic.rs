@@ -16,8 +16,8 @@ use super::{groups, running};
 use crate::args::{Options, listed};
 use crate::client::admin::IsolationLevel;
 use crate::common::clock::{Clock, SystemClock};
+use crate::counts::counted;
 use crate::exit::{Exit, Failure};
-use crate::moves::counted;
 use crate::session::Session;
 use crate::signals::Signals;
 

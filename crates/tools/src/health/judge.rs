@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use indicatif::HumanBytes;
 
 use super::facts::{Broker, Facts, Gap, Quorum, Unreachable};
-use super::report::{Check, Items, Report, Status, counted};
+use super::report::{Check, Items, Report, Status};
 use crate::common::topic_name;
+use crate::counts::counted;
 use crate::exit::excerpt;
 use crate::time::utc_text;
 

@@ -5,6 +5,7 @@ use std::fmt::{self, Display};
 use serde_json::{Value, json};
 
 use super::facts::Gap;
+use crate::counts::counted;
 use crate::exit::excerpt;
 
 /// How many items of a finding the JSON names.
@@ -195,9 +196,4 @@ impl Display for Items {
         f.write_str(&names.join(", "))?;
         if self.count > shown { write!(f, " and {} more", self.count - shown) } else { Ok(()) }
     }
-}
-
-/// Returns "1 broker" or "2 brokers".
-pub(super) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -13,11 +13,12 @@
 //!
 //! Deleting a topic and an unclean election give up records on purpose, so they ask instead.
 
-use super::{counted, ids};
+use super::ids;
 use crate::brokers::Registered;
 use crate::client::ClientError;
 use crate::client::admin::Admin;
 use crate::common::topic_partition::TopicPartition;
+use crate::counts::counted;
 use crate::exit::Failure;
 use crate::protocol::error_code::ErrorCode;
 

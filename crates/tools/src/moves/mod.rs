@@ -29,11 +29,6 @@ pub(crate) fn ids(brokers: &[i32]) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Returns `1 replica` or `2 replicas`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// Returns the bytes per second that a flag gives as a number, or with a unit as in `10m`.
 pub(crate) fn rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
     let Some(text) = options.value(flag)?.filter(|_| !options.is_worded_by_kafka()) else { return options.parsed(flag) };

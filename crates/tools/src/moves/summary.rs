@@ -9,8 +9,9 @@ use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::disks::Disks;
-use super::{Assignment, counted, ids};
+use super::{Assignment, ids};
 use crate::common::topic_partition::TopicPartition;
+use crate::counts::counted;
 use crate::output::{Cut, Table, TableCell, number, text};
 use crate::session::Session;
 
