@@ -20,6 +20,7 @@ use super::inert;
 const CRATES: &[(&str, &str)] = &[
     ("ottla_cli", "ottla::tools"),
     ("ottla_client", "ottla::client"),
+    ("ottla_connect", "ottla::connect"),
     ("ottla_coordinator", "ottla::coordinator"),
     ("ottla_kerberos", "ottla::kerberos"),
     ("ottla_log", "ottla"),
@@ -31,6 +32,9 @@ const CRATES: &[(&str, &str)] = &[
     ("ottla_tools", "ottla::tools"),
     ("ottla_wire", "ottla"),
 ];
+
+/// The beginning of the name of a connector's crate. Its loggers are below `ottla::connector`.
+const CONNECTOR_CRATE: &str = "ottla_connector_";
 
 /// The top-level modules, and their crates.
 const MODULES: [(&str, &str); 8] = [
@@ -78,6 +82,9 @@ fn moved(path: &str, from: &str, to: &str) -> Option<String> {
 /// Returns the logger name of a module. `tracing` knows the module by its path within its crate.
 pub fn logger_name(module_path: &str) -> Cow<'_, str> {
     let (owner, path) = module_path.split_once("::").unwrap_or((module_path, ""));
+    if let Some(connector) = module_path.strip_prefix(CONNECTOR_CRATE) {
+        return format!("ottla::connector::{connector}").into();
+    }
     let Some((_, known_as)) = CRATES.iter().find(|(name, _)| *name == owner) else { return module_path.into() };
     if path.is_empty() {
         return (*known_as).into();
@@ -91,7 +98,8 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
+        "client" | "connect" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
+        "connector" => format!("{CONNECTOR_CRATE}{}", rest.trim_start_matches("::")).into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {
                 let place = MOVED.iter().find_map(|(name, place)| moved(path, name, place));

@@ -1,0 +1,3 @@
+//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//!
+//! The MongoDB source and sink of ottla's Kafka Connect.
