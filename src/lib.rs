@@ -135,6 +135,7 @@ pub mod library {}
 #[doc = include_str!("../docs/serializers.md")]
 pub mod serializers {}
 
+pub mod connect;
 pub mod registry;
 
 #[doc(hidden)]

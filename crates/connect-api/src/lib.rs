@@ -1,3 +1,50 @@
-//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//! What a connector implements, and the data that it handles. `docs/own-connector.md` is the guide.
 //!
-//! What a connector of ottla's Kafka Connect implements: records, schemas, settings and traits. Use it through the crate ottla.
+//! A [`SourceConnector`] or [`SinkConnector`] divides its work among tasks. A [`SourceTask`] returns
+//! [`Record`]s, which pass [`Transformation`]s and a [`Converter`] on their way to a topic. A
+//! [`SinkTask`] gets records that have come the opposite way. A [`Plugin`] gives one of these its
+//! class name and its [`ConfigDef`].
+//!
+//! Invariant: a worker stores a position only after the records before it are safe. That is a
+//! source's offset after the brokers have its records, and a sink's after [`SinkTask::pre_commit`].
+//!
+//! Source: `org.apache.kafka.connect.{connector,data,sink,source,storage,transforms}`.
+
+mod config;
+mod connector;
+mod error;
+mod java_text;
+mod offsets;
+mod plugin;
+mod record;
+mod schema;
+mod sink;
+mod source;
+mod stages;
+mod value;
+
+pub use async_trait::async_trait;
+pub use bigdecimal::BigDecimal;
+pub use bytes::Bytes;
+pub use config::{Config, ConfigDef, ConfigKey, ConfigProblem, Importance, Properties};
+pub use connector::{Connector, Context};
+pub use error::{ConnectError, ErrorKind, Result};
+pub use offsets::{JsonMap, Offsets};
+pub use ottla_wire::common::topic_partition::TopicPartition;
+pub use ottla_wire::protocol::batch::{RecordHeader, TimestampType};
+pub use ottla_wire::protocol::config_type::ConfigType;
+pub use plugin::Plugin;
+pub use record::{Data, Header, Origin, Record};
+pub use schema::{Field, Logical, Schema, SchemaRef, Type};
+pub use sink::{Rejection, SinkConnector, SinkOffsets, SinkRecord, SinkTask};
+pub use source::{SourceBatch, SourceConnector, SourceTask, Written};
+pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
+pub use value::{Struct, Value};
+
+/// What ottla's other crates need from this one. It is not part of the API, and may change in any
+/// release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::config::KeyFacts;
+    pub use crate::plugin::{Factory, PluginFacts};
+}

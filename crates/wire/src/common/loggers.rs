@@ -98,7 +98,9 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "connect" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "tools" => format!("ottla_{module}{rest}").into(),
+        "client" | "connect" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "tools" => {
+            format!("ottla_{module}{rest}").into()
+        }
         "connector" => format!("{CONNECTOR_CRATE}{}", rest.trim_start_matches("::")).into(),
         _ => match MODULES.iter().find(|(name, _)| *name == module) {
             Some((_, owner)) => {

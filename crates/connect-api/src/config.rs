@@ -1,0 +1,281 @@
+//! The keys that a plugin has, and a config that has been checked against them.
+//!
+//! Source: `ConfigDef`, `AbstractConfig`.
+//!
+//! Differs: Java ignores a key that nothing defines. Here it is a problem.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_wire::common::suggest::closest;
+use ottla_wire::internal::config_def::{Validator, Value};
+use ottla_wire::internal::java::trim;
+use ottla_wire::protocol::config_type::ConfigType;
+
+use crate::error::{ConnectError, Result};
+
+pub type Properties = BTreeMap<String, String>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Importance {
+    High,
+    Medium,
+    Low,
+}
+
+/// What the worker reads from a key.
+#[derive(Clone, Debug)]
+pub struct KeyFacts {
+    pub name: &'static str,
+    pub ty: ConfigType,
+    pub doc: &'static str,
+    pub default: Option<&'static str>,
+    pub required: bool,
+    pub importance: Importance,
+    pub validator: Validator,
+    /// Why only the default is accepted, if that is so.
+    pub fixed: Option<&'static str>,
+}
+
+/// A key of a config. Without a default or [`ConfigKey::required`], it may be absent. The value of a
+/// key of the type `Password` is never shown.
+#[derive(Clone, Debug)]
+pub struct ConfigKey(KeyFacts);
+
+impl ConfigKey {
+    pub const fn new(name: &'static str, ty: ConfigType, doc: &'static str) -> ConfigKey {
+        let (importance, validator) = (Importance::Medium, Validator::Any);
+        ConfigKey(KeyFacts { name, ty, doc, default: None, required: false, importance, validator, fixed: None })
+    }
+
+    pub const fn default(mut self, text: &'static str) -> ConfigKey {
+        self.0.default = Some(text);
+        self
+    }
+
+    pub const fn required(mut self) -> ConfigKey {
+        self.0.required = true;
+        self.importance(Importance::High)
+    }
+
+    pub const fn importance(mut self, importance: Importance) -> ConfigKey {
+        self.0.importance = importance;
+        self
+    }
+
+    pub const fn at_least(self, min: i64) -> ConfigKey {
+        self.validator(Validator::AtLeast(min))
+    }
+
+    pub const fn between(self, min: i64, max: i64) -> ConfigKey {
+        self.validator(Validator::Between(min, max))
+    }
+
+    /// Accepts these words in any letter case. [`Config::string`] returns them as they stand here.
+    pub const fn one_of(self, words: &'static [&'static str]) -> ConfigKey {
+        self.validator(Validator::OneOf(words))
+    }
+
+    /// Accepts the strings for which `check` returns no reason to refuse.
+    pub const fn check(self, check: fn(&str) -> Result<(), String>) -> ConfigKey {
+        self.validator(Validator::Custom(check))
+    }
+
+    /// Accepts only the default, and gives this reason for any other value. It suits a key of the
+    /// original whose other values this plugin lacks.
+    pub const fn fixed(mut self, reason: &'static str) -> ConfigKey {
+        self.0.fixed = Some(reason);
+        self.importance(Importance::Low)
+    }
+
+    const fn validator(mut self, validator: Validator) -> ConfigKey {
+        self.0.validator = validator;
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn facts(&self) -> &KeyFacts {
+        &self.0
+    }
+
+    fn parse(&self, given: Option<&str>) -> Result<Value, String> {
+        let key = &self.0;
+        let Some(text) = given.or(key.default) else {
+            let missing = || format!("Missing required configuration \"{}\" which has no default value.", key.name);
+            return if key.required { Err(missing()) } else { Ok(Value::Null) };
+        };
+        let shown = if key.ty == ConfigType::Password { "[hidden]" } else { text };
+        let invalid = |reason: &str| format!("Invalid value {shown} for configuration {}: {reason}", key.name);
+        let mut value = Value::parse(key.ty, trim(text)).map_err(|reason| invalid(&reason))?;
+        if let (Validator::OneOf(words), Value::Text(text)) = (key.validator, &mut value)
+            && let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(text))
+        {
+            *text = (*word).to_owned();
+        }
+        key.validator.check(value.as_scalar()).map_err(|reason| invalid(&reason))?;
+        match key.fixed {
+            Some(reason) if given.is_some() && !value.to_string().eq_ignore_ascii_case(key.default.unwrap_or("")) => Err(invalid(reason)),
+            _ => Ok(value),
+        }
+    }
+}
+
+/// What is wrong with one key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigProblem {
+    pub key: String,
+    pub message: String,
+}
+
+impl ConfigProblem {
+    pub fn new(key: impl Into<String>, message: impl Into<String>) -> ConfigProblem {
+        ConfigProblem { key: key.into(), message: message.into() }
+    }
+}
+
+/// The keys of a plugin.
+#[derive(Clone, Debug, Default)]
+pub struct ConfigDef {
+    keys: Vec<ConfigKey>,
+    prefixes: Vec<&'static str>,
+}
+
+impl ConfigDef {
+    pub fn new(keys: &[ConfigKey]) -> ConfigDef {
+        ConfigDef::default().with_keys(keys)
+    }
+
+    /// Adds keys. One whose name is there already replaces that key.
+    pub fn with_keys(mut self, keys: &[ConfigKey]) -> ConfigDef {
+        for key in keys {
+            match self.keys.iter_mut().find(|known| known.0.name == key.0.name) {
+                Some(known) => *known = key.clone(),
+                None => self.keys.push(key.clone()),
+            }
+        }
+        self
+    }
+
+    /// Accepts every key that begins so. The plugin reads them with [`Config::with_prefix`], and
+    /// must itself refuse those that it lacks.
+    pub fn with_prefix(mut self, prefix: &'static str) -> ConfigDef {
+        self.prefixes.push(prefix);
+        self
+    }
+
+    pub fn keys(&self) -> &[ConfigKey] {
+        &self.keys
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.keys.iter().any(|key| key.0.name == name) || self.prefixes.iter().any(|prefix| name.starts_with(prefix))
+    }
+
+    /// Returns the values that are missing or invalid.
+    pub fn problems(&self, properties: &Properties) -> Vec<ConfigProblem> {
+        let problem = |key: &ConfigKey| key.parse(properties.get(key.0.name).map(String::as_str)).err();
+        self.keys.iter().filter_map(|key| Some(ConfigProblem::new(key.0.name, problem(key)?))).collect()
+    }
+
+    /// Returns the problem of a key that this definition lacks.
+    pub fn unknown(&self, name: &str) -> ConfigProblem {
+        let similar = closest(name, self.keys.iter().map(|key| key.0.name));
+        let advice = similar.map_or_else(|| "Remove it.".to_owned(), |similar| format!("Did you mean {similar}?"));
+        ConfigProblem::new(name, format!("Unknown configuration {name}. {advice}"))
+    }
+
+    /// Parses the defined keys. Other keys are kept as they are, because a connector's config also
+    /// holds those of the worker.
+    pub fn parse(&self, properties: &Properties) -> Result<Config> {
+        let mut values = BTreeMap::new();
+        for key in &self.keys {
+            values.insert(key.0.name, key.parse(properties.get(key.0.name).map(String::as_str)).map_err(ConnectError::config)?);
+        }
+        Ok(Config { originals: properties.clone(), values })
+    }
+}
+
+/// A checked config, in which references to secrets have been replaced by the secrets.
+///
+/// The typed methods panic if the definition lacks the key or gives it another type.
+#[derive(Clone)]
+pub struct Config {
+    originals: Properties,
+    values: BTreeMap<&'static str, Value>,
+}
+
+impl Config {
+    /// Returns all properties as they were given, also those that the definition lacks.
+    pub fn originals(&self) -> &Properties {
+        &self.originals
+    }
+
+    pub fn is_set(&self, key: &str) -> bool {
+        self.originals.contains_key(key)
+    }
+
+    /// Returns the properties whose keys begin so, without that beginning.
+    pub fn with_prefix(&self, prefix: &str) -> Properties {
+        self.originals.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
+    }
+
+    fn value(&self, key: &str) -> &Value {
+        self.values.get(key).unwrap_or_else(|| panic!("the config does not define {key}"))
+    }
+
+    /// Returns a string, a password or a class. It is empty if the key is absent.
+    pub fn string(&self, key: &str) -> &str {
+        match self.value(key) {
+            Value::Text(text) => text,
+            Value::Null => "",
+            _ => panic!("{key} is not a string"),
+        }
+    }
+
+    /// Returns a string, a password or a class, unless it is absent or empty.
+    pub fn optional(&self, key: &str) -> Option<&str> {
+        Some(self.string(key)).filter(|text| !text.is_empty())
+    }
+
+    /// Returns a short, an int or a long, unless it is absent.
+    pub fn optional_integer(&self, key: &str) -> Option<i64> {
+        match self.value(key) {
+            Value::Integer(number) => Some(*number),
+            Value::Null => None,
+            _ => panic!("{key} is not an integer"),
+        }
+    }
+
+    /// Returns a short, an int or a long that is required or has a default.
+    pub fn integer(&self, key: &str) -> i64 {
+        self.optional_integer(key).unwrap_or_else(|| panic!("{key} has no default"))
+    }
+
+    /// Returns an integer as a count. A negative one is zero.
+    pub fn count(&self, key: &str) -> usize {
+        usize::try_from(self.integer(key)).unwrap_or(0)
+    }
+
+    /// Returns an integer as milliseconds. A negative one is zero.
+    pub fn millis(&self, key: &str) -> Duration {
+        Duration::from_millis(u64::try_from(self.integer(key)).unwrap_or(0))
+    }
+
+    /// Returns a boolean. It is false if the key is absent.
+    pub fn boolean(&self, key: &str) -> bool {
+        match self.value(key) {
+            Value::Boolean(value) => *value,
+            Value::Null => false,
+            _ => panic!("{key} is not a boolean"),
+        }
+    }
+
+    /// Returns a list. It is empty if the key is absent.
+    pub fn list(&self, key: &str) -> &[String] {
+        match self.value(key) {
+            Value::List(items) => items,
+            Value::Null => &[],
+            _ => panic!("{key} is not a list"),
+        }
+    }
+}

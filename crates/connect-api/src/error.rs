@@ -1,0 +1,78 @@
+//! The error of a connector, converter or transform. Its kind tells the worker what to do next.
+
+use std::fmt::{self, Display};
+
+pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// A record cannot be converted, transformed or written, however often the worker tries.
+    /// `errors.tolerance=all` skips such a record, so an error that would strike every record, such
+    /// as a wrong password or a missing table, must not have this kind.
+    Data,
+    /// The other system is away or busy. The worker repeats the call for as long as
+    /// `errors.retry.timeout` allows, and then the task fails.
+    Retriable,
+    /// A setting is wrong.
+    Config,
+    /// The task cannot continue. It fails, and a new one starts from the stored offsets.
+    Failed,
+}
+
+/// A failure. Its message appears in the log, in the status and over REST, so it names the cause and
+/// the next step, and holds no secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectError {
+    kind: ErrorKind,
+    message: String,
+}
+
+impl ConnectError {
+    pub fn data(message: impl Display) -> ConnectError {
+        ConnectError::new(ErrorKind::Data, &message)
+    }
+
+    pub fn retriable(message: impl Display) -> ConnectError {
+        ConnectError::new(ErrorKind::Retriable, &message)
+    }
+
+    pub fn config(message: impl Display) -> ConnectError {
+        ConnectError::new(ErrorKind::Config, &message)
+    }
+
+    pub fn failed(message: impl Display) -> ConnectError {
+        ConnectError::new(ErrorKind::Failed, &message)
+    }
+
+    fn new(kind: ErrorKind, message: &dyn Display) -> ConnectError {
+        ConnectError { kind, message: message.to_string() }
+    }
+
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    /// Puts what was being done before the message.
+    pub fn context(self, doing: impl Display) -> ConnectError {
+        ConnectError { kind: self.kind, message: format!("{doing}: {}", self.message) }
+    }
+
+    /// Returns the name of Java's exception, for a status and for the headers of a dead letter.
+    pub fn class(&self) -> &'static str {
+        match self.kind {
+            ErrorKind::Data => "org.apache.kafka.connect.errors.DataException",
+            ErrorKind::Retriable => "org.apache.kafka.connect.errors.RetriableException",
+            ErrorKind::Config => "org.apache.kafka.common.config.ConfigException",
+            ErrorKind::Failed => "org.apache.kafka.connect.errors.ConnectException",
+        }
+    }
+}
+
+impl Display for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for ConnectError {}

@@ -1,0 +1,88 @@
+//! A class that a config can name, and the code that stands behind it.
+
+use std::sync::Arc;
+
+use crate::config::{Config, ConfigDef};
+use crate::error::Result;
+use crate::sink::SinkConnector;
+use crate::source::SourceConnector;
+use crate::stages::{Converter, HeaderConverter, Predicate, Transformation};
+
+type Make<T> = Arc<dyn Fn() -> Box<T> + Send + Sync>;
+type Configure<T> = fn(&Config) -> Result<Box<T>>;
+
+/// How a plugin's instances are made.
+#[derive(Clone)]
+pub enum Factory {
+    Source(Make<dyn SourceConnector>),
+    Sink(Make<dyn SinkConnector>),
+    /// The flag says whether it converts keys.
+    Converter(fn(&Config, bool) -> Result<Box<dyn Converter>>),
+    HeaderConverter(Configure<dyn HeaderConverter>),
+    Transformation(Configure<dyn Transformation>),
+    Predicate(Configure<dyn Predicate>),
+}
+
+/// What the worker reads from a plugin.
+#[derive(Clone)]
+pub struct PluginFacts {
+    pub class: &'static str,
+    pub aliases: &'static [&'static str],
+    pub config_def: fn() -> ConfigDef,
+    pub factory: Factory,
+}
+
+/// A connector, converter, transform or predicate under its class name. As in Java, a config may
+/// also name it without the package, and a connector or converter without that last word.
+#[derive(Clone)]
+pub struct Plugin(PluginFacts);
+
+impl Plugin {
+    fn new(class: &'static str, config_def: fn() -> ConfigDef, factory: Factory) -> Plugin {
+        Plugin(PluginFacts { class, aliases: &[], config_def, factory })
+    }
+
+    pub fn source(
+        class: &'static str,
+        config_def: fn() -> ConfigDef,
+        make: impl Fn() -> Box<dyn SourceConnector> + Send + Sync + 'static,
+    ) -> Plugin {
+        Plugin::new(class, config_def, Factory::Source(Arc::new(make)))
+    }
+
+    pub fn sink(
+        class: &'static str,
+        config_def: fn() -> ConfigDef,
+        make: impl Fn() -> Box<dyn SinkConnector> + Send + Sync + 'static,
+    ) -> Plugin {
+        Plugin::new(class, config_def, Factory::Sink(Arc::new(make)))
+    }
+
+    /// `make` is told whether the converter is for keys.
+    pub fn converter(class: &'static str, config_def: fn() -> ConfigDef, make: fn(&Config, bool) -> Result<Box<dyn Converter>>) -> Plugin {
+        Plugin::new(class, config_def, Factory::Converter(make))
+    }
+
+    pub fn header_converter(class: &'static str, config_def: fn() -> ConfigDef, make: Configure<dyn HeaderConverter>) -> Plugin {
+        Plugin::new(class, config_def, Factory::HeaderConverter(make))
+    }
+
+    pub fn transformation(class: &'static str, config_def: fn() -> ConfigDef, make: Configure<dyn Transformation>) -> Plugin {
+        Plugin::new(class, config_def, Factory::Transformation(make))
+    }
+
+    pub fn predicate(class: &'static str, config_def: fn() -> ConfigDef, make: Configure<dyn Predicate>) -> Plugin {
+        Plugin::new(class, config_def, Factory::Predicate(make))
+    }
+
+    /// Adds other full class names to which the plugin answers.
+    pub fn with_aliases(mut self, aliases: &'static [&'static str]) -> Plugin {
+        self.0.aliases = aliases;
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn facts(&self) -> &PluginFacts {
+        &self.0
+    }
+}

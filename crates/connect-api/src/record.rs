@@ -1,0 +1,68 @@
+//! A record between a connector and its converters.
+//!
+//! Source: `ConnectRecord`, `SchemaAndValue`, `ConnectHeader`.
+
+use std::sync::Arc;
+
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::TimestampType;
+
+use crate::schema::SchemaRef;
+use crate::value::Value;
+
+/// A value and its schema, if it has one. The default is null without a schema.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Data {
+    pub schema: Option<SchemaRef>,
+    pub value: Value,
+}
+
+impl Data {
+    pub fn new(schema: impl Into<SchemaRef>, value: impl Into<Value>) -> Data {
+        Data { schema: Some(schema.into()), value: value.into() }
+    }
+
+    pub fn schemaless(value: impl Into<Value>) -> Data {
+        Data { schema: None, value: value.into() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Header {
+    pub key: String,
+    pub data: Data,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Record {
+    pub topic: Arc<str>,
+    /// A source's `None` lets the partitioner choose.
+    pub partition: Option<i32>,
+    /// Milliseconds since the epoch. A source's `None` means the current time.
+    pub timestamp: Option<i64>,
+    pub key: Data,
+    pub value: Data,
+    pub headers: Vec<Header>,
+}
+
+impl Record {
+    pub fn new(topic: impl Into<Arc<str>>, key: Data, value: Data) -> Record {
+        Record { topic: topic.into(), partition: None, timestamp: None, key, value, headers: Vec::new() }
+    }
+}
+
+/// Where a sink's record was read. Transforms do not change it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Origin {
+    pub partition: Arc<TopicPartition>,
+    pub offset: i64,
+    pub timestamp_type: TimestampType,
+}
+
+impl Origin {
+    pub fn new(partition: impl Into<Arc<TopicPartition>>, offset: i64) -> Origin {
+        Origin { partition: partition.into(), offset, timestamp_type: TimestampType::CreateTime }
+    }
+}

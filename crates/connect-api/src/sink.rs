@@ -1,0 +1,66 @@
+//! A connector that takes records out of Kafka.
+//!
+//! Source: `SinkConnector`, `SinkTask`, `ErrantRecordReporter`.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use crate::config::Config;
+use crate::connector::{Connector, Context};
+use crate::error::{ConnectError, Result};
+use crate::record::{Origin, Record};
+
+/// For each partition, the offset of the next record to read.
+pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
+
+#[async_trait]
+pub trait SinkConnector: Connector {
+    async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>>;
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct SinkRecord {
+    /// The record after its transforms.
+    pub record: Record,
+    pub origin: Origin,
+}
+
+/// A record that the other system will never take.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// The record's place in the slice that `put` got.
+    pub index: usize,
+    pub error: ConnectError,
+}
+
+/// The worker calls one method at a time. It cancels a call only when it gives up the task, and
+/// after that, or after an error that fails the task, it calls nothing but `stop`.
+#[async_trait]
+pub trait SinkTask: Send {
+    /// Writes records, or keeps them until `pre_commit`. While none arrive, the worker passes an
+    /// empty slice about once a second.
+    ///
+    /// A task that knows which records are bad writes the others, and returns the bad ones. A task
+    /// that knows only that one is bad returns an error of the kind `Data`. The worker then puts
+    /// each half in turn until it has found the record. `errors.tolerance` decides whether a bad
+    /// record fails the task. After a `Data` or `Retriable` error the same records come again, so
+    /// the failed call must have written nothing, or only what is harmless to write twice.
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>>;
+
+    /// Makes what was put durable, and returns the offsets that the worker may commit. `current`
+    /// lies after all that was put. A task that still holds records returns lower offsets, or leaves
+    /// out their partitions.
+    async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
+        Ok(current)
+    }
+
+    /// Reports partitions that the task has lost. It drops what it still holds of them, because
+    /// their next owner starts at the committed offsets.
+    async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
+        Ok(())
+    }
+
+    async fn stop(&mut self) {}
+}

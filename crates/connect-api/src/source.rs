@@ -1,0 +1,78 @@
+//! A connector that brings records into Kafka.
+//!
+//! Source: `SourceConnector`, `SourceTask`, KIP-618.
+
+use async_trait::async_trait;
+
+use crate::config::Config;
+use crate::connector::{Connector, Context};
+use crate::error::Result;
+use crate::offsets::{JsonMap, Offsets};
+use crate::record::Record;
+
+#[async_trait]
+pub trait SourceConnector: Connector {
+    /// Starts a task. `offsets` are all that the connector's tasks have stored.
+    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>>;
+
+    /// Returns whether a task that starts from a batch's offsets returns exactly the records after
+    /// that batch. Only then does `exactly.once.support=required` pass.
+    fn supports_exactly_once(&self, _config: &Config) -> bool {
+        false
+    }
+
+    /// Returns whether tasks set [`SourceBatch::ends_transaction`], as
+    /// `transaction.boundary=connector` requires.
+    fn defines_transactions(&self, _config: &Config) -> bool {
+        false
+    }
+
+    /// Checks offsets that a user wants to store while the connector is stopped, where `None`
+    /// removes one. It returns whether it knows their form, which the user is told.
+    async fn alter_offsets(&self, _config: &Config, _offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+        Ok(false)
+    }
+}
+
+/// Records, and the positions after them.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct SourceBatch {
+    pub records: Vec<Record>,
+    /// The worker stores these after the brokers have this batch and all before it. A batch may
+    /// have offsets and no records. With exactly-once, a transaction ends only after a batch that
+    /// has offsets, or else a new task would repeat the records after the last one that had.
+    pub offsets: Offsets,
+    /// With `transaction.boundary=connector`, whether the transaction ends after this batch.
+    pub ends_transaction: bool,
+}
+
+/// Where the brokers have stored a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Written {
+    pub partition: i32,
+    pub offset: i64,
+}
+
+/// The worker calls one method at a time. It cancels a call only when it gives up the task, and
+/// after that, or after an error that is not retriable, it calls nothing but `stop`.
+#[async_trait]
+pub trait SourceTask: Send {
+    /// Returns the next records, at most a few megabytes. If there are none, it waits for some, and
+    /// returns an empty batch after half a second at most, so that the worker can commit or stop.
+    async fn poll(&mut self) -> Result<SourceBatch>;
+
+    /// Reports where the records of a batch are: once for each batch that had records, in their
+    /// order, with an entry for each record. A record that was filtered or skipped has `None`. With
+    /// exactly-once, the transaction has been committed.
+    async fn written(&mut self, _records: &[Option<Written>]) -> Result<()> {
+        Ok(())
+    }
+
+    /// Reports offsets that are now stored, so the other system may forget what lies before them.
+    async fn commit(&mut self, _stored: &Offsets) -> Result<()> {
+        Ok(())
+    }
+
+    async fn stop(&mut self) {}
+}

@@ -1,0 +1,36 @@
+//! The stages between a connector and a topic: converters, transforms and their predicates.
+//!
+//! Source: `Converter`, `HeaderConverter`, `Transformation`, `Predicate`.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::error::Result;
+use crate::record::{Data, Origin, Record};
+
+/// Turns keys or values into bytes and back. It may wait, because it may ask a schema registry.
+#[async_trait]
+pub trait Converter: Send {
+    /// Returns the bytes of the data. It may add to the record's headers.
+    async fn encode(&mut self, topic: &str, data: &Data, headers: &mut Vec<RecordHeader>) -> Result<Option<Bytes>>;
+
+    async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, headers: &[RecordHeader]) -> Result<Data>;
+}
+
+/// Turns the values of headers into bytes and back.
+pub trait HeaderConverter: Send {
+    fn encode(&mut self, data: &Data) -> Result<Option<Bytes>>;
+
+    fn decode(&mut self, bytes: Option<&Bytes>) -> Result<Data>;
+}
+
+pub trait Transformation: Send {
+    /// Returns the changed record, or `None` to drop it. Only a sink's record has an `origin`.
+    fn apply(&mut self, record: Record, origin: Option<&Origin>) -> Result<Option<Record>>;
+}
+
+/// Decides whether a transform applies to a record.
+pub trait Predicate: Send {
+    fn test(&mut self, record: &Record) -> Result<bool>;
+}

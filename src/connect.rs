@@ -1,0 +1,29 @@
+//! Kafka Connect: what a connector of one's own implements.
+
+pub use ottla_connect_api::*;
+
+/// Returns the connectors of this build. The worker itself adds the converters and Kafka's
+/// transforms.
+#[doc(hidden)]
+pub fn plugins() -> Vec<Plugin> {
+    let mut plugins = ottla_connector_file::plugins();
+    plugins.extend(ottla_connector_mirror::plugins());
+    plugins.extend(ottla_connector_capture::plugins());
+    #[cfg(feature = "aws")]
+    plugins.extend(ottla_connector_aws::plugins());
+    #[cfg(feature = "http")]
+    plugins.extend(ottla_connector_http::plugins());
+    #[cfg(feature = "mongodb")]
+    plugins.extend(ottla_connector_mongodb::plugins());
+    #[cfg(feature = "mysql")]
+    plugins.extend(ottla_connector_mysql::plugins());
+    #[cfg(feature = "postgres")]
+    plugins.extend(ottla_connector_postgres::plugins());
+    #[cfg(feature = "redis")]
+    plugins.extend(ottla_connector_redis::plugins());
+    #[cfg(feature = "salesforce")]
+    plugins.extend(ottla_connector_salesforce::plugins());
+    #[cfg(feature = "search")]
+    plugins.extend(ottla_connector_search::plugins());
+    plugins
+}

@@ -1,0 +1,1 @@
+//! Kafka Connect on real processes, with the connectors that need no other server.
