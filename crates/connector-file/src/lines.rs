@@ -1,0 +1,99 @@
+//! Cuts the bytes of a growing file into lines.
+//!
+//! As in Java, a line ends with LF, CR or both, and a last line counts only once it has its end.
+
+use ottla_connect_api::{ConnectError, Result};
+
+/// Sixteen times what a broker accepts by default.
+const MAX_LINE_BYTES: usize = 16 << 20;
+const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+
+#[derive(Default)]
+pub(crate) struct Lines {
+    buffer: Vec<u8>,
+    /// Where the next line begins in the buffer.
+    start: usize,
+    /// How many bytes from there hold no line end.
+    searched: usize,
+    /// Where the next line begins in the file.
+    position: u64,
+}
+
+impl Lines {
+    pub(crate) fn at(position: u64) -> Lines {
+        Lines { position, ..Lines::default() }
+    }
+
+    pub(crate) fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Returns the place in the file of the first byte that has not been pushed.
+    pub(crate) fn end(&self) -> u64 {
+        self.position + (self.buffer.len() - self.start) as u64
+    }
+
+    pub(crate) fn push(&mut self, bytes: &[u8]) {
+        self.buffer.drain(..std::mem::take(&mut self.start));
+        self.buffer.extend_from_slice(bytes);
+    }
+
+    /// Returns the next whole line. As in Java, bytes that are not UTF-8 become U+FFFD.
+    pub(crate) fn next(&mut self) -> Result<Option<String>> {
+        let rest = &self.buffer[self.start..];
+        if self.position == 0 && matches!(rest, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+            return Err(ConnectError::failed("it is saved as UTF-16; save it as UTF-8"));
+        }
+        let length = memchr::memchr2(b'\n', b'\r', &rest[self.searched..]).map_or(rest.len(), |found| self.searched + found);
+        if length > MAX_LINE_BYTES {
+            return Err(ConnectError::failed(format!("the line at byte {} is longer than {MAX_LINE_BYTES} bytes", self.position)));
+        }
+        let taken = match rest[length..] {
+            [] | [b'\r'] => {
+                self.searched = length;
+                return Ok(None);
+            }
+            [b'\r', b'\n', ..] => length + 2,
+            _ => length + 1,
+        };
+        let line = &rest[..length];
+        let line = if self.position == 0 { line.strip_prefix(UTF8_MARK).unwrap_or(line) } else { line };
+        // The strict check is several times faster than the lossy one.
+        let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line).into_owned(), str::to_owned);
+        self.start += taken;
+        self.position += taken as u64;
+        self.searched = 0;
+        Ok(Some(line))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cut(bytes: &[u8], piece: usize) -> Result<(Vec<String>, u64)> {
+        let (mut lines, mut found) = (Lines::at(0), Vec::new());
+        for piece in bytes.chunks(piece) {
+            lines.push(piece);
+            while let Some(line) = lines.next()? {
+                found.push(line);
+            }
+        }
+        Ok((found, lines.position()))
+    }
+
+    #[test]
+    fn the_lines_do_not_depend_on_how_the_bytes_arrive() {
+        let text = "\u{feff}a\r\nä€\n\nb\rc\nunfinished";
+        for piece in 1..=text.len() {
+            let position = (text.len() - "unfinished".len()) as u64;
+            assert_eq!(cut(text.as_bytes(), piece), Ok((["a", "ä€", "", "b", "c"].map(String::from).into(), position)), "{piece}");
+        }
+    }
+
+    #[test]
+    fn utf_16_and_an_endless_line_are_refused() {
+        assert!(cut(b"\xff\xfea\0\n\0", 1).expect_err("refused").to_string().contains("UTF-16"));
+        assert!(cut(&vec![b'x'; MAX_LINE_BYTES + 1], 1 << 20).expect_err("refused").to_string().contains("longer than"));
+    }
+}

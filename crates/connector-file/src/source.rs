@@ -1,0 +1,275 @@
+//! The source that follows a file, or standard input.
+//!
+//! Source: `FileStreamSourceConnector`, `FileStreamSourceTask`.
+//!
+//! Differs: Java counts characters and then skips as many bytes, so after a restart it repeats parts
+//! of a file that is not ASCII. Here the position counts bytes. Java also waits in silence at a
+//! position past the end of a file that was truncated, and loses the lines that are written before
+//! that position. Here such a file is read from its start.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, Importance, JsonMap, Offsets, Record, Result, Schema,
+    SourceBatch, SourceConnector, SourceTask, Type, async_trait,
+};
+use tokio::sync::{Mutex, mpsc};
+
+use crate::blocking;
+use crate::lines::Lines;
+
+const FILENAME: &str = "filename";
+const POSITION: &str = "position";
+const CHUNK_BYTES: usize = 256 << 10;
+/// How long a task waits at the end of its file.
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub(crate) fn config_def() -> ConfigDef {
+    let not_empty = |text: &str| if text.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) };
+    ConfigDef::new(&[
+        ConfigKey::new("file", ConfigType::String, "The file to read. Without it, standard input is read.").importance(Importance::High),
+        ConfigKey::new("topic", ConfigType::String, "The topic that gets the lines.").required().check(not_empty),
+        ConfigKey::new("batch.size", ConfigType::Int, "The most lines in a batch.").default("2000").at_least(1).importance(Importance::Low),
+    ])
+}
+
+pub(crate) struct FileSource;
+
+impl Connector for FileSource {}
+
+#[async_trait]
+impl SourceConnector for FileSource {
+    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+        let path = config.optional("file").map(Arc::<str>::from);
+        let stored = path.as_deref().and_then(|path| offsets.get(&partition(path)));
+        let lines = Lines::at(stored.map_or(Ok(0), position)?);
+        let (topic, batch_size) = (config.string("topic").into(), config.count("batch.size"));
+        Ok(Box::new(Task { path, file: None, is_missing: false, lines, topic, batch_size, context }))
+    }
+
+    fn supports_exactly_once(&self, config: &Config) -> bool {
+        config.optional("file").is_some()
+    }
+
+    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+        if config.optional("file").is_none() {
+            return Err(ConnectError::failed(
+                "Offsets cannot be modified if the 'file' configuration is unspecified. \
+                 This is because stdin is used for input and offsets are not tracked.",
+            ));
+        }
+        for (partition, offset) in offsets {
+            let Some(offset) = offset else { continue };
+            position(offset)?;
+            if !partition.contains_key(FILENAME) {
+                return Err(ConnectError::failed("Partition objects should contain the key 'filename'"));
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn partition(path: &str) -> JsonMap {
+    JsonMap::from_iter([(FILENAME.to_owned(), path.into())])
+}
+
+fn position(offset: &JsonMap) -> Result<u64> {
+    let reason = match offset.get(POSITION).map(serde_json::Value::as_i64) {
+        None => "Offset objects should either be null or contain the key 'position'",
+        Some(None) => "The value for the 'position' key in the offset is expected to be a Long value",
+        Some(Some(..0)) => "The value for the 'position' key in the offset should be a non-negative value",
+        Some(Some(position)) => return Ok(position.unsigned_abs()),
+    };
+    Err(ConnectError::failed(reason))
+}
+
+struct Task {
+    /// `None` stands for standard input.
+    path: Option<Arc<str>>,
+    file: Option<Arc<File>>,
+    is_missing: bool,
+    lines: Lines,
+    topic: Arc<str>,
+    batch_size: usize,
+    context: Context,
+}
+
+/// What a look at the file has found.
+enum Found {
+    Bytes(Arc<File>, Vec<u8>),
+    Missing,
+    /// The file is shorter than what has been read, or was read to its end and has a successor.
+    Replaced,
+}
+
+fn look(path: &str, open: Option<Arc<File>>, at: u64) -> io::Result<Found> {
+    let named = match std::fs::metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        other => Some(other?),
+    };
+    let file = match (open, &named) {
+        (Some(file), _) => file,
+        (None, None) => return Ok(Found::Missing),
+        // Opening a pipe would wait for its writer, and a pipe has no positions.
+        (None, Some(named)) if !named.is_file() => return Err(io::Error::other("it is not a regular file")),
+        (None, Some(_)) => Arc::new(File::open(path)?),
+    };
+    let opened = file.metadata()?;
+    // While the successor is empty, the writer may still have the old file open.
+    let has_successor = named.is_some_and(|named| (named.dev(), named.ino()) != (opened.dev(), opened.ino()) && named.len() > 0);
+    if opened.len() < at || (opened.len() == at && has_successor) {
+        return Ok(Found::Replaced);
+    }
+    let mut bytes = vec![0; usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES))];
+    let length = file.read_at(&mut bytes, at)?;
+    bytes.truncate(length);
+    Ok(Found::Bytes(file, bytes))
+}
+
+/// Returns what standard input gives within one pause. A read of it cannot be cancelled, so one thread
+/// reads it for the whole process.
+async fn standard_input() -> Vec<u8> {
+    static CHUNKS: LazyLock<Mutex<mpsc::Receiver<Vec<u8>>>> = LazyLock::new(|| {
+        let (sender, receiver) = mpsc::channel(1);
+        std::thread::spawn(move || {
+            let mut bytes = vec![0; CHUNK_BYTES];
+            while let Ok(length @ 1..) = io::stdin().read(&mut bytes) {
+                let _ = sender.blocking_send(bytes[..length].to_vec());
+            }
+        });
+        Mutex::new(receiver)
+    });
+    tokio::select! {
+        Some(bytes) = async { CHUNKS.lock().await.recv().await } => bytes,
+        () = tokio::time::sleep(PAUSE) => Vec::new(),
+    }
+}
+
+impl Task {
+    fn name(&self) -> &str {
+        self.path.as_deref().unwrap_or("standard input")
+    }
+
+    /// Reads more bytes, or pauses if there are none.
+    async fn read(&mut self) -> Result<()> {
+        let Some(path) = self.path.clone() else {
+            self.lines.push(&standard_input().await);
+            return Ok(());
+        };
+        let (open, at) = (self.file.take(), self.lines.end());
+        match blocking(move || look(&path, open, at)).await?.map_err(ConnectError::failed)? {
+            Found::Bytes(file, bytes) => {
+                (self.file, self.is_missing) = (Some(file), false);
+                if !bytes.is_empty() {
+                    self.lines.push(&bytes);
+                    return Ok(());
+                }
+            }
+            Found::Missing if self.is_missing => {}
+            Found::Missing => {
+                self.is_missing = true;
+                self.context.warn(&format!("{} does not exist; the task waits for it", self.name()));
+            }
+            Found::Replaced => {
+                self.lines = Lines::at(0);
+                self.context.warn(&format!("{} was truncated or replaced after byte {at}; the task reads it from its start", self.name()));
+                return Ok(());
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+        Ok(())
+    }
+
+    fn take_lines(&mut self) -> Result<Vec<Record>> {
+        let (schema, mut records) = (Schema::shared(Type::String, false), Vec::new());
+        while records.len() < self.batch_size {
+            match self.lines.next() {
+                Ok(Some(line)) => records.push(Record::new(self.topic.clone(), Data::default(), Data::new(schema.clone(), line))),
+                Err(error) if records.is_empty() => return Err(error),
+                // The next call finds the error again.
+                Ok(None) | Err(_) => break,
+            }
+        }
+        Ok(records)
+    }
+
+    async fn next_batch(&mut self) -> Result<SourceBatch> {
+        let (mut batch, before) = (SourceBatch::default(), self.lines.position());
+        batch.records = self.take_lines()?;
+        if batch.records.is_empty() {
+            self.read().await?;
+            batch.records = self.take_lines()?;
+        }
+        if let Some(path) = &self.path
+            && (!batch.records.is_empty() || self.lines.position() != before)
+        {
+            batch.offsets.insert(partition(path), JsonMap::from_iter([(POSITION.to_owned(), self.lines.position().into())]));
+        }
+        Ok(batch)
+    }
+}
+
+#[async_trait]
+impl SourceTask for Task {
+    async fn poll(&mut self) -> Result<SourceBatch> {
+        self.next_batch().await.map_err(|error| error.context(format!("cannot read {}", self.name())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use ottla_connect_api::Properties;
+
+    use super::*;
+
+    async fn start(path: &Path, offsets: Offsets) -> Box<dyn SourceTask> {
+        let properties = Properties::from([("file".into(), path.display().to_string()), ("topic".into(), "t".into())]);
+        let config = config_def().parse(&properties).expect("valid");
+        FileSource.start_task(&config, Context::new("c", Some(0), |_| {}), offsets).await.expect("starts")
+    }
+
+    /// Polls until a batch has records.
+    async fn next(task: &mut dyn SourceTask) -> (Vec<String>, Offsets) {
+        for _ in 0..5 {
+            let batch = task.poll().await.expect("polled");
+            if !batch.records.is_empty() {
+                return (batch.records.iter().map(|record| record.value.value.to_string()).collect(), batch.offsets);
+            }
+        }
+        panic!("no line has come");
+    }
+
+    #[tokio::test]
+    async fn a_new_task_continues_after_text_that_is_not_ascii() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let path = folder.path().join("in");
+        std::fs::write(&path, "ä€\nb").expect("written");
+        let (lines, offsets) = next(&mut *start(&path, Offsets::default()).await).await;
+        assert_eq!(lines, ["ä€"]);
+        std::fs::write(&path, "ä€\nbc\n").expect("written");
+        assert_eq!(next(&mut *start(&path, offsets).await).await.0, ["bc"]);
+    }
+
+    #[tokio::test]
+    async fn a_file_that_is_late_rotated_or_truncated_loses_no_line() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let (path, old) = (folder.path().join("in"), folder.path().join("in.1"));
+        let mut task = start(&path, Offsets::default()).await;
+        assert_eq!(task.poll().await, Ok(SourceBatch::default()));
+        std::fs::write(&path, "first\n").expect("written");
+        assert_eq!(next(&mut *task).await.0, ["first"]);
+        std::fs::rename(&path, &old).expect("renamed");
+        std::fs::write(&old, "first\nlast\n").expect("written");
+        std::fs::write(&path, "a line in a longer file\n").expect("written");
+        assert_eq!(next(&mut *task).await.0, ["last"]);
+        assert_eq!(next(&mut *task).await.0, ["a line in a longer file"]);
+        std::fs::write(&path, "short\n").expect("written");
+        assert_eq!(next(&mut *task).await.0, ["short"]);
+    }
+}
