@@ -114,7 +114,7 @@ impl Broker {
     }
 
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
-        rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).expect("signalled");
+        send_signal(&self.child, signal);
     }
 
     /// SIGTERM, and the exit code.
@@ -246,6 +246,17 @@ impl Connection {
             }
             all.extend(found.into_iter().filter(|(offset, _)| *offset >= next));
         }
+    }
+}
+
+/// Sends a signal. After SIGSTOP it waits until the process has stopped, because the other threads
+/// run on until the one that got the signal is scheduled.
+pub(crate) fn send_signal(child: &Child, signal: rustix::process::Signal) {
+    use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+    let pid = Pid::from_child(child);
+    kill_process(pid, signal).expect("signalled");
+    if signal == Signal::STOP {
+        waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).expect("stopped");
     }
 }
 
