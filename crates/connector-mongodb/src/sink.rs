@@ -1,0 +1,162 @@
+//! The sink. It writes the records in their order, and waits for a majority of the servers.
+
+use std::collections::HashMap;
+
+use mongodb::bson::{Bson, Document, doc, serialize_to_bson};
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, Properties, Rejection, Result,
+    SinkConnector, SinkRecord, SinkTask, async_trait,
+};
+
+use crate::connection::{self, Connection, fixed};
+use crate::writes::{Command, DELETES, ID_STRATEGY, KEY_FIELDS, OVERWRITES, Strategy, VALUE_FIELDS, WRITE_STRATEGY};
+
+const OVERRIDE: &str = "topic.override.";
+/// The size of MongoDB's largest document. A command may be a little larger.
+const MAX_BYTES: usize = 16 << 20;
+/// The codes by which MongoDB refuses one document, and not all: a bad value, name, type, path, id
+/// or size, a failed validation, and a duplicate in a unique index.
+const BAD_DOCUMENT: [i32; 18] = [2, 9, 14, 15, 28, 40, 52, 53, 56, 57, 66, 121, 171, 10334, 11000, 16755, 17419, 17420];
+
+pub(crate) fn config_def() -> ConfigDef {
+    let projection =
+        |name| ConfigKey::new(name, ConfigType::String, "The list names the fields to keep.").one_of(&["AllowList"]).default("AllowList");
+    ConfigDef::new(&connection::KEYS)
+        .with_keys(&[
+            ConfigKey::new("database", ConfigType::String, "The database.").required(),
+            ConfigKey::new("collection", ConfigType::String, "The collection. The default is the record's topic."),
+            ConfigKey::new(ID_STRATEGY, ConfigType::Class, "Where a document's _id comes from.").default("BsonOidStrategy"),
+            ConfigKey::new(OVERWRITES, ConfigType::Boolean, "Whether the strategy also replaces an _id that the value has.")
+                .default("false"),
+            ConfigKey::new(KEY_FIELDS, ConfigType::List, "The fields for PartialKeyStrategy."),
+            ConfigKey::new(VALUE_FIELDS, ConfigType::List, "The fields for PartialValueStrategy."),
+            projection("document.id.strategy.partial.key.projection.type"),
+            projection("document.id.strategy.partial.value.projection.type"),
+            ConfigKey::new(WRITE_STRATEGY, ConfigType::Class, "How a document is written.").default("DefaultWriteModelStrategy"),
+            ConfigKey::new(DELETES, ConfigType::Boolean, "Whether a tombstone deletes its document.").default("false"),
+            ConfigKey::new("max.batch.size", ConfigType::Int, "The most documents in a command; 0 sets no limit.").default("0").at_least(0),
+            fixed("bulk.write.ordered", "true"),
+            fixed("post.processor.chain", "com.mongodb.kafka.connect.sink.processor.DocumentIdAdder"),
+            fixed("change.data.capture.handler", ""),
+        ])
+        .with_prefix(OVERRIDE)
+}
+
+pub(crate) struct MongoSink;
+
+#[async_trait]
+impl Connector for MongoSink {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        let others = config.with_prefix(OVERRIDE).into_keys().filter(|key| !key.ends_with(".database") && !key.ends_with(".collection"));
+        let mut problems: Vec<_> =
+            others.map(|key| ConfigProblem::new(format!("{OVERRIDE}{key}"), "a topic can override only database and collection")).collect();
+        problems.extend(Strategy::new(config).err().map(|(key, message)| ConfigProblem::new(key, message)));
+        problems.extend(connection::validate(config).await);
+        problems
+    }
+
+    async fn task_configs(&mut self, _: &Config, _: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+        Ok(vec![Properties::new(); max_tasks])
+    }
+}
+
+#[async_trait]
+impl SinkConnector for MongoSink {
+    async fn start_task(&self, config: &Config, _: Context) -> Result<Box<dyn SinkTask>> {
+        let strategy = Strategy::new(config).map_err(|(_, message)| ConnectError::config(message))?;
+        let connection = Connection::open(config).await?;
+        let concern = match connection.client.write_concern() {
+            Some(concern) => serialize_to_bson(concern).map_err(ConnectError::config)?,
+            None => doc! {"w": "majority"}.into(),
+        };
+        let batch_size = Some(config.count("max.batch.size")).filter(|size| *size > 0).unwrap_or(usize::MAX).min(10_000);
+        Ok(Box::new(Task { connection, strategy, concern, batch_size, config: config.clone() }))
+    }
+}
+
+struct Task {
+    connection: Connection,
+    strategy: Strategy,
+    concern: Bson,
+    batch_size: usize,
+    config: Config,
+}
+
+/// A database and a collection.
+type Namespace<'a> = (&'a str, &'a str);
+
+struct Statement {
+    /// The place of its record.
+    index: usize,
+    command: Command,
+    document: Document,
+    bytes: usize,
+}
+
+impl Task {
+    fn namespace<'a>(&'a self, topic: &'a str) -> Namespace<'a> {
+        let setting =
+            |key: &str| self.config.originals().get(&format!("{OVERRIDE}{topic}.{key}")).map(|it| it.trim()).or(self.config.optional(key));
+        (setting("database").unwrap_or(""), setting("collection").unwrap_or(topic))
+    }
+
+    fn statement(&self, index: usize, record: &SinkRecord) -> Result<Option<Statement>> {
+        let Some((command, document)) = self.strategy.statement(record)? else { return Ok(None) };
+        match document.to_vec().map_err(ConnectError::data)?.len() {
+            bytes if bytes > MAX_BYTES => Err(ConnectError::data(format!("the document has more than {MAX_BYTES} bytes"))),
+            bytes => Ok(Some(Statement { index, command, document, bytes })),
+        }
+    }
+
+    /// Sends as many statements as one command takes. It returns how many are done, of which the last
+    /// one may have been refused.
+    async fn send(&self, (database, collection): Namespace<'_>, statements: &[Statement]) -> Result<(usize, Option<ConnectError>)> {
+        let ((command, list), mut bytes) = (statements[0].command, 0);
+        let fits = |statement: &&Statement| {
+            bytes += statement.bytes + 8;
+            statement.command.0 == command && bytes <= MAX_BYTES + 8
+        };
+        let documents: Vec<_> =
+            statements.iter().take(self.batch_size).take_while(fits).map(|statement| statement.document.clone()).collect();
+        let count = documents.len();
+        let request = doc! {command: collection, list: documents, "ordered": true, "writeConcern": self.concern.clone()};
+        let reply = self.connection.call(self.connection.client.database(database).run_command(request)).await?;
+        let message =
+            |error: &Document| format!("MongoDB has refused a write to {database}.{collection}: {}", error.get_str("errmsg").unwrap_or(""));
+        if let Ok(error) = reply.get_document("writeConcernError") {
+            return Err(ConnectError::failed(message(error)));
+        }
+        let Some(error) = reply.get_array("writeErrors").ok().and_then(|errors| errors.first()?.as_document()) else {
+            return Ok((count, None));
+        };
+        match error.get_i32("index").ok().and_then(|index| usize::try_from(index).ok()).filter(|index| *index < count) {
+            Some(index) if error.get_i32("code").is_ok_and(|code| BAD_DOCUMENT.contains(&code)) => {
+                Ok((index + 1, Some(ConnectError::data(message(error)))))
+            }
+            _ => Err(ConnectError::failed(message(error))),
+        }
+    }
+}
+
+#[async_trait]
+impl SinkTask for Task {
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        let (mut rejections, mut namespaces) = (Vec::new(), HashMap::<Namespace<'_>, Vec<Statement>>::new());
+        for (index, record) in records.iter().enumerate() {
+            match self.statement(index, record) {
+                Ok(statement) => namespaces.entry(self.namespace(&record.record.topic)).or_default().extend(statement),
+                Err(error) => rejections.push(Rejection { index, error }),
+            }
+        }
+        for (namespace, statements) in namespaces {
+            let mut rest = &statements[..];
+            while !rest.is_empty() {
+                let (done, refusal) = self.send(namespace, rest).await?;
+                rejections.extend(refusal.map(|error| Rejection { index: rest[done - 1].index, error }));
+                rest = &rest[done..];
+            }
+        }
+        rejections.sort_by_key(|rejection| rejection.index);
+        Ok(rejections)
+    }
+}

@@ -1,0 +1,160 @@
+//! Decides what the sink does for a record.
+//!
+//! Invariant: nothing in a record acts as an operator. A filter compares with `$eq`, and a name that
+//! begins with `$` makes the record a bad one where MongoDB would obey it.
+
+use mongodb::bson::oid::ObjectId;
+use mongodb::bson::{Bson, DateTime, Document, doc};
+use ottla_connect_api::{Config, ConnectError, Result, SinkRecord, Value};
+
+use crate::connection::simple_name;
+use crate::documents::document;
+
+pub(crate) const ID_STRATEGY: &str = "document.id.strategy";
+pub(crate) const WRITE_STRATEGY: &str = "writemodel.strategy";
+pub(crate) const DELETES: &str = "delete.on.null.values";
+pub(crate) const OVERWRITES: &str = "document.id.strategy.overwrite.existing";
+pub(crate) const KEY_FIELDS: &str = "document.id.strategy.partial.key.projection.list";
+pub(crate) const VALUE_FIELDS: &str = "document.id.strategy.partial.value.projection.list";
+
+#[derive(Clone, Copy, PartialEq)]
+enum Id {
+    Generated,
+    Coordinates,
+    FullKey,
+    InKey,
+    InValue,
+    PartialKey,
+    PartialValue,
+}
+
+const IDS: [(&str, Id); 7] = [
+    ("BsonOidStrategy", Id::Generated),
+    ("KafkaMetaDataStrategy", Id::Coordinates),
+    ("FullKeyStrategy", Id::FullKey),
+    ("ProvidedInKeyStrategy", Id::InKey),
+    ("ProvidedInValueStrategy", Id::InValue),
+    ("PartialKeyStrategy", Id::PartialKey),
+    ("PartialValueStrategy", Id::PartialValue),
+];
+
+#[derive(Clone, Copy, PartialEq)]
+enum Model {
+    Replace,
+    Insert,
+    Update,
+    UpdateWithTimes,
+    ReplaceByBusinessKey,
+}
+
+const MODELS: [(&str, Model); 6] = [
+    ("DefaultWriteModelStrategy", Model::Replace),
+    ("ReplaceOneDefaultStrategy", Model::Replace),
+    ("InsertOneDefaultStrategy", Model::Insert),
+    ("UpdateOneDefaultStrategy", Model::Update),
+    ("UpdateOneTimestampsStrategy", Model::UpdateWithTimes),
+    ("ReplaceOneBusinessKeyStrategy", Model::ReplaceByBusinessKey),
+];
+
+/// A command, and the name of its list of statements.
+pub(crate) type Command = (&'static str, &'static str);
+
+pub(crate) struct Strategy {
+    id: Id,
+    model: Model,
+    overwrites: bool,
+    deletes: bool,
+    /// The fields of a partial key or value.
+    fields: Vec<String>,
+}
+
+/// A key, and what is wrong with it.
+type Problem = (&'static str, String);
+
+fn chosen<T: Copy>(config: &Config, key: &'static str, all: &[(&str, T)]) -> Result<T, Problem> {
+    let found = all.iter().find(|(name, _)| *name == simple_name(config.string(key))).map(|(_, choice)| *choice);
+    found.ok_or_else(|| (key, format!("{key} must be one of: {}", all.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", "))))
+}
+
+impl Strategy {
+    pub(crate) fn new(config: &Config) -> Result<Strategy, Problem> {
+        let (id, model) = (chosen(config, ID_STRATEGY, &IDS)?, chosen(config, WRITE_STRATEGY, &MODELS)?);
+        let list = if id == Id::PartialKey { KEY_FIELDS } else { VALUE_FIELDS };
+        let (fields, deletes) = (config.list(list).to_vec(), config.boolean(DELETES));
+        if matches!(id, Id::PartialKey | Id::PartialValue) && (fields.is_empty() || fields.iter().any(|field| field.contains(['.', '*']))) {
+            return Err((list, format!("{list} must name fields of the top level")));
+        }
+        if deletes && !matches!(id, Id::FullKey | Id::InKey | Id::PartialKey) {
+            return Err((DELETES, format!("{DELETES} needs a {ID_STRATEGY} that reads the key, such as FullKeyStrategy")));
+        }
+        Ok(Strategy { id, model, overwrites: config.boolean(OVERWRITES), deletes, fields })
+    }
+
+    fn id(&self, record: &SinkRecord, value: &Document) -> Result<Bson> {
+        let key = || document(&record.record.key.value).map_err(|error| error.context("the key"));
+        let field = |from: &Document, name: &str| {
+            let found = from.get(name).filter(|found| **found != Bson::Null).cloned();
+            found.ok_or_else(|| ConnectError::data(format!("the field {name} is missing, which {ID_STRATEGY} needs")))
+        };
+        // As in the original, the fields keep the document's order.
+        let part = |from: &Document| {
+            self.fields.iter().try_for_each(|name| field(from, name).map(drop))?;
+            Ok(Bson::Document(
+                from.iter().filter(|(name, _)| self.fields.contains(name)).map(|(name, it)| (name.clone(), it.clone())).collect(),
+            ))
+        };
+        match self.id {
+            Id::Generated => Ok(ObjectId::new().into()),
+            Id::Coordinates => Ok(format!("{}#{}#{}", record.record.topic, record.origin.partition.partition, record.origin.offset).into()),
+            Id::FullKey => key().map(Bson::Document),
+            Id::InKey => field(&key()?, "_id"),
+            Id::InValue => field(value, "_id"),
+            Id::PartialKey => part(&key()?),
+            Id::PartialValue => part(value),
+        }
+    }
+
+    fn filter(&self, id: Bson) -> Result<Document> {
+        match (self.model, id) {
+            (Model::ReplaceByBusinessKey, Bson::Document(key)) if !key.is_empty() => {
+                Ok(without_operators(key)?.into_iter().map(|(name, value)| (name, doc! {"$eq": value}.into())).collect())
+            }
+            (Model::ReplaceByBusinessKey, _) => {
+                Err(ConnectError::data(format!("_id is not a business key; see {ID_STRATEGY} and {OVERWRITES}")))
+            }
+            (_, id) => Ok(doc! {"_id": {"$eq": id}}),
+        }
+    }
+
+    /// Returns the statement for a record, unless it is a tombstone that deletes nothing.
+    pub(crate) fn statement(&self, record: &SinkRecord) -> Result<Option<(Command, Document)>> {
+        if record.record.value.value == Value::Null {
+            let delete = || Ok((("delete", "deletes"), doc! {"q": self.filter(self.id(record, &Document::new())?)?, "limit": 1}));
+            return self.deletes.then(delete).transpose();
+        }
+        let mut value = without_operators(document(&record.record.value.value).map_err(|error| error.context("the value"))?)?;
+        let id = match value.get("_id").filter(|_| !self.overwrites) {
+            Some(id) => id.clone(),
+            None => self.id(record, &value)?,
+        };
+        value.remove("_id");
+        let update = match self.model {
+            Model::Insert => return Ok(Some((("insert", "documents"), [("_id".to_owned(), id)].into_iter().chain(value).collect()))),
+            Model::Replace | Model::ReplaceByBusinessKey => value,
+            Model::Update => doc! {"$set": value},
+            Model::UpdateWithTimes => {
+                let now = DateTime::now();
+                value.insert("_modifiedTS", now);
+                doc! {"$set": value, "$setOnInsert": {"_insertedTS": now}}
+            }
+        };
+        Ok(Some((("update", "updates"), doc! {"q": self.filter(id)?, "u": update, "upsert": true})))
+    }
+}
+
+fn without_operators(document: Document) -> Result<Document> {
+    match document.keys().find(|name| name.starts_with('$')) {
+        Some(name) => Err(ConnectError::data(format!("MongoDB would take the field {name} for an operator"))),
+        None => Ok(document),
+    }
+}
