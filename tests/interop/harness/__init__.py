@@ -7,6 +7,7 @@
 | `suite`     | One run: its directory, what it installs, its processes and result |
 | `brokers`   | Starts and stops a broker, ours or Apache's                        |
 | `clients`   | Produces and consumes with each client                             |
+| `connect`   | Starts a worker of Kafka Connect, and calls its REST API           |
 | `kdc`       | Runs MIT's KDC for a realm of the test's own                       |
 | `registry`  | Starts a Schema Registry, and calls its REST API                   |
 """
@@ -24,6 +25,7 @@ from .clients import (
     OttlaTools,
     Sarama,
 )
+from .connect import ApacheWorker, Worker
 from .processes import HERE, KAFKA, ROOT, connects, free_port, sh, wait_for
 from .records import by_key
 from .registry import Registry
@@ -39,6 +41,7 @@ __all__ = [
     "AioKafka",
     "Apache",
     "ApacheTools",
+    "ApacheWorker",
     "Broker",
     "ClientCrashed",
     "Confluent",
@@ -53,6 +56,7 @@ __all__ = [
     "Sarama",
     "Skip",
     "Suite",
+    "Worker",
     "by_key",
     "connects",
     "free_port",

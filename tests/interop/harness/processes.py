@@ -47,12 +47,14 @@ def free_port() -> int:
             return port
 
 
-def wait_for(condition: Callable[[], object], what: str, seconds: float = 60) -> None:
+def wait_for(
+    condition: Callable[[], object], what: str, seconds: float = 60, pause: float = 0.002
+) -> None:
     end = time.time() + seconds
     while not condition():
         if time.time() > end:
             raise AssertionError(f"waited {seconds} s for {what}")
-        time.sleep(0.002)
+        time.sleep(pause)
 
 
 def connects(port: int) -> bool:

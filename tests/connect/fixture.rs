@@ -1,0 +1,265 @@
+//! What the tests share: a broker, workers, and requests to their REST API.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// Long enough that only a hang reaches it.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const STRINGS: &str = "org.apache.kafka.connect.storage.StringConverter";
+
+/// Returns `ottla` with these arguments. It reads no profile of the user who runs the tests.
+pub(crate) fn ottla(words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.args(words).env("XDG_CONFIG_HOME", "/nonexistent").stdin(Stdio::null());
+    command
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+pub(crate) fn output_of(command: &mut Command) -> String {
+    checked(command.output().expect("it runs"))
+}
+
+fn checked(output: Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// A server that is killed when it is dropped.
+pub(crate) struct Process(Child);
+
+impl Process {
+    /// Runs a command, and waits for a line that has `words`. Returns the address after them.
+    pub(crate) fn start(command: &mut Command, words: &'static str) -> (Process, Option<String>) {
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
+        let stdout = child.stdout.take().expect("a piped stdout");
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || {
+            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
+                if let Some((_, rest)) = line.split_once(words) {
+                    let _ = sender.send(rest.split([' ', ',']).next().unwrap_or_default().to_owned());
+                }
+            }
+        });
+        (Process(child), receiver.recv_timeout(PATIENCE).ok())
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).expect("signalled");
+    }
+
+    /// Sends a signal that ends the process, and returns its exit code.
+    pub(crate) fn end(&mut self, signal: Signal) -> Option<i32> {
+        self.signal(signal);
+        self.0.wait().expect("ended").code()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+pub(crate) struct Broker {
+    _process: Process,
+    /// Such as `127.0.0.1:40123`.
+    pub(crate) address: String,
+}
+
+impl Broker {
+    /// Starts a broker whose groups begin at once, and may have short sessions.
+    pub(crate) fn start() -> Broker {
+        let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0"]);
+        command.args(["--override", "group.initial.rebalance.delay.ms=0", "--override", "group.min.session.timeout.ms=100"]);
+        let (process, address) = Process::start(command.env("KAFKA_LOG", "error"), " ready on ");
+        Broker { _process: process, address: address.expect("the broker says that it is ready") }
+    }
+
+    /// Runs a tool, such as `["topics", "--list"]`, on this broker, and returns its output.
+    pub(crate) fn tool(&self, words: &[&str]) -> String {
+        output_of(ottla(words).args(["--bootstrap-server", &self.address]))
+    }
+
+    /// Writes a record without a key for each value.
+    pub(crate) fn produce(&self, topic: &str, values: &[&str]) {
+        let mut command = ottla(&["console-producer", "--bootstrap-server", &self.address, "--topic", topic]);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+        let lines: String = values.iter().map(|value| format!("{value}\n")).collect();
+        child.stdin.take().expect("a piped stdin").write_all(lines.as_bytes()).expect("written");
+        checked(child.wait_with_output().expect("it ends"));
+    }
+
+    /// Waits for the first `count` committed records of a topic, and returns their values.
+    pub(crate) fn consume(&self, topic: &str, count: usize) -> Vec<String> {
+        let (count, patience) = (count.to_string(), PATIENCE.as_millis().to_string());
+        let from = ["console-consumer", "--topic", topic, "--from-beginning", "--isolation-level", "read_committed"];
+        self.tool(&[&from[..], &["--max-messages", &count, "--timeout-ms", &patience]].concat()).lines().map(str::to_owned).collect()
+    }
+}
+
+/// A running `ottla connect`. A test that fails shows its log.
+pub(crate) struct Worker {
+    pub(crate) process: Process,
+    /// Such as `http://127.0.0.1:40123`. Each start has another port.
+    pub(crate) url: String,
+    dir: TempDir,
+}
+
+impl Worker {
+    /// Starts a worker that forgets its connectors, but not their offsets, when it ends.
+    /// `properties` are `KEY=VALUE`, and replace the defaults: strings as keys and values, and
+    /// offsets that are stored ten times a second.
+    pub(crate) fn standalone(broker: &Broker, properties: &[&str]) -> Worker {
+        let dir = tempfile::tempdir().expect("a directory");
+        let offsets = format!("offset.storage.file.filename={}", dir.path().join("offsets").display());
+        Worker::start(broker, dir, &[&[offsets.as_str()], properties].concat())
+    }
+
+    /// Starts a worker that joins the others of this broker. Its topics are `connect-configs`,
+    /// `connect-offsets` and `connect-status`.
+    pub(crate) fn distributed(broker: &Broker, properties: &[&str]) -> Worker {
+        let quick = [
+            "scheduled.rebalance.max.delay.ms=0",
+            "session.timeout.ms=3000",
+            "heartbeat.interval.ms=100",
+            "offset.storage.partitions=2",
+            "status.storage.partitions=2",
+        ];
+        Worker::start(broker, tempfile::tempdir().expect("a directory"), &[&quick, properties].concat())
+    }
+
+    fn start(broker: &Broker, dir: TempDir, properties: &[&str]) -> Worker {
+        let defaults = format!(
+            "bootstrap.servers={}\nlisteners=http://127.0.0.1:0\nkey.converter={STRINGS}\nvalue.converter={STRINGS}\n\
+             offset.flush.interval.ms=100",
+            broker.address
+        );
+        let is_replaced = |line: &str| properties.iter().any(|own| own.split('=').next() == line.split('=').next());
+        let lines: Vec<&str> = defaults.lines().filter(|line| !is_replaced(line)).chain(properties.iter().copied()).collect();
+        std::fs::write(dir.path().join("worker.properties"), lines.join("\n")).expect("written");
+        let (process, url) = Worker::launch(dir.path());
+        Worker { process, url, dir }
+    }
+
+    fn launch(dir: &Path) -> (Process, String) {
+        let log = std::fs::File::options().create(true).append(true).open(dir.join("log")).expect("a log");
+        let mut command = ottla(&["connect", "worker.properties"]);
+        let (process, url) = Process::start(command.current_dir(dir).env("KAFKA_LOG", "info").stderr(log), "connect ready on ");
+        (process, url.unwrap_or_else(|| panic!("the worker is not ready:\n{}", lines_of(&dir.join("log")).join("\n"))))
+    }
+
+    /// Ends the worker with a signal, such as `Signal::KILL`, and starts it again.
+    pub(crate) fn restart(&mut self, signal: Signal) {
+        self.process.end(signal);
+        (self.process, self.url) = Worker::launch(self.dir.path());
+    }
+
+    /// Returns the path of a file in the worker's working directory.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(self.path("log")).unwrap_or_default()
+    }
+
+    /// Returns the status and the body of the response. A body that is not JSON becomes a string.
+    pub(crate) fn call(&self, method: &str, path: &str, body: Option<&Value>) -> (u16, Value) {
+        http(&self.url, method, path, &[], body).expect("a response")
+    }
+
+    /// Returns the body of a response that must be a success. It waits for a rebalance to end.
+    pub(crate) fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Value {
+        let is_final = |(status, body): &(u16, Value)| *status != 409 || body.to_string().contains("already exists");
+        let (status, body) = eventually("the rebalance ends", || Some(self.call(method, path, body)).filter(is_final));
+        assert!((200..300).contains(&status), "{method} {path}: {status} {body}");
+        body
+    }
+
+    pub(crate) fn get(&self, path: &str) -> Value {
+        self.ask("GET", path, None)
+    }
+
+    /// Creates or changes a connector.
+    pub(crate) fn put(&self, name: &str, config: &Value) {
+        self.ask("PUT", &format!("/connectors/{name}/config"), Some(config));
+    }
+
+    /// Waits until the status of a connector meets a condition, and returns that status.
+    pub(crate) fn wait_for_status(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
+        let began = Instant::now();
+        eventually(name, || {
+            let (code, status) = self.call("GET", &format!("/connectors/{name}/status"), None);
+            assert!(began.elapsed() < PATIENCE / 2, "the status of {name} stays {status}");
+            (code == 200 && condition(&status)).then_some(status)
+        })
+    }
+
+    /// Waits until a connector has so many tasks, and it and all of them are in a state.
+    pub(crate) fn wait_for_state(&self, name: &str, state: &str, tasks: usize) -> Value {
+        let has_tasks = |all: &Vec<Value>| all.len() == tasks && all.iter().all(|task| task["state"] == state);
+        self.wait_for_status(name, |status| status["connector"]["state"] == state && status["tasks"].as_array().is_some_and(has_tasks))
+    }
+
+    /// Waits until the first task of a connector has failed, and returns its trace.
+    pub(crate) fn wait_for_failure(&self, name: &str) -> String {
+        let status = self.wait_for_status(name, |status| status["tasks"][0]["state"] == "FAILED");
+        status["tasks"][0]["trace"].as_str().expect("a trace").to_owned()
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let _ = writeln!(std::io::stderr(), "The log of {}:\n{}", self.url, self.log());
+        }
+    }
+}
+
+/// Sends one request without TLS. `headers` are whole lines, such as `Accept: */*`, and replace
+/// the usual ones of the same name. Returns `None` if no response arrives.
+pub(crate) fn http(url: &str, method: &str, path: &str, headers: &[&str], body: Option<&Value>) -> Option<(u16, Value)> {
+    let address = url.split_once("://")?.1;
+    let mut stream = TcpStream::connect(address).ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    let body = body.map(Value::to_string).unwrap_or_default();
+    let usual = format!("Host: {address}\nConnection: close\nContent-Type: application/json\nContent-Length: {}", body.len());
+    let is_replaced = |line: &str| headers.iter().any(|own| own.split(':').next() == line.split(':').next());
+    let headers: Vec<&str> = usual.lines().filter(|line| !is_replaced(line)).chain(headers.iter().copied()).collect();
+    stream.write_all(format!("{method} {path} HTTP/1.1\r\n{}\r\n\r\n{body}", headers.join("\r\n")).as_bytes()).ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).unwrap_or_else(|_| json!(body))))
+}
+
+/// Returns the lines of a file. One that does not exist has none.
+pub(crate) fn lines_of(file: &Path) -> Vec<String> {
+    std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+/// Waits until a file has at least `count` lines, and returns all that it has.
+pub(crate) fn wait_for_lines(file: &Path, count: usize) -> Vec<String> {
+    eventually(&format!("{} has {count} lines", file.display()), || Some(lines_of(file)).filter(|lines| lines.len() >= count))
+}
+
+/// Waits until `attempt` returns something.
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(result) = attempt() {
+            return result;
+        }
+        assert!(began.elapsed() < PATIENCE, "waited too long until {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
