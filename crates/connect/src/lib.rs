@@ -1,3 +1,19 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
-//! The workers of ottla's Kafka Connect.
+//! It is a worker of Kafka Connect. `server` starts one: `rest` takes requests, `herder` decides what
+//! runs where and keeps that in `storage`, and `worker` runs the connectors and tasks, which it makes
+//! from `plugins` and their `config`.
+//!
+//! Invariant: it knows no foreign system. Connectors come from the caller.
+//! Invariant: no response shows a secret.
+
+mod config;
+mod herder;
+mod plugins;
+mod rest;
+mod server;
+mod storage;
+mod worker;
+
+pub use rest::{DEFAULT_PORT, NewConnector, PortInUse};
+pub use server::{Server, Settings};

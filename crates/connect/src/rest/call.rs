@@ -1,0 +1,77 @@
+//! A request with its path and its query taken apart.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use hyper::header::CONTENT_TYPE;
+use hyper::{Request, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+use super::error::{Refusal, Result};
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Returns a name as one segment of a path.
+pub(super) fn encoded(name: &str) -> String {
+    utf8_percent_encode(name, RESERVED).to_string()
+}
+
+/// Returns the segments of a path, still encoded. A slash at the end makes no difference.
+pub(super) fn segments(path: &str) -> Vec<&str> {
+    path.strip_prefix('/').unwrap_or(path).split_terminator('/').collect()
+}
+
+fn decoded(text: &str) -> Result<String> {
+    percent_decode_str(text).decode_utf8().map(Cow::into_owned).map_err(|_| Refusal::bad_request("The URL is not UTF-8"))
+}
+
+pub(super) struct Call<'a> {
+    pub(super) request: &'a Request<Bytes>,
+    pub(super) path: Vec<String>,
+    query: Vec<(String, String)>,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn new(request: &'a Request<Bytes>) -> Result<Call<'a>> {
+        let path = segments(request.uri().path()).into_iter().map(decoded).collect::<Result<Vec<String>>>()?;
+        if path.iter().any(String::is_empty) {
+            return Err(Refusal::plain(StatusCode::NOT_FOUND));
+        }
+        let mut query = Vec::new();
+        for pair in request.uri().query().unwrap_or_default().replace('+', " ").split_terminator('&') {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            query.push((decoded(name)?, decoded(value)?));
+        }
+        Ok(Call { request, path, query })
+    }
+
+    pub(super) fn parameters(&self, name: &str) -> Vec<&str> {
+        self.query.iter().filter(|(given, _)| given == name).map(|(_, value)| value.as_str()).collect()
+    }
+
+    pub(super) fn parameter(&self, name: &str) -> Option<&str> {
+        self.parameters(name).first().copied()
+    }
+
+    /// Differs: Java reads every word but `true` as false, so `onlyFailed=1` restarts what is healthy.
+    pub(super) fn flag(&self, name: &str) -> Result<Option<bool>> {
+        let invalid = |_| Refusal::bad_request(format!("The parameter {name} takes true or false"));
+        self.parameter(name).map(|value| value.to_ascii_lowercase().parse().map_err(invalid)).transpose()
+    }
+
+    pub(super) fn header(&self, name: &str) -> Option<&'a str> {
+        self.request.headers().get(name)?.to_str().ok()
+    }
+
+    /// Returns the body, which must not claim to be anything but JSON.
+    pub(super) fn body(&self) -> Result<&'a [u8]> {
+        let is_json = |text: &str| text.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json");
+        match self.request.headers().get(CONTENT_TYPE) {
+            Some(kind) if !kind.to_str().is_ok_and(is_json) => Err(Refusal::Status(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "HTTP 415 Unsupported Media Type: send the header Content-Type: application/json".to_owned(),
+            )),
+            _ => Ok(self.request.body()),
+        }
+    }
+}

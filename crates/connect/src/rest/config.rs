@@ -1,0 +1,247 @@
+//! The ports of a worker, their TLS, and who may use them.
+//!
+//! Differs: without `listeners` Java listens on all addresses. Source: `RestServerConfig`,
+//! `RestServer`, `SSLUtils`, `BasicAuthSecurityRestExtension`.
+
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow, bail};
+use hyper::header::HeaderValue;
+use ottla_connect_api::Properties;
+use ottla_security::internal::{jaas_section, read_text};
+use ottla_security::secret::Secret;
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::Settings;
+use ottla_security::tls::{ClientTls, ServerTls};
+use ottla_service::http_server::{Cors, Listener};
+use ottla_service::logins::{Logins, Users};
+use ottla_wire::common::properties;
+use ottla_wire::internal::address::{Brackets, split_host_port};
+use tokio::net::TcpListener;
+use tracing::warn;
+
+pub const DEFAULT_PORT: u16 = 8083;
+
+const TLS_PREFIX: &str = "listeners.https.";
+const ADMIN_TLS_PREFIX: &str = "admin.listeners.https.";
+const EXTENSIONS: &str = "rest.extension.classes";
+const BASIC_AUTH: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
+/// Our own key. It saves the JAAS file, whose only purpose here is to name the password file.
+const PASSWORD_FILE: &str = "authentication.password.file";
+const REALM: &str = "KafkaConnect";
+const RESPONSE_HEADERS: &str = "response.http.headers.config";
+
+const KEYS: [&str; 11] = [
+    "access.control.allow.methods",
+    "access.control.allow.origin",
+    "admin.listeners",
+    "listeners",
+    "rest.advertised.host.name",
+    "rest.advertised.listener",
+    "rest.advertised.port",
+    "ssl.client.auth",
+    EXTENSIONS,
+    PASSWORD_FILE,
+    RESPONSE_HEADERS,
+];
+
+/// Returns whether this file reads the key.
+pub(crate) fn is_rest_key(key: &str) -> bool {
+    let is_for_tls = |prefix| key.strip_prefix(prefix).is_some_and(|key| key.starts_with("ssl."));
+    KEYS.contains(&key) || is_for_tls(TLS_PREFIX) || is_for_tls(ADMIN_TLS_PREFIX)
+}
+
+/// The caller knows the option that chooses another port.
+#[derive(Debug, thiserror::Error)]
+#[error("another program listens on port {0}")]
+pub struct PortInUse(u16);
+
+/// A port that is bound.
+pub(super) struct Endpoint {
+    /// Without brackets. It is empty for all addresses.
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) is_loopback: bool,
+    pub(super) listener: Listener,
+}
+
+impl Endpoint {
+    fn scheme(&self) -> &'static str {
+        if self.listener.tls.is_some() { "https" } else { "http" }
+    }
+
+    pub(super) fn url(&self) -> String {
+        url(self.scheme(), if self.host.is_empty() { "0.0.0.0" } else { &self.host }, self.port)
+    }
+}
+
+fn url(scheme: &str, host: &str, port: u16) -> String {
+    if host.contains(':') { format!("{scheme}://[{host}]:{port}") } else { format!("{scheme}://{host}:{port}") }
+}
+
+/// The properties of a worker, with their references resolved.
+pub(super) struct RestConfig<'a>(pub(super) &'a Properties);
+
+impl RestConfig<'_> {
+    /// Returns a value, unless it is missing or empty.
+    pub(super) fn text(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn list(&self, key: &str) -> Vec<&str> {
+        self.text(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+    }
+
+    /// Refuses what would leave the worker less protected than its owner believes.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        if self.text(RESPONSE_HEADERS).is_some() {
+            bail!("{RESPONSE_HEADERS} is not supported; remove it, and let a proxy set the headers");
+        }
+        if let Some(key) = self.0.keys().find(|key| key.starts_with("authentication.") && *key != PASSWORD_FILE) {
+            bail!("{key} is not supported; for a login, set {PASSWORD_FILE} or {EXTENSIONS}={BASIC_AUTH}");
+        }
+        match self.list(EXTENSIONS).into_iter().find(|class| *class != BASIC_AUTH && !BASIC_AUTH.ends_with(&format!(".{class}"))) {
+            Some(class) => bail!("{EXTENSIONS} has {class}, but Java plug-ins do not run in ottla; there is only {BASIC_AUTH}"),
+            None => Ok(()),
+        }
+    }
+
+    /// Binds the ports of `listeners`, of which there is at least one.
+    pub(super) async fn listeners(&self) -> anyhow::Result<Vec<Endpoint>> {
+        let (default, given) = (url("http", "localhost", DEFAULT_PORT), self.list("listeners"));
+        let endpoints = self.bind("listeners", if given.is_empty() { vec![&default] } else { given }, TLS_PREFIX).await?;
+        if self.0.keys().any(|key| key.starts_with(TLS_PREFIX)) && endpoints.iter().all(|endpoint| endpoint.listener.tls.is_none()) {
+            warn!("the REST API has no TLS in spite of {TLS_PREFIX}*, because no listener begins with https://");
+        }
+        Ok(endpoints)
+    }
+
+    /// Binds the ports of `admin.listeners`. Without that key, the usual ports have `/admin`.
+    pub(super) async fn admin_listeners(&self) -> anyhow::Result<Option<Vec<Endpoint>>> {
+        const KEY: &str = "admin.listeners";
+        if self.0.contains_key(KEY) { Ok(Some(self.bind(KEY, self.list(KEY), ADMIN_TLS_PREFIX).await?)) } else { Ok(None) }
+    }
+
+    async fn bind(&self, key: &str, urls: Vec<&str>, tls_prefix: &str) -> anyhow::Result<Vec<Endpoint>> {
+        let mut endpoints = Vec::new();
+        for given in urls {
+            let parts = given.split_once("://").and_then(|(scheme, address)| {
+                let (host, port) = split_host_port(address.trim_end_matches('/'), Brackets::Any)?;
+                let scheme = ["http", "https"].into_iter().find(|known| known.eq_ignore_ascii_case(scheme))?;
+                Some((scheme, host.to_owned(), port.parse::<u16>().ok()?))
+            });
+            let (scheme, host, port) = parts.with_context(|| format!("{key} has {given:?}; expected a URL such as http://localhost:8083"))?;
+            let tls = (scheme == "https").then(|| ServerTls::new(&self.tls_settings(tls_prefix), SecurityProtocol::Ssl));
+            let tls = tls.transpose().with_context(|| format!("the listener {given}"))?.map(Arc::new);
+            tls.iter().flat_map(|tls| tls.warnings()).for_each(|warning| warn!("{warning}"));
+            let address = match host.as_str() {
+                "" => "0.0.0.0",
+                // Clients try both addresses of this name, but not every machine has IPv6.
+                "localhost" => "127.0.0.1",
+                host => host,
+            };
+            let socket = match TcpListener::bind((address, port)).await {
+                Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(PortInUse(port)),
+                bound => bound.with_context(|| format!("cannot listen on {given}"))?,
+            };
+            let bound = socket.local_addr()?;
+            endpoints.push(Endpoint { host, port: bound.port(), is_loopback: bound.ip().is_loopback(), listener: Listener { socket, tls } });
+        }
+        Ok(endpoints)
+    }
+
+    /// Returns the `ssl.*` properties behind a prefix, or if there are none, those without it.
+    fn tls_settings(&self, prefix: &str) -> Settings {
+        let prefix = if self.0.keys().any(|key| key.starts_with(prefix)) { prefix } else { "" };
+        let own = self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
+        own.filter(|(key, _)| key.starts_with("ssl.")).collect()
+    }
+
+    /// Returns the TLS with which this worker calls others.
+    pub(super) fn client_tls(&self, endpoints: &[Endpoint]) -> anyhow::Result<Option<Arc<ClientTls>>> {
+        if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_none()) && self.text("rest.advertised.listener").is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Arc::new(ClientTls::new(&self.tls_settings(TLS_PREFIX)).context("the TLS for requests to other workers")?)))
+    }
+
+    /// Returns the URL under which other workers reach this one, such as `http://host:8083/`.
+    pub(super) fn advertised_url(&self, endpoints: &[Endpoint]) -> anyhow::Result<String> {
+        let with = |scheme: &str| endpoints.iter().find(|endpoint| endpoint.scheme() == scheme);
+        let scheme = match self.text("rest.advertised.listener").map(str::to_ascii_lowercase).as_deref() {
+            None => with("http").unwrap_or(&endpoints[0]).scheme(),
+            Some("http") => "http",
+            Some("https") => "https",
+            Some(other) => bail!("rest.advertised.listener is {other:?}; it takes http or https"),
+        };
+        // A proxy may add the TLS.
+        let own = with(scheme).unwrap_or(&endpoints[0]);
+        let port = self.text("rest.advertised.port").map(|port| port.parse().map_err(|_| anyhow!("rest.advertised.port is not a port")));
+        let host = match self.text("rest.advertised.host.name") {
+            Some(host) => host.trim_matches(['[', ']']).to_owned(),
+            None if own.host.is_empty() || own.host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) => {
+                rustix::system::uname().nodename().to_string_lossy().into_owned()
+            }
+            None => own.host.clone(),
+        };
+        if self.text("listeners").is_none() && !["localhost", "127.0.0.1"].contains(&host.as_str()) {
+            warn!("this worker advertises {host} but listens only on localhost; for other machines, set listeners=http://:{DEFAULT_PORT}");
+        }
+        Ok(url(scheme, &host, port.transpose()?.unwrap_or(own.port)) + "/")
+    }
+
+    /// `own` is the user to admit if the properties name none.
+    pub(super) fn logins(&self, own: Option<&(String, Secret)>) -> anyhow::Result<Option<Logins>> {
+        let mut users = Users::default();
+        match (self.text(PASSWORD_FILE), self.text(EXTENSIONS), own) {
+            (Some(file), ..) => users = read_users(file)?,
+            (None, Some(_), _) => users = read_users(&password_file()?)?,
+            (None, None, Some((user, password))) => users.add(user, password.clone()),
+            (None, None, None) => return Ok(None),
+        }
+        if let Some(protocol) = self.text("connect.protocol").filter(|protocol| !protocol.eq_ignore_ascii_case("sessioned")) {
+            bail!("with connect.protocol={protocol} workers do not sign their requests, so the login would not protect task configs");
+        }
+        Ok(Some(Logins { realm: REALM.to_owned(), users, roles: vec!["**".to_owned()], open_paths: Vec::new() }))
+    }
+
+    pub(super) fn cors(&self) -> anyhow::Result<Option<Cors>> {
+        const METHODS: &str = "access.control.allow.methods";
+        let origins: Vec<String> = self.list("access.control.allow.origin").into_iter().map(str::to_owned).collect();
+        let methods = self.text(METHODS).unwrap_or("GET,POST,HEAD");
+        let methods = HeaderValue::from_str(methods).map_err(|_| anyhow!("{METHODS} has a control character"))?;
+        let headers = HeaderValue::from_static("X-Requested-With,Content-Type,Accept,Origin,Authorization");
+        Ok((!origins.is_empty()).then_some(Cors { origins, methods, headers }))
+    }
+}
+
+/// Returns the file that the section `KafkaConnect` of the JAAS file names.
+fn password_file() -> anyhow::Result<String> {
+    match &jaas_section(REALM)?[..] {
+        [] => bail!(
+            "{EXTENSIONS} asks for a login, but there are no users; set {PASSWORD_FILE}, or name a JAAS file that has the section \
+             {REALM} with KAFKA_OPTS=-Djava.security.auth.login.config=FILE"
+        ),
+        [module] if module.class.ends_with(".PropertyFileLoginModule") => {
+            Ok(module.text("file").context("the PropertyFileLoginModule in the JAAS file has no option file=\"…\"")?.to_owned())
+        }
+        _ => bail!("the section {REALM} of the JAAS file must have one PropertyFileLoginModule, and nothing else"),
+    }
+}
+
+/// Reads lines of `USER=PASSWORD`. Unlike Jetty's file, Kafka's has neither roles nor hashes.
+///
+/// Differs: with an empty file Java admits everybody.
+fn read_users(file: &str) -> anyhow::Result<Users> {
+    let text = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
+    let entries = properties::parse(&text).with_context(|| format!("the password file {file}"))?;
+    if entries.is_empty() || entries.values().any(String::is_empty) {
+        bail!("the password file {file} needs at least one line, and USER=PASSWORD in each");
+    }
+    let mut users = Users::default();
+    entries.into_iter().for_each(|(user, password)| users.add(&user, Secret::new(password)));
+    Ok(users)
+}

@@ -1,0 +1,76 @@
+//! A refusal of the REST API, and the bodies of responses.
+//!
+//! Source: `ConnectExceptionMapper`, `ErrorMessage`.
+
+use bytes::Bytes;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
+use serde_json::{Value, json};
+
+use crate::herder::HerderError;
+
+pub(super) type Result<T> = std::result::Result<T, Refusal>;
+
+#[derive(Debug)]
+pub(super) enum Refusal {
+    Status(StatusCode, String),
+    /// The worker with this URL has to handle the request.
+    Forward(String),
+}
+
+impl Refusal {
+    pub(super) fn bad_request(message: impl Into<String>) -> Refusal {
+        Refusal::Status(StatusCode::BAD_REQUEST, message.into())
+    }
+
+    pub(super) fn not_found(message: impl Into<String>) -> Refusal {
+        Refusal::Status(StatusCode::NOT_FOUND, message.into())
+    }
+
+    /// Returns a refusal that only names its status, as Jersey's own do.
+    pub(super) fn plain(status: StatusCode) -> Refusal {
+        Refusal::Status(status, format!("HTTP {status}"))
+    }
+}
+
+impl From<HerderError> for Refusal {
+    fn from(error: HerderError) -> Refusal {
+        let status = match &error {
+            HerderError::Forward { url, .. } => return Refusal::Forward(url.clone()),
+            HerderError::NotFound(_) => StatusCode::NOT_FOUND,
+            HerderError::AlreadyExists(_) | HerderError::RebalanceNeeded(_) => StatusCode::CONFLICT,
+            HerderError::BadRequest(_) => StatusCode::BAD_REQUEST,
+            HerderError::Forbidden(_) => StatusCode::FORBIDDEN,
+            HerderError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            HerderError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Refusal::Status(status, error.to_string())
+    }
+}
+
+pub(super) fn empty(status: StatusCode) -> Response<Bytes> {
+    let mut response = Response::new(Bytes::new());
+    *response.status_mut() = status;
+    response
+}
+
+pub(super) fn with_json(status: StatusCode, body: &Value) -> Response<Bytes> {
+    let mut response = empty(status);
+    *response.body_mut() = body.to_string().into();
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+pub(super) fn ok(body: &Value) -> Response<Bytes> {
+    with_json(StatusCode::OK, body)
+}
+
+pub(super) fn with_error(status: StatusCode, message: &str) -> Response<Bytes> {
+    with_json(status, &json!({"error_code": status.as_u16(), "message": message}))
+}
+
+/// Returns the message of another worker's refusal, or else its status.
+pub(super) fn message_of(response: &Response<Bytes>) -> String {
+    let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    body["message"].as_str().map_or_else(|| format!("HTTP {}", response.status()), str::to_owned)
+}

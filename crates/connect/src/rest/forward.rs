@@ -1,0 +1,98 @@
+//! Sends requests to other workers: those of users that this worker cannot handle, and its own.
+//!
+//! Source: `HerderRequestHandler`, `RestClient`.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT, WWW_AUTHENTICATE};
+use hyper::http::request::Builder;
+use hyper::{Method, Request, Response, StatusCode};
+use ottla_service::http_client::{HttpClient, HttpErrorKind};
+
+use super::call::{Call, encoded, segments};
+use super::error::{Refusal, Result, empty, message_of};
+use crate::herder::{LeaderCall, LeaderClient, LeaderRequest};
+
+pub(super) const SIGNATURE: &str = "x-connect-authorization";
+pub(super) const SIGNATURE_ALGORITHM: &str = "x-connect-request-signature-algorithm";
+
+#[derive(Clone)]
+pub(crate) struct Peers {
+    pub(super) client: HttpClient,
+    /// The URL that this worker advertises.
+    pub(super) own_url: String,
+    /// What stands before `/connectors` in this worker's own requests.
+    pub(super) prefix: String,
+}
+
+fn request(method: &Method, url: &str, target: &str) -> Builder {
+    let builder = Request::builder().method(method).uri(format!("{}{target}", url.trim_end_matches('/')));
+    builder.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json").header(USER_AGENT, "kafka-connect")
+}
+
+impl Peers {
+    /// Forwards a request twice at most, because the next worker may have an older view.
+    pub(super) async fn forward(&self, url: &str, call: &Call<'_>) -> Result<Response<Bytes>> {
+        let conflict = |message: String| Refusal::Status(StatusCode::CONFLICT, message);
+        let may_forward = call.flag("forward")?;
+        if may_forward == Some(false) {
+            return Err(conflict("Cannot complete request because of a conflicting operation (e.g. worker rebalance)".to_owned()));
+        }
+        self.check_other(url).map_err(conflict)?;
+        let uri = call.request.uri();
+        let mut query: Vec<&str> = uri.query().unwrap_or_default().split_terminator('&').filter(|it| !it.starts_with("forward=")).collect();
+        query.insert(0, if may_forward.is_none() { "forward=true" } else { "forward=false" });
+        let mut builder = request(call.request.method(), url, &format!("/{}?{}", segments(uri.path()).join("/"), query.join("&")));
+        for name in [AUTHORIZATION.as_str(), SIGNATURE, SIGNATURE_ALGORITHM] {
+            if let Some(value) = call.request.headers().get(name) {
+                builder = builder.header(name, value);
+            }
+        }
+        let failed = |cause| Refusal::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("IO Error trying to forward REST request: {cause}"));
+        let (head, body) = self.exchange(url, builder, call.request.body().clone()).await.map_err(failed)?.into_parts();
+        let mut response = empty(head.status).map(|_| body);
+        for name in [CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE] {
+            response.headers_mut().extend(head.headers.get(&name).map(|value| (name, value.clone())));
+        }
+        Ok(response)
+    }
+
+    /// Refuses this worker's own URL, which workers on different machines share if they listen on
+    /// localhost.
+    fn check_other(&self, url: &str) -> std::result::Result<(), String> {
+        if url != self.own_url {
+            return Ok(());
+        }
+        Err(format!(
+            "The worker that has to handle this advertises {url}, as this one does. Unless it is this one before a restart, give each \
+             worker its own listeners or rest.advertised.host.name"
+        ))
+    }
+
+    async fn exchange(&self, url: &str, request: Builder, body: Bytes) -> std::result::Result<Response<Bytes>, String> {
+        let request = request.body(body).map_err(|_| format!("the other worker advertises {url}, which is not a URL"))?;
+        self.client.send(request).await.map_err(|error| match error.kind {
+            HttpErrorKind::Unreachable => format!("{url}: {error}; if that worker runs, check its listeners and rest.advertised.host.name"),
+            HttpErrorKind::TimedOut | HttpErrorKind::Lost => format!("{url}: {error}; the request may still take effect"),
+            _ => format!("{url}: {error}"),
+        })
+    }
+}
+
+#[async_trait]
+impl LeaderClient for Peers {
+    async fn send(&self, call: LeaderRequest<'_>) -> std::result::Result<(), String> {
+        let (method, resource) = match call.call {
+            LeaderCall::TaskConfigs => (Method::POST, "tasks"),
+            LeaderCall::Fence => (Method::PUT, "fence"),
+        };
+        self.check_other(call.leader_url)?;
+        let target = format!("{}/connectors/{}/{resource}?forward=false", self.prefix, encoded(call.connector));
+        let mut builder = request(&method, call.leader_url, &target);
+        if let Some(signature) = &call.signature {
+            builder = builder.header(SIGNATURE, &signature.authorization).header(SIGNATURE_ALGORITHM, &signature.algorithm);
+        }
+        let response = self.exchange(call.leader_url, builder, call.body).await?;
+        if response.status().is_success() { Ok(()) } else { Err(format!("{}: {}", call.leader_url, message_of(&response))) }
+    }
+}

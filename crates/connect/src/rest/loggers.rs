@@ -1,0 +1,90 @@
+//! The requests below `/admin/loggers`.
+//!
+//! Differs: the loggers are ottla's, such as `ottla::connect::worker`. Source: `LoggingResource`,
+//! `Loggers`; KIP-495, KIP-976.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use hyper::{Response, StatusCode};
+use ottla_service::loggers::{LEVELS, ROOT, loggers};
+use ottla_wire::common::clock::SystemClock;
+use serde_json::{Map, Value, json};
+
+use super::bodies;
+use super::call::Call;
+use super::error::{Refusal, Result, empty, ok};
+use crate::herder::Herder;
+
+/// These are listed even before their first line.
+const USUAL: [&str; 3] = ["ottla::client", "ottla::connect", "ottla::connector"];
+
+/// When each logger last got another level. A process has one set of loggers.
+static MODIFIED: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
+
+fn modified() -> MutexGuard<'static, BTreeMap<String, i64>> {
+    MODIFIED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn all() -> Map<String, Value> {
+    let modified = modified();
+    let entry = |(name, level): (String, String)| (name.clone(), json!({"level": level, "last_modified": modified.get(&name)}));
+    loggers().list(&USUAL).into_iter().map(entry).collect()
+}
+
+fn exists(name: &str) -> bool {
+    loggers().exists(name) || USUAL.contains(&name)
+}
+
+/// Sets the level of a logger and of all below it, and returns their names. It ignores a logger
+/// that this process lacks, such as one of Java's.
+pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
+    if !exists(logger) {
+        return Vec::new();
+    }
+    let level = if level == "ALL" { "TRACE" } else { level };
+    let is_below = |name: &str| logger == ROOT || name.strip_prefix(logger).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
+    let mut known = USUAL.to_vec();
+    known.extend(Some(logger).filter(|logger| *logger != ROOT));
+    let (mut modified, now) = (modified(), SystemClock::shared().now_ms());
+    let mut affected = Vec::new();
+    for (name, before) in loggers().list(&known).into_iter().filter(|(name, _)| is_below(name)) {
+        // This fails only if the process has no log.
+        let _ = loggers().set_level(&name, Some(level).filter(|_| name == logger));
+        if before != level {
+            modified.insert(name.clone(), now);
+        }
+        affected.push(name);
+    }
+    affected
+}
+
+fn unknown(name: &str) -> Refusal {
+    Refusal::not_found(format!("Logger {name} not found."))
+}
+
+pub(super) fn list() -> Response<Bytes> {
+    ok(&Value::Object(all()))
+}
+
+pub(super) fn get(call: &Call<'_>) -> Result<Response<Bytes>> {
+    all().get(&call.path[2]).map(ok).ok_or_else(|| unknown(&call.path[2]))
+}
+
+pub(super) async fn put(herder: &Herder, call: &Call<'_>) -> Result<Response<Bytes>> {
+    let logger = call.path[2].as_str();
+    let level = bodies::patch(call.body()?).map_err(Refusal::bad_request)?.remove("level").flatten();
+    let level = level.ok_or_else(|| Refusal::bad_request("Desired 'level' parameter was not specified in request."))?;
+    if !LEVELS.contains(&level.as_str()) && !["OFF", "ALL"].contains(&level.as_str()) {
+        return Err(Refusal::not_found(format!("invalid log level '{level}'.")));
+    }
+    if !exists(logger) {
+        return Err(Refusal::not_found(format!("Logger {logger} not found. The worker's own is ottla::connect.")));
+    }
+    match call.parameter("scope").unwrap_or("worker").to_ascii_lowercase().as_str() {
+        "worker" => Ok(ok(&json!(set_level(logger, &level)))),
+        "cluster" => Ok(herder.set_cluster_log_level(logger, &level).await.map(|()| empty(StatusCode::NO_CONTENT))?),
+        _ => Err(Refusal::bad_request("The parameter scope takes worker or cluster")),
+    }
+}

@@ -1,0 +1,148 @@
+//! Kafka Connect's REST API. This file binds its ports and serves them; `api` runs a request.
+//!
+//! Source: `RestServer`, `ConnectRestServer`, `MirrorRestServer`.
+
+mod api;
+mod bodies;
+mod browsers;
+mod call;
+mod config;
+mod connectors;
+mod entities;
+mod error;
+mod forward;
+mod loggers;
+mod metrics;
+mod plugins;
+mod routes;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyper::{Method, Request, StatusCode};
+use ottla_connect_api::Properties;
+use ottla_security::secret::Secret;
+use ottla_service::http_client::{self, HttpClient};
+use ottla_service::http_server::{self, Api, Limits, Options};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tracing::warn;
+
+pub(crate) use self::api::{Backend, Scope};
+use self::api::{REQUEST_TIMEOUT, Rest};
+pub use self::bodies::NewConnector;
+use self::browsers::Browsers;
+use self::call::encoded;
+pub(crate) use self::config::is_rest_key;
+pub use self::config::{DEFAULT_PORT, PortInUse};
+use self::config::{Endpoint, RestConfig};
+use self::forward::Peers;
+pub(crate) use self::loggers::set_level;
+use crate::herder::LeaderClient;
+
+/// Ports that are bound, and not served yet. A herder needs their URL first.
+pub(crate) struct Ports {
+    usual: Group,
+    /// `None` if the usual ports have `/admin`.
+    admin: Option<Group>,
+    peers: Peers,
+}
+
+/// Ports with the same routes.
+struct Group {
+    endpoints: Vec<Endpoint>,
+    options: Options,
+    browsers: Browsers,
+}
+
+impl Group {
+    fn new(config: &RestConfig<'_>, endpoints: Vec<Endpoint>, user: Option<&(String, Secret)>) -> anyhow::Result<Group> {
+        let options = Options { logins: config.logins(user)?, cors: config.cors()?, limits: Limits::default() };
+        let is_local = options.logins.is_none() && endpoints.iter().all(|endpoint| endpoint.is_loopback);
+        let hosts = endpoints.iter().map(|endpoint| endpoint.host.as_str()).chain(config.text("rest.advertised.host.name"));
+        let browsers = Browsers {
+            origins: options.cors.iter().flat_map(|cors| cors.origins.clone()).collect(),
+            hosts: is_local.then(|| hosts.map(str::to_ascii_lowercase).collect()),
+        };
+        Ok(Group { endpoints, options, browsers })
+    }
+}
+
+impl Ports {
+    /// `properties` have their references resolved. `user` may log in if they name no others.
+    pub(crate) async fn bind(properties: &Properties, user: Option<&(String, Secret)>) -> anyhow::Result<Ports> {
+        let config = RestConfig(properties);
+        config.check()?;
+        let usual = Group::new(&config, config.listeners().await?, user)?;
+        let admin = config.admin_listeners().await?.map(|endpoints| Group::new(&config, endpoints, user)).transpose()?;
+        let limits = http_client::Limits { response_timeout: REQUEST_TIMEOUT, ..Default::default() };
+        let client = HttpClient::new(config.client_tls(&usual.endpoints)?, limits);
+        let peers = Peers { client, own_url: config.advertised_url(&usual.endpoints)?, prefix: String::new() };
+        Ok(Ports { usual, admin, peers })
+    }
+
+    /// Returns the URLs on which the worker listens, with commas between them.
+    pub(crate) fn urls(&self) -> String {
+        self.usual.endpoints.iter().map(Endpoint::url).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the URL for other workers, such as `http://host:8083/`.
+    pub(crate) fn advertised_url(&self) -> &str {
+        &self.peers.own_url
+    }
+
+    /// Returns the client of a herder. `namespace` is empty, or the source and target of its flow.
+    pub(crate) fn leader_client(&self, namespace: &[&str]) -> Arc<dyn LeaderClient> {
+        let prefix = namespace.iter().map(|name| format!("/{}", encoded(name))).collect();
+        Arc::new(Peers { prefix, ..self.peers.clone() })
+    }
+
+    pub(crate) fn serve(self, scope: Scope) -> Serving {
+        let (stop, mut servers) = (watch::Sender::new(()), JoinSet::new());
+        let mut serve = |Group { endpoints, options, browsers }, scope| {
+            let scheme = if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_some()) { "https" } else { "http" };
+            let is_protected = options.logins.is_some() || matches!(scope, Scope::Flows(_) | Scope::Admin(_));
+            for open in endpoints.iter().filter(|it| !is_protected && !it.is_loopback && it.listener.tls.is_none()) {
+                warn!("{} has no login, so all who reach it can read and write files here; set authentication.password.file", open.url());
+            }
+            let api = Arc::new(Rest { scope, peers: self.peers.clone(), browsers, scheme });
+            let (listeners, mut stopped) = (endpoints.into_iter().map(|endpoint| endpoint.listener).collect(), stop.subscribe());
+            servers.spawn(http_server::serve(api.clone(), options, listeners, Box::pin(async move { _ = stopped.changed().await })));
+            api
+        };
+        let api = match (self.admin, scope) {
+            (Some(admin), Scope::All(backend)) => {
+                serve(admin, Scope::Admin(Arc::clone(&backend)));
+                serve(self.usual, Scope::WithoutAdmin(backend))
+            }
+            (_, scope) => serve(self.usual, scope),
+        };
+        Serving { api, stop, servers }
+    }
+}
+
+/// Dropping it closes the ports at once.
+pub(crate) struct Serving {
+    api: Arc<Rest>,
+    stop: watch::Sender<()>,
+    servers: JoinSet<()>,
+}
+
+impl Serving {
+    /// Creates a connector, or replaces its config, as a client would. A follower forwards this.
+    pub(crate) async fn store(&self, connector: &NewConnector, exists: bool) -> Result<(), (StatusCode, String)> {
+        let (method, path, body) = match exists {
+            true => (Method::PUT, format!("/connectors/{}/config", encoded(&connector.name)), serde_json::json!(connector.config)),
+            false => (Method::POST, "/connectors".to_owned(), connector.to_json()),
+        };
+        let request = Request::builder().method(method).uri(path).body(Bytes::from(body.to_string()));
+        let response = self.api.answer(request.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?).await;
+        if response.status().is_success() { Ok(()) } else { Err((response.status(), error::message_of(&response))) }
+    }
+
+    /// Closes the ports, and lets the requests in progress end.
+    pub(crate) async fn stop(mut self) {
+        drop(self.stop);
+        while self.servers.join_next().await.is_some() {}
+    }
+}
