@@ -1,6 +1,21 @@
 //! Kafka Connect: what a connector of one's own implements.
 
+use std::path::Path;
+use std::process::ExitCode;
+
 pub use ottla_connect_api::*;
+
+/// Runs this process as `ottla connect`, with the same command line. Its worker has the built-in
+/// connectors and `own`, which take precedence.
+pub fn main(own: Vec<Plugin>) -> ExitCode {
+    let mut words = std::env::args_os();
+    let called = words.next().unwrap_or_default();
+    let program = Path::new(&called).file_name().unwrap_or_default().to_string_lossy();
+    let mut all = plugins();
+    all.retain(|built_in| own.iter().all(|plugin| plugin.facts().class != built_in.facts().class));
+    all.extend(own);
+    ottla_connect_cli::main(&program, words.collect(), all)
+}
 
 /// Returns the connectors of this build. The worker itself adds the converters and Kafka's
 /// transforms.

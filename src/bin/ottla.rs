@@ -1,17 +1,26 @@
-//! All programs in one: `ottla serve` is the broker, `ottla schema-registry` is a service for it, and
-//! the other commands are tools.
+//! All programs in one: `ottla serve` is the broker, `ottla schema-registry` and `ottla connect` are
+//! services for it, and the other commands are tools.
 
 use ottla::broker::container;
+use ottla::connect::plugins;
 use ottla::tools::{self, OwnCommand};
 use ottla_node::internal::{Companion, check_start, serve_command, serve_main};
 
 /// The services of `ottla serve --with`, in the order in which they start.
-const COMPANIONS: &[Companion] = &[ottla_registry::COMPANION];
+const COMPANIONS: &[Companion] = &[
+    ottla_registry::COMPANION,
+    Companion {
+        name: "connect",
+        default_port: ottla_connect_cli::DEFAULT_PORT,
+        start: |surroundings| ottla_connect_cli::start_beside(surroundings, plugins()),
+    },
+];
 
-const SERVERS: [OwnCommand; 3] = [
+const SERVERS: [OwnCommand; 4] = [
     OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
+    OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_cli::main("ottla connect", words, plugins()) },
 ];
 
 ottla::executable!(tools::internal::ottla_with_node(std::env::args_os().collect(), &SERVERS, check_start));

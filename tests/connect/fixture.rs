@@ -128,6 +128,7 @@ impl Worker {
     /// `connect-offsets` and `connect-status`.
     pub(crate) fn distributed(broker: &Broker, properties: &[&str]) -> Worker {
         let quick = [
+            "group.id=connect",
             "scheduled.rebalance.max.delay.ms=0",
             "session.timeout.ms=3000",
             "heartbeat.interval.ms=100",

@@ -1,3 +1,78 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
-//! The commands of ottla's Kafka Connect.
+//! It is `ottla connect`. `options` defines the command. Without an action it runs a `worker`, whose
+//! properties `defaults` completes. With one it is a `client` of any worker's REST API, also of
+//! Apache's: `status`, `changes`, `plugins` and `dead_letters`.
+
+mod changes;
+mod client;
+mod dead_letters;
+mod defaults;
+mod lag;
+mod options;
+mod plugins;
+mod status;
+mod subscription;
+mod worker;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use ottla_cli::args::{self, Options};
+use ottla_cli::exit::Exit;
+use ottla_cli::help::{help, version};
+use ottla_cli::session::{Session, runtime};
+use ottla_connect_api::Plugin;
+
+use self::client::Client;
+pub use self::options::command;
+pub use self::worker::start_beside;
+pub use ottla_connect::DEFAULT_PORT;
+
+/// Runs the command with the arguments after its name. `program` is what messages call it, and
+/// `plugins` are the connectors of a worker.
+pub fn main(program: &str, words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
+    let mut session = Session::of_process(program.to_owned(), Exit(2));
+    let result = run(&mut session, words, plugins);
+    session.conclude(result).into()
+}
+
+fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> anyhow::Result<Exit> {
+    let words = args::utf8(words)?;
+    session.hide_secrets_of(&words);
+    let options = Options::parse(command(), &words, false)?;
+    let like_kafka = session.compat();
+    session.default_to_local_broker();
+    session.choose(&options);
+    if options.has("help") {
+        return help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return version(session);
+    }
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+    let Some((action, operands)) = options::action(&options)? else { return worker::run(session, &options, plugins, like_kafka) };
+    ottla_security::allow_commands();
+    session.limit_waits(options.wait_limit()?);
+    session.log_to_stderr();
+    let client = Client::new(session, &options)?;
+    let runtime = runtime()?;
+    let result = runtime.block_on(act(session, &options, &client, action, operands));
+    runtime.shutdown_background();
+    result
+}
+
+/// The operands that an action needs are there.
+async fn act(session: &mut Session, options: &Options, client: &Client, action: &str, operands: &[String]) -> anyhow::Result<Exit> {
+    match action {
+        "status" => status::run(session, options, client, operands).await,
+        "show" => changes::show(session, client, &operands[0]).await,
+        "plugins" => plugins::run(session, client, operands.first()).await,
+        "create" | "apply" => changes::store(session, options, client, operands, action == "apply").await,
+        "dead-letters" => dead_letters::list(session, options, client, &operands[0]).await,
+        "resend" => dead_letters::resend(session, options, client, &operands[0]).await,
+        _ => changes::control(session, options, client, action, operands).await,
+    }
+}

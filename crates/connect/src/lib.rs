@@ -15,5 +15,5 @@ mod server;
 mod storage;
 mod worker;
 
-pub use rest::{DEFAULT_PORT, NewConnector, PortInUse};
+pub use rest::{DEFAULT_PORT, NewConnector, PortInUse, encoded};
 pub use server::{Server, Settings};

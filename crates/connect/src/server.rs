@@ -62,7 +62,7 @@ impl Server {
             let (plugins, url) = (Arc::new(Plugins::new(settings.plugins)), ports.advertised_url().to_owned());
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
             let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
-            let surroundings = Surroundings { url, leader_client: Some(ports.leader_client(&[])), set_log_level };
+            let surroundings = Surroundings { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level };
             let herder = match mode {
                 Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), surroundings),
                 Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings)?,

@@ -67,7 +67,7 @@ class Worker:
         """Starts the worker, also after `stop` or `kill`, and waits until it takes requests."""
         self.process = self.suite.start(self.words(), self.log_path, self.env)
         what = f"the worker of {self.log_path}"
-        wait_for(lambda: self.attempt("GET", "/health"), what, 180, pause=0.01)
+        wait_for(lambda: self.attempt("GET", "/connectors") is not None, what, 180, pause=0.01)
 
     def stop(self, with_signal: int = signal.SIGTERM, seconds: float = 120) -> int:
         """Returns the exit code."""

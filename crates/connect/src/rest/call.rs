@@ -12,7 +12,7 @@ use super::error::{Refusal, Result};
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Returns a name as one segment of a path.
-pub(super) fn encoded(name: &str) -> String {
+pub fn encoded(name: &str) -> String {
     utf8_percent_encode(name, RESERVED).to_string()
 }
 

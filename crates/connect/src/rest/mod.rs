@@ -32,7 +32,7 @@ pub(crate) use self::api::{Backend, Scope};
 use self::api::{REQUEST_TIMEOUT, Rest};
 pub use self::bodies::NewConnector;
 use self::browsers::Browsers;
-use self::call::encoded;
+pub use self::call::encoded;
 pub(crate) use self::config::is_rest_key;
 pub use self::config::{DEFAULT_PORT, PortInUse};
 use self::config::{Endpoint, RestConfig};

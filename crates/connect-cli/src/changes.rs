@@ -1,0 +1,142 @@
+//! The actions that show and change a connector.
+//!
+//! Invariant: every file and every name is checked before the first change.
+
+use std::io::Write;
+
+use anyhow::Context;
+use hyper::Method;
+use ottla_cli::args::{Options, listed};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_connect::{NewConnector, encoded};
+use ottla_wire::common::inert::line;
+use serde_json::{Value, json};
+
+use crate::client::{Client, items, path_of, text};
+
+/// Reads the files of connectors, which must have different names.
+pub(crate) fn connectors_of(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {
+    let mut connectors: Vec<NewConnector> = Vec::new();
+    for path in paths {
+        let bytes = std::fs::read(path).with_context(|| format!("cannot read {path}"))?;
+        let (connector, warnings) = NewConnector::of_file(&bytes).map_err(|problem| Failure::new(format!("{path}: {problem}")))?;
+        warnings.iter().for_each(|warning| session.warn(format_args!("{path}: {warning}")));
+        if let Some(first) = connectors.iter().position(|other| other.name == connector.name) {
+            return Err(Failure::new(format!("{} and {path} both name the connector '{}'", paths[first], connector.name)).into());
+        }
+        connectors.push(connector);
+    }
+    Ok(connectors)
+}
+
+/// Prints a connector in a form that `apply` reads.
+pub(crate) async fn show(session: &mut Session, client: &Client, name: &str) -> anyhow::Result<Exit> {
+    let info = client.connector(name).await?;
+    print_json(session, &json!({"name": info["name"], "config": info["config"]}))?;
+    Ok(Exit::SUCCESS)
+}
+
+/// Creates the connectors of files. With `may_replace`, one that exists gets the file's config.
+pub(crate) async fn store(session: &mut Session, options: &Options, client: &Client, paths: &[String], may_replace: bool) -> anyhow::Result<Exit> {
+    let (connectors, is_dry) = (connectors_of(session, paths)?, options.has("dry-run"));
+    let mut plan = Vec::new();
+    for (path, connector) in paths.iter().zip(&connectors) {
+        let (name, config) = (&connector.name, json!(connector.config));
+        let stored = client.find(&path_of(name, "/config")).await?;
+        if stored.is_some() && !may_replace {
+            return Err(Failure::new(format!("the connector '{name}' exists")).advise("'ottla connect apply' replaces its config").into());
+        }
+        validate(session, client, path, &config).await?;
+        if let Some(class) = stored.as_ref().map(|stored| text(&stored["connector.class"])).filter(|_| !is_dry)
+            && short(class) != short(text(&config["connector.class"]))
+            && !session.confirm(&format!("'{name}' is a {class}, and {path} has another class. Replace it?"), true)?
+        {
+            return Ok(Exit::FAILURE);
+        }
+        plan.push((connector, stored.map(|stored| differences(&stored, &config)), config));
+    }
+    let mut results = Vec::new();
+    for (connector, keys, config) in plan {
+        let (name, would) = (&connector.name, |done: &'static str, would: &'static str| if is_dry { would } else { done });
+        let (result, sentence) = match &keys {
+            None => ("created", format!("{} connector {name}.", would("Created", "Would create"))),
+            Some(keys) if keys.is_empty() => ("unchanged", format!("Connector {name} has this config already.")),
+            Some(keys) => ("changed", format!("{} {} of connector {name}.", would("Set", "Would set"), listed(keys, "and"))),
+        };
+        match result {
+            "created" if !is_dry => _ = client.ask(Method::POST, "/connectors", Some(&connector.to_json())).await?,
+            "changed" if !is_dry => _ = client.ask(Method::PUT, &path_of(name, "/config"), Some(&config)).await?,
+            _ => {}
+        }
+        say(session, &sentence)?;
+        results.push(json!({"name": name, "result": result, "keys": keys, "dry_run": is_dry}));
+    }
+    finish(session, &results)
+}
+
+fn short(class: &str) -> &str {
+    class.rsplit('.').next().unwrap_or(class).trim_end_matches("Connector")
+}
+
+/// Returns the keys that differ. A secret counts, because ottla's workers do not show theirs.
+fn differences(stored: &Value, config: &Value) -> Vec<String> {
+    let keys = |config: &Value| config.as_object().into_iter().flat_map(|all| all.keys().cloned()).collect::<Vec<_>>();
+    let changed = keys(config).into_iter().filter(|key| stored[key] != config[key]);
+    changed.chain(keys(stored).into_iter().filter(|key| config[key].is_null()).map(|key| format!("{key} (removed)"))).collect()
+}
+
+/// Prints each problem of a config, and fails if there is one.
+async fn validate(session: &mut Session, client: &Client, path: &str, config: &Value) -> anyhow::Result<()> {
+    let class = Some(text(&config["connector.class"]).trim()).filter(|class| !class.is_empty());
+    let class = class.ok_or_else(|| Failure::new(format!("{path} lacks connector.class")).advise("'ottla connect plugins' lists them"))?;
+    let infos = client.ask(Method::PUT, &format!("/connector-plugins/{}/config/validate", encoded(class)), Some(config)).await;
+    let infos = infos.with_context(|| path.to_owned())?;
+    let mut problems: Vec<&str> = Vec::new();
+    for error in items(&infos["configs"]).iter().flat_map(|key| items(&key["value"]["errors"])).map(text) {
+        if !problems.contains(&error) {
+            problems.push(error);
+        }
+    }
+    let Some((last, others)) = problems.split_last() else { return Ok(()) };
+    others.iter().for_each(|problem| session.warn(format_args!("{path}: {problem}")));
+    Err(Failure::new(format!("{path}: {last}")).into())
+}
+
+/// Pauses, stops, resumes, restarts or deletes connectors.
+pub(crate) async fn control(session: &mut Session, options: &Options, client: &Client, action: &str, names: &[String]) -> anyhow::Result<Exit> {
+    for name in names {
+        client.connector(name).await?;
+    }
+    let restart = format!("/restart?includeTasks=true&onlyFailed={}", options.has("only-failed"));
+    let (method, below, verb) = match action {
+        "pause" => (Method::PUT, "/pause", "Pausing"),
+        "stop" => (Method::PUT, "/stop", "Stopping"),
+        "resume" => (Method::PUT, "/resume", "Resuming"),
+        "restart" => (Method::POST, restart.as_str(), if options.has("only-failed") { "Restarting the failed parts of" } else { "Restarting" }),
+        _ => (Method::DELETE, "", "Deleted"),
+    };
+    let question = format!("Delete {}? The config is lost; the offsets stay.", listed(names, "and"));
+    if method == Method::DELETE && !session.confirm(&question, true)? {
+        return Ok(Exit::FAILURE);
+    }
+    let mut results = Vec::new();
+    for name in names {
+        client.ask(method.clone(), &path_of(name, below), None).await?;
+        say(session, &format!("{verb} connector {name}."))?;
+        results.push(json!({"name": name, "action": action}));
+    }
+    finish(session, &results)
+}
+
+fn say(session: &mut Session, sentence: &str) -> std::io::Result<()> {
+    if session.format() == Format::Json { Ok(()) } else { writeln!(session.out, "{}", line(sentence)) }
+}
+
+fn finish(session: &mut Session, results: &[Value]) -> anyhow::Result<Exit> {
+    if session.format() == Format::Json {
+        print_json(session, &results)?;
+    }
+    Ok(Exit::SUCCESS)
+}

@@ -1,0 +1,179 @@
+//! Calls the REST API of a worker, ours or Apache's.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use hyper::{Method, Request, StatusCode};
+use ottla_cli::args::Options;
+use ottla_cli::connect::properties_file;
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::secret;
+use ottla_cli::session::Session;
+use ottla_connect::{DEFAULT_PORT, encoded};
+use ottla_connect_api::Properties;
+use ottla_security::tls::ClientTls;
+use ottla_service::http_client::{HttpClient, HttpErrorKind, Limits};
+use ottla_wire::common::suggest::closest;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+/// A worker gives up after 90 seconds, and then says why.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
+const REBALANCE_PATIENCE: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub(crate) struct Client {
+    http: HttpClient,
+    /// Without a slash at its end.
+    pub(crate) url: String,
+    is_default: bool,
+    authorization: Option<String>,
+    patience: Duration,
+}
+
+/// Returns the path of a connector, or of something below it.
+pub(crate) fn path_of(connector: &str, below: &str) -> String {
+    format!("/connectors/{}{below}", encoded(connector))
+}
+
+/// Returns a string of an answer, or an empty one.
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Returns the items of an answer, or none.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+impl Client {
+    pub(crate) fn new(session: &mut Session, options: &Options) -> anyhow::Result<Client> {
+        let given = options.value("url")?.or(session.variable("KAFKA_CONNECT_URL")).map(|url| url.trim().trim_end_matches('/').to_owned());
+        let mut tls = Properties::new();
+        if let Some(path) = options.value("tls-config")? {
+            tls = properties_file(session, path)?;
+        }
+        if let Some(path) = options.value("ca")? {
+            tls.retain(|key, _| !key.starts_with("ssl.truststore."));
+            tls.extend([("location", path), ("type", "PEM")].map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())));
+        }
+        let scheme = if tls.is_empty() { "http" } else { "https" };
+        let url = match &given {
+            Some(url) if url.is_empty() => return Err(Usage::new("the URL of the worker is empty").into()),
+            Some(url) if url.contains('@') => return Err(Usage::new("give the login with --user and --password-file, not in the URL").into()),
+            Some(url) if url.contains("://") => url.clone(),
+            Some(address) => format!("{scheme}://{address}"),
+            None => format!("{scheme}://localhost:{DEFAULT_PORT}"),
+        };
+        if !tls.is_empty() && !url.starts_with("https://") {
+            return Err(Usage::new("--ca and --tls-config need a URL that begins with https://").into());
+        }
+        let authorization = match (options.value("user")?, options.value("password-file")?) {
+            (None, None) => None,
+            (Some(user), Some(path)) => Some(format!("Basic {}", STANDARD.encode(format!("{user}:{}", secret::from_file(path)?)))),
+            _ => return Err(Usage::new("give --user USER together with --password-file FILE").into()),
+        };
+        let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose()?.map(Arc::new);
+        let (limit, usual) = (session.wait_limit(), Limits::default());
+        let limits =
+            Limits { connect_timeout: limit.unwrap_or(usual.connect_timeout), response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT), ..usual };
+        session.set_cluster(Some(&url));
+        let patience = limit.unwrap_or(REBALANCE_PATIENCE);
+        Ok(Client { http: HttpClient::new(tls, limits), url, is_default: given.is_none(), authorization, patience })
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, Failure> {
+        self.ask(Method::GET, path, None).await
+    }
+
+    /// Returns `None` for what does not exist.
+    pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>, Failure> {
+        match self.send(Method::GET, path, None).await? {
+            (StatusCode::NOT_FOUND, body) if body["error_code"] == 404 => Ok(None),
+            (status, body) => self.checked(status, body).map(Some),
+        }
+    }
+
+    /// Returns the name, config, tasks and type of a connector that must exist.
+    pub(crate) async fn connector(&self, name: &str) -> Result<Value, Failure> {
+        if let Some(info) = self.find(&path_of(name, "")).await? {
+            return Ok(info);
+        }
+        let names = self.get("/connectors").await?;
+        let near = closest(name, items(&names).iter().map(text)).map(|near| format!("did you mean '{near}'?"));
+        let advice = near.unwrap_or_else(|| "'ottla connect status' lists them".to_owned());
+        Err(Failure::new(format!("{} has no connector '{name}'", self.url)).advise(advice))
+    }
+
+    /// Returns the body of a response that must be a success.
+    pub(crate) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
+        let (status, body) = self.send(method, path, body).await?;
+        self.checked(status, body)
+    }
+
+    fn checked(&self, status: StatusCode, body: Value) -> Result<Value, Failure> {
+        match (status, body["message"].as_str()) {
+            _ if status.is_success() => Ok(body),
+            (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => Err(Failure::new(format!("{} refuses the login", self.url))),
+            (StatusCode::UNAUTHORIZED, _) => {
+                Err(Failure::new(format!("{} needs a login", self.url)).advise("give --user USER and --password-file FILE"))
+            }
+            (_, Some(message)) => Err(Failure::new(message.lines().collect::<Vec<_>>().join(" "))),
+            (_, None) => Err(self.is_not_connect(status)),
+        }
+    }
+
+    fn is_not_connect(&self, status: StatusCode) -> Failure {
+        Failure::new(format!("{} answers with HTTP {status}, and not as Kafka Connect does", self.url)).advise("check --url")
+    }
+
+    /// Repeats a request that a rebalance has kept from having any effect.
+    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(StatusCode, Value), Failure> {
+        let began = Instant::now();
+        loop {
+            let mut request = Request::builder().method(&method).uri(format!("{}{path}", self.url));
+            request = request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json");
+            if let Some(login) = &self.authorization {
+                request = request.header(AUTHORIZATION, login);
+            }
+            let request = request.body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default());
+            let request = request.map_err(|_| Failure::new(format!("{} is not a URL", self.url)))?;
+            let response = self.http.send(request).await.map_err(|error| {
+                let failure = Failure::new(format!("{}: {error}", self.url));
+                match error.kind {
+                    HttpErrorKind::Unreachable if self.is_default => failure.advise("name a worker with --url, or run 'ottla connect'"),
+                    HttpErrorKind::TimedOut | HttpErrorKind::Lost if !method.is_safe() => failure.advise("the change may still take effect"),
+                    _ => failure,
+                }
+            })?;
+            let (status, body) = (response.status(), serde_json::from_slice::<Value>(response.body()));
+            if status.is_success() && body.is_err() && !response.body().is_empty() {
+                return Err(self.is_not_connect(status));
+            }
+            let body = body.unwrap_or_default();
+            if status != StatusCode::CONFLICT || text(&body["message"]).contains("already exists") || began.elapsed() >= self.patience {
+                return Ok((status, body));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns the id of the Kafka cluster that the worker uses.
+    pub(crate) async fn cluster_id(&self) -> Result<String, Failure> {
+        Ok(text(&self.get("/").await?["kafka_cluster_id"]).to_owned())
+    }
+
+    /// Fails if the worker uses another cluster than the one with this id.
+    pub(crate) async fn check_cluster(&self, id: Option<&str>) -> Result<(), Failure> {
+        let own = self.cluster_id().await?;
+        if id == Some(own.as_str()) {
+            return Ok(());
+        }
+        let message = format!("{} uses the cluster {own}, but these brokers are of {}", self.url, id.unwrap_or("another"));
+        Err(Failure::new(message).advise("name the worker's with --bootstrap-server"))
+    }
+}

@@ -1,0 +1,86 @@
+//! `ottla connect dead-letters`: counts the dead letters of a sink by their causes.
+
+use std::collections::BTreeMap;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, excerpt};
+use ottla_cli::output::{self, Format, MISSING, Table, print_json};
+use ottla_cli::session::Session;
+use ottla_client::ConsumerRecord;
+use ottla_wire::common::inert::shell_word;
+use serde_json::{Value, json};
+
+use super::queue::{HEADERS_KEY, Queue, header};
+use crate::client::Client;
+use crate::status::cause;
+
+/// Further causes count as one, so that messages which quote their records cannot fill the memory.
+const MAX_CAUSES: usize = 1000;
+
+/// The dead letters with one cause. The rest is of the one that was read last.
+struct Cause {
+    count: u64,
+    stage: String,
+    message: String,
+    partition: i32,
+    offset: i64,
+}
+
+/// Returns a message without its numbers, which are mostly offsets, positions and values.
+fn shape(message: &str) -> String {
+    excerpt(message.split(|letter: char| letter.is_ascii_digit()).collect::<String>())
+}
+
+fn message(record: &ConsumerRecord) -> String {
+    // Java's own message often only says that a converter has failed.
+    let inner = header(record, "exception.stacktrace").filter(|trace| trace.contains("\nCaused by: ")).map(|trace| cause(&trace));
+    let own = || header(record, "exception.message").or_else(|| header(record, "exception.class.name")).map(|text| cause(&text));
+    inner.or_else(own).unwrap_or_else(|| format!("unknown, because {HEADERS_KEY} was not true")).chars().take(1000).collect()
+}
+
+pub(crate) async fn list(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
+    let mut queue = Queue::open(session, options, client, connector).await?;
+    queue.rewind(!options.has("all")).await?;
+    let mut causes: BTreeMap<(String, String), Cause> = BTreeMap::new();
+    while let Some(records) = queue.next().await? {
+        for record in &records {
+            let (mut stage, mut message) = (header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)), message(record));
+            let mut key = (stage.clone(), shape(&message));
+            if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
+                (key, stage, message) = (Default::default(), MISSING.to_owned(), format!("other causes, such as: {message}"));
+            }
+            let count = causes.get(&key).map_or(0, |cause| cause.count) + 1;
+            causes.insert(key, Cause { count, stage, message, partition: record.partition, offset: record.offset });
+        }
+    }
+    let mut causes: Vec<Cause> = causes.into_values().collect();
+    causes.sort_by_key(|cause| std::cmp::Reverse(cause.count));
+    print(session, &queue, &causes)?;
+    Ok(Exit::SUCCESS)
+}
+
+fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        let row = |it: &Cause| {
+            let last = json!({"topic": queue.topic, "partition": it.partition, "offset": it.offset});
+            json!({"count": it.count, "stage": Some(&it.stage).filter(|stage| *stage != MISSING), "cause": it.message, "last": last})
+        };
+        return print_json(session, &causes.iter().map(row).collect::<Value>());
+    }
+    let Some(first) = causes.first() else {
+        session.warn(format_args!("no dead letters of '{}' wait in {}", queue.connector, queue.topic));
+        return Ok(());
+    };
+    let mut table =
+        Table::new([output::number("COUNT"), output::text("STAGE"), output::text("LAST AT").optional(), output::text("CAUSE").whole()]);
+    for it in causes {
+        table.row([it.count.into(), it.stage.as_str().into(), format!("{}:{}", it.partition, it.offset).into(), it.message.as_str().into()]);
+    }
+    table.print(session)?;
+    if session.format() == Format::Table && !session.quiet() {
+        std::io::Write::flush(&mut session.out)?;
+        let (topic, Cause { partition, offset, .. }) = (shell_word(&queue.topic), first);
+        session.warn(format_args!("to see one: ottla consume {topic} --partition {partition} --offset {offset} --max-messages 1"));
+    }
+    Ok(())
+}

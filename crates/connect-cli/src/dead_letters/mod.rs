@@ -1,0 +1,10 @@
+//! The dead letters of a sink: `queue` reads them, `causes` lists them, and `resend` sends them again.
+//!
+//! Invariant: nothing here deletes a dead letter.
+
+mod causes;
+mod queue;
+mod resend;
+
+pub(crate) use causes::list;
+pub(crate) use resend::resend;

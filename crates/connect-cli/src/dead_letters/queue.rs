@@ -1,0 +1,145 @@
+//! Reads the dead letters of one connector, up to the end that its queue had at the start.
+//!
+//! Source: `DeadLetterQueueReporter`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_cli::args::Options;
+use ottla_cli::connect::{admin_config, client_builder, reach};
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::admin::{OffsetAndMetadata, OffsetSpec};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{Admin, ClientKind, Consumer, ConsumerRecord, ErrorCode, TopicPartition};
+use tokio::time::Instant;
+
+use crate::client::{Client, text};
+use crate::lag::{offsets, partitions_of};
+use crate::subscription::Subscription;
+
+/// The beginning of the headers that a worker adds.
+pub(super) const HEADERS: &str = "__connect.errors.";
+pub(super) const HEADERS_KEY: &str = "errors.deadletterqueue.context.headers.enable";
+const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
+const POLL: Duration = Duration::from_millis(100);
+
+/// Returns a header that the worker has added. A record that has failed twice may have two.
+pub(super) fn header<'a>(record: &'a ConsumerRecord, name: &str) -> Option<Cow<'a, str>> {
+    let found = record.headers.iter().rfind(|header| header.key.strip_prefix(HEADERS.as_bytes()) == Some(name.as_bytes()))?;
+    found.value.as_deref().map(String::from_utf8_lossy)
+}
+
+pub(super) struct Queue {
+    pub(super) connector: String,
+    pub(super) subscription: Subscription,
+    pub(super) topic: String,
+    /// The group whose offsets say what has been sent again.
+    pub(super) group: String,
+    pub(super) admin: Admin,
+    consumer: Consumer,
+    /// Each offset of the group has it, because an offset in an earlier topic of this name means nothing.
+    topic_id: String,
+    ends: BTreeMap<TopicPartition, i64>,
+    /// The partitions that have not been read to their ends.
+    unread: Vec<TopicPartition>,
+}
+
+impl Queue {
+    pub(super) async fn open(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Queue> {
+        let info = client.connector(connector).await?;
+        let topic = text(&info["config"][TOPIC_KEY]).trim().to_owned();
+        if topic.is_empty() {
+            let advice = format!("a sink gets one with errors.tolerance=all, {TOPIC_KEY}=TOPIC and {HEADERS_KEY}=true");
+            return Err(Failure::new(format!("the connector '{connector}' has no dead letter queue")).advise(advice).into());
+        }
+        let config = admin_config(session, options, None)?;
+        let admin: Admin = reach(session, &config).await?;
+        client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
+        let mut config = client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        for (key, value) in [
+            ("enable.auto.commit", "false"),
+            ("isolation.level", "read_committed"),
+            ("auto.offset.reset", "earliest"),
+            ("allow.auto.create.topics", "false"),
+        ] {
+            config = config.flag(key, value);
+        }
+        let consumer: Consumer = reach(session, &config.build()?).await?;
+        let (topic_id, partitions) = match admin.cluster().topic(&topic, AutoCreate::Never).await {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => (String::new(), Vec::new()),
+            found => (found?.id.to_string(), partitions_of(&admin, &topic).await?),
+        };
+        Ok(Queue {
+            connector: connector.to_owned(),
+            subscription: Subscription::of(&info),
+            group: format!("ottla-dead-letters-{connector}"),
+            ends: offsets(&admin, &partitions, OffsetSpec::Latest).await?,
+            unread: Vec::new(),
+            topic,
+            admin,
+            consumer,
+            topic_id,
+        })
+    }
+
+    /// Goes to the first dead letter, or with `skips_resent` to the first that was not sent again.
+    pub(super) async fn rewind(&mut self, skips_resent: bool) -> anyhow::Result<()> {
+        self.unread = self.ends.keys().cloned().collect();
+        self.consumer.assign([]);
+        self.consumer.assign(self.unread.clone());
+        let mut starts = offsets(&self.admin, &self.unread, OffsetSpec::Earliest).await?;
+        if skips_resent && !self.unread.is_empty() {
+            for (partition, committed) in self.admin.list_group_offsets(&self.group, Some(&self.unread), false).await? {
+                if let Some(committed) = committed?.filter(|committed| committed.metadata == self.topic_id) {
+                    starts.entry(partition).and_modify(|start| *start = committed.offset.max(*start));
+                }
+            }
+        }
+        for (partition, start) in starts {
+            self.consumer.seek(&partition, start)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the next dead letters, or `None` at the end. Connectors may share a queue, so it leaves
+    /// out those whose headers name another.
+    pub(super) async fn next(&mut self) -> anyhow::Result<Option<Vec<ConsumerRecord>>> {
+        let (began, limit) = (Instant::now(), self.admin.cluster().call_timeout());
+        loop {
+            for partition in std::mem::take(&mut self.unread) {
+                match self.consumer.position(&partition).await? < self.ends[&partition] {
+                    true => self.unread.push(partition),
+                    false => self.consumer.pause(&[partition])?,
+                }
+            }
+            if self.unread.is_empty() {
+                return Ok(None);
+            }
+            let mut records = self.consumer.poll(POLL).await?;
+            if !records.is_empty() {
+                records.retain(|record| self.ends.get(&partition_of(record)).is_some_and(|end| record.offset < *end));
+                records.retain(|record| header(record, "connector.name").is_none_or(|name| name == self.connector));
+                return Ok(Some(records));
+            }
+            if began.elapsed() > limit {
+                return Err(Failure::new(format!("the brokers have sent nothing of {} for {} ms", self.topic, limit.as_millis())).into());
+            }
+        }
+    }
+
+    /// Returns the offsets that say that these records have been sent again.
+    pub(super) fn after(&self, records: &[ConsumerRecord]) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+        let mut offsets = BTreeMap::new();
+        for record in records {
+            let offset = OffsetAndMetadata { offset: record.offset + 1, leader_epoch: None, metadata: self.topic_id.clone() };
+            offsets.insert(partition_of(record), offset);
+        }
+        offsets
+    }
+}
+
+fn partition_of(record: &ConsumerRecord) -> TopicPartition {
+    TopicPartition::new(&*record.topic, record.partition)
+}

@@ -1,0 +1,179 @@
+//! `ottla connect resend`: writes the dead letters of a sink to their topics again.
+//!
+//! Invariant: each is sent once. A transaction holds the records together with the offsets that skip
+//! them from then on, and a second run fences the first.
+//! Invariant: it checks all dead letters before it sends one, and leaves those that arrive meanwhile,
+//! so one that fails again cannot circle.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use anyhow::Context;
+use ottla_cli::args::{Options, listed};
+use ottla_cli::connect::{client_builder, reach};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_client::admin::{ConfigResource, ListGroupsFilter};
+use ottla_client::consumer::ConsumerGroupMetadata;
+use ottla_client::{ClientKind, ConsumerRecord, Producer, ProducerRecord, RecordHeader};
+use ottla_wire::common::inert::line;
+use serde_json::json;
+
+use super::queue::{HEADERS, Queue, header};
+use crate::client::Client;
+use crate::lag::partitions_of;
+
+const OWN_TOPIC: &str = "add a topic of its own to the connector's, and name that with --to-topic";
+
+/// A topic that gets dead letters.
+#[derive(Default)]
+struct Target {
+    count: u64,
+    has_keys: bool,
+    partitions: usize,
+    /// The groups besides the connector's that have read it.
+    other_groups: Vec<String>,
+}
+
+type Plan = BTreeMap<String, Target>;
+
+pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
+    let (to_topic, is_dry) = (options.value("to-topic")?, options.has("dry-run"));
+    let mut queue = Queue::open(session, options, client, connector).await?;
+    let mut plan = count(&mut queue, to_topic).await?;
+    inspect(&queue, &mut plan).await?;
+    for (topic, target) in &plan {
+        if !target.other_groups.is_empty() {
+            let message = format!("{} would get these records too, as readers of {topic}", listed(&target.other_groups, "and"));
+            if !options.has("allow-duplicates") {
+                return Err(Failure::new(message).advise(format!("accept that with --allow-duplicates, or {OWN_TOPIC}")).into());
+            }
+            session.warn(message);
+        }
+        if target.has_keys && !session.quiet() {
+            session.warn(format_args!("these records follow all that is in {topic}, so an upsert would replace newer values by theirs"));
+        }
+    }
+    if !plan.is_empty() && !is_dry {
+        let counts = plan.iter().map(|(topic, target)| format!("{} to {topic}", target.count));
+        if !session.confirm(&format!("Send the dead letters of '{connector}' again: {}?", listed(counts, "and")), true)? {
+            return Ok(Exit::FAILURE);
+        }
+        let config = client_builder(session, options, ClientKind::Producer, ["command-config"])?.flag("transactional.id", &queue.group);
+        let producer: Producer = reach(session, &config.build()?).await?;
+        send(&mut queue, &producer, to_topic, &mut plan).await.context("not all were sent; another run continues where this one ended")?;
+    }
+    if session.format() == Format::Json {
+        let row = |(topic, it): (&String, &Target)| json!({"topic": topic, "count": it.count, "other_groups": it.other_groups, "dry_run": is_dry});
+        print_json(session, &plan.iter().map(row).collect::<Vec<_>>())?;
+        return Ok(Exit::SUCCESS);
+    }
+    if plan.is_empty() {
+        session.warn(format_args!("no dead letters of '{connector}' wait in {}", queue.topic));
+    }
+    for (topic, target) in &plan {
+        writeln!(session.out, "{} {} to {}.", if is_dry { "Would send" } else { "Sent" }, target.count, line(topic))?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Anybody who may write to the queue can set a header, so the topic must be one of the connector's.
+fn target_of(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> Result<String, Failure> {
+    let place = || format!("the dead letter at {}:{}", record.partition, record.offset);
+    let advice = "name a topic for all with --to-topic";
+    match (to_topic, header(record, "topic")) {
+        (Some(topic), _) if topic == queue.topic => Err(Failure::new(format!("{topic} is the dead letter queue itself"))),
+        (Some(topic), _) if queue.subscription.has(topic) => Ok(topic.to_owned()),
+        (Some(topic), _) => {
+            Err(Failure::new(format!("'{}' does not read {topic}", queue.connector)).advise("add it to the connector's topics first"))
+        }
+        (None, Some(topic)) if queue.subscription.has(&topic) => Ok(topic.into_owned()),
+        (None, Some(topic)) => Err(Failure::new(format!("{} is from {topic}, which the connector does not read", place())).advise(advice)),
+        (None, None) => Err(Failure::new(format!("{} has no header that names its topic", place())).advise(advice)),
+    }
+}
+
+async fn count(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<Plan> {
+    let mut plan = Plan::new();
+    queue.rewind(true).await?;
+    while let Some(records) = queue.next().await? {
+        for record in &records {
+            let target = plan.entry(target_of(queue, record, to_topic)?).or_default();
+            target.count += 1;
+            target.has_keys |= record.key.is_some();
+        }
+    }
+    Ok(plan)
+}
+
+/// Finds who else reads the topics, and refuses one in which an old record would erase a newer one.
+async fn inspect(queue: &Queue, plan: &mut Plan) -> anyhow::Result<()> {
+    for (topic, target) in plan.iter_mut() {
+        target.partitions = partitions_of(&queue.admin, topic).await.with_context(|| format!("cannot send to {topic}"))?.len();
+        for (_, entries) in queue.admin.describe_configs(&[ConfigResource::topic(topic.as_str())], None, false, false).await {
+            let entries = entries.with_context(|| format!("cannot check whether {topic} is compacted"))?;
+            if entries.iter().any(|it| it.name == "cleanup.policy" && it.value.as_ref().is_some_and(|policy| policy.contains("compact"))) {
+                let message = format!("{topic} is compacted, so a dead letter would erase the newer record of its key");
+                return Err(Failure::new(message).advise(OWN_TOPIC).into());
+            }
+        }
+    }
+    if plan.is_empty() {
+        return Ok(());
+    }
+    let listing = queue.admin.list_groups(&ListGroupsFilter::default()).await?;
+    if let Some((_, error)) = listing.errors.into_iter().next() {
+        return Err(error).context("cannot check who else reads these topics");
+    }
+    let readers = listing.groups.into_iter().filter(|group| ["", "consumer", "streams"].contains(&group.protocol.as_str()));
+    for group in readers.map(|group| group.group_id).filter(|group| *group != queue.subscription.group) {
+        let offsets = queue.admin.list_group_offsets(&group, None, false).await.with_context(|| format!("cannot check what {group} reads"))?;
+        for (_, target) in plan.iter_mut().filter(|(topic, _)| offsets.keys().any(|partition| partition.topic == **topic)) {
+            target.other_groups.push(group.clone());
+        }
+    }
+    Ok(())
+}
+
+/// Sends the records, and counts them again, because another run may have sent some meanwhile.
+async fn send(queue: &mut Queue, producer: &Producer, to_topic: Option<&str>, plan: &mut Plan) -> anyhow::Result<()> {
+    // This ends the transaction of an earlier run, so the offsets are final after it.
+    producer.init_transactions().await?;
+    queue.rewind(true).await?;
+    plan.values_mut().for_each(|target| target.count = 0);
+    while let Some(records) = queue.next().await? {
+        if records.is_empty() {
+            continue;
+        }
+        producer.begin_transaction()?;
+        let written = write(queue, producer, &records, to_topic, plan).await;
+        if written.is_err() {
+            // An open transaction would hold up the readers of these topics until it expires.
+            let _ = producer.abort_transaction().await;
+        }
+        written?;
+    }
+    Ok(())
+}
+
+async fn write(queue: &Queue, producer: &Producer, records: &[ConsumerRecord], to_topic: Option<&str>, plan: &mut Plan) -> anyhow::Result<()> {
+    for record in records {
+        let topic = target_of(queue, record, to_topic)?;
+        let target = plan.get_mut(&topic).with_context(|| format!("the queue has changed, and now has a dead letter of {topic}"))?;
+        let original = header(record, "partition").filter(|_| to_topic.is_none()).and_then(|partition| partition.parse::<i32>().ok());
+        let headers: Vec<RecordHeader> = record.headers.iter().filter(|it| !it.key.starts_with(HEADERS.as_bytes())).cloned().collect();
+        let again = ProducerRecord {
+            topic: &topic,
+            partition: original.filter(|partition| usize::try_from(*partition).is_ok_and(|partition| partition < target.partitions)),
+            timestamp: Some(record.timestamp).filter(|timestamp| *timestamp >= 0),
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        };
+        producer.send(again).await?;
+        target.count += 1;
+    }
+    producer.send_offsets_to_transaction(&queue.after(records), &ConsumerGroupMetadata::new(&queue.group)).await?;
+    Ok(producer.commit_transaction().await?)
+}

@@ -1,0 +1,87 @@
+//! Completes the properties of a worker, so that it runs without a file.
+
+use ottla_connect_api::Properties;
+
+const CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+/// Not the `connect-cluster` of Kafka's sample file: a worker that is started for a try must not join
+/// Java's workers, and take tasks whose plug-ins it lacks.
+const GROUP: &str = "ottla-connect";
+/// Each key of a topic, and what follows the group in its default.
+const TOPICS: [(&str, &str); 3] = [("config.storage.topic", "configs"), ("offset.storage.topic", "offsets"), ("status.storage.topic", "status")];
+
+/// Returns whether properties are those of a standalone worker.
+pub(crate) fn is_standalone(properties: &Properties) -> bool {
+    properties.contains_key("offset.storage.file.filename") && !names_topics(properties)
+}
+
+fn names_topics(properties: &Properties) -> bool {
+    TOPICS.iter().any(|(key, _)| properties.contains_key(*key))
+}
+
+/// Adds what Java requires. A worker that names a topic has to name all, and its group: with a default
+/// for a misspelt key, it would run the connectors of other workers a second time.
+pub(crate) fn complete(properties: &mut Properties, is_standalone: bool) {
+    let has_own_topics = !is_standalone && !names_topics(properties);
+    let mut default = |key: &str, value: &str| properties.entry(key.to_owned()).or_insert_with(|| value.to_owned()).clone();
+    default("bootstrap.servers", "localhost:9092");
+    default("key.converter", CONVERTER);
+    default("value.converter", CONVERTER);
+    if has_own_topics {
+        let group = default("group.id", GROUP);
+        for (key, name) in TOPICS {
+            default(key, &format!("{}-{name}", group.trim()));
+        }
+        // This is the value in Kafka's sample file. It also keeps the lag in a status recent.
+        default("offset.flush.interval.ms", "10000");
+    }
+}
+
+/// Gives the properties of a client to the worker itself, and to the clients of its tasks.
+pub(crate) fn for_all_clients(client: &Properties) -> Properties {
+    let mut all = Properties::new();
+    // A file for the tools may have these, which would be the worker's own.
+    for (key, value) in client.iter().filter(|(key, _)| !["group.id", "client.id"].contains(&key.as_str())) {
+        let is_shared = key == "bootstrap.servers" || key.starts_with("config.providers");
+        let prefixes: &[&str] = if is_shared { &[""] } else { &["", "producer.", "consumer.", "admin."] };
+        all.extend(prefixes.iter().map(|prefix| (format!("{prefix}{key}"), value.clone())));
+    }
+    all
+}
+
+/// Translates the variables of Confluent's image, such as `CONNECT_GROUP_ID`.
+pub(crate) fn of_environment() -> Properties {
+    // The first are for Java. Kubernetes sets the others if a service is called connect.
+    let is_foreign = |name: &str, value: &str| {
+        name.ends_with("OPTS") || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it)) || value.starts_with("tcp://")
+    };
+    let property = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+        let value = value.into_string().ok()?;
+        let name = name.to_str()?.strip_prefix("CONNECT_").filter(|name| !is_foreign(name, &value))?.to_ascii_lowercase();
+        let parts: Vec<String> = name.replace("___", "-").split("__").map(|part| part.replace('_', ".")).collect();
+        Some((parts.join("_"), value))
+    };
+    std::env::vars_os().filter_map(property).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn completed(key: &str, value: &str) -> Properties {
+        let mut properties = Properties::from([(key.to_owned(), value.to_owned())]);
+        complete(&mut properties, false);
+        properties
+    }
+
+    #[test]
+    fn each_group_has_its_own_topics() {
+        assert_eq!(completed("group.id", "a")["offset.storage.topic"], "a-offsets");
+        assert_eq!(completed("x", "")["config.storage.topic"], "ottla-connect-configs");
+    }
+
+    #[test]
+    fn a_worker_that_names_a_topic_gets_no_group_and_no_other_topic() {
+        let properties = completed("config.storage.topic", "theirs");
+        assert!(!properties.contains_key("group.id") && !properties.contains_key("offset.storage.topic"));
+    }
+}

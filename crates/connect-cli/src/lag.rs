@@ -1,0 +1,70 @@
+//! How many records each sink has not committed yet. Only the brokers know that.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use ottla_cli::args::Options;
+use ottla_cli::connect::admin_config;
+use ottla_cli::session::Session;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{Admin, ClientError, TopicPartition};
+use serde_json::Value;
+
+use crate::client::{Client, text};
+use crate::subscription::Subscription;
+
+/// The states are worth showing without the lag, above all while the brokers are away.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Adds the lag of each sink to `lags`, as far as it gets. `sinks` are answers to `GET /connectors/NAME`.
+pub(crate) async fn measure(
+    session: &mut Session,
+    options: &Options,
+    client: &Client,
+    sinks: &[&Value],
+    lags: &mut BTreeMap<String, i64>,
+) -> anyhow::Result<()> {
+    let (config, limit) = (admin_config(session, options, None)?, session.wait_limit().unwrap_or(PATIENCE));
+    let late = |_| anyhow!("the brokers have not answered within {} ms", limit.as_millis());
+    let admin = tokio::time::timeout(limit, Admin::connect(&config)).await.map_err(late)??;
+    client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
+    let topics = tokio::time::timeout(limit, admin.list_topics()).await.map_err(late)??;
+    for info in sinks {
+        let subscription = Subscription::of(info);
+        let topics: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).filter(|topic| subscription.has(topic)).collect();
+        let lag = tokio::time::timeout(limit, of_group(&admin, &subscription.group, &topics)).await.map_err(late)??;
+        lags.insert(text(&info["name"]).to_owned(), lag);
+    }
+    Ok(())
+}
+
+async fn of_group(admin: &Admin, group: &str, topics: &[&str]) -> Result<i64, ClientError> {
+    let mut partitions = Vec::new();
+    for topic in topics {
+        partitions.extend(partitions_of(admin, topic).await?);
+    }
+    let (starts, mut committed) = (offsets(admin, &partitions, OffsetSpec::Earliest).await?, admin.list_group_offsets(group, None, false).await?);
+    let mut lag = 0;
+    for (partition, end) in offsets(admin, &partitions, OffsetSpec::Latest).await? {
+        let committed = committed.remove(&partition).transpose()?.flatten().map(|committed| committed.offset);
+        lag += (end - committed.max(starts.get(&partition).copied()).unwrap_or(0)).max(0);
+    }
+    Ok(lag)
+}
+
+pub(crate) async fn partitions_of(admin: &Admin, topic: &str) -> Result<Vec<TopicPartition>, ClientError> {
+    let count = admin.cluster().topic(topic, AutoCreate::Never).await?.partitions.len();
+    Ok((0..).take(count).map(|partition| TopicPartition::new(topic, partition)).collect())
+}
+
+/// Looks up an offset in each partition. Open transactions do not count.
+pub(crate) async fn offsets(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+    let (mut specs, mut offsets) = (BTreeMap::new(), BTreeMap::new());
+    specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
+    for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadCommitted).await {
+        offsets.insert(partition, listed?.offset);
+    }
+    Ok(offsets)
+}

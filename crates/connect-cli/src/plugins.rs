@@ -1,0 +1,46 @@
+//! `ottla connect plugins`: the classes that a worker has, or the keys of one.
+
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, print_json};
+use ottla_cli::session::Session;
+use ottla_connect::encoded;
+use serde_json::Value;
+
+use crate::client::{Client, items, text};
+
+pub(crate) async fn run(session: &mut Session, client: &Client, class: Option<&String>) -> anyhow::Result<Exit> {
+    let answer = match class {
+        None => client.get("/connector-plugins?connectorsOnly=false").await?,
+        Some(class) => {
+            let unknown = || Failure::new(format!("{} has no plugin '{class}'", client.url)).advise("'ottla connect plugins' lists them");
+            client.find(&format!("/connector-plugins/{}/config", encoded(class))).await?.ok_or_else(unknown)?
+        }
+    };
+    match class {
+        _ if session.format() == Format::Json => print_json(session, &answer)?,
+        None => classes(items(&answer)).print(session)?,
+        Some(_) => keys(items(&answer)).print(session)?,
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn classes(plugins: &[Value]) -> Table {
+    let mut table = Table::new([output::text("TYPE"), output::text("CLASS").cut(Cut::Front)]);
+    for plugin in plugins {
+        table.row([text(&plugin["type"]).into(), text(&plugin["class"]).into()]);
+    }
+    table
+}
+
+fn keys(keys: &[Value]) -> Table {
+    let mut table = Table::new([output::text("KEY").whole(), output::text("TYPE").optional(), output::text("DEFAULT")]);
+    for key in keys {
+        let default = match key["default_value"].as_str() {
+            _ if key["required"] == true => TableCell::toned("required", Tone::Warning),
+            default => default.filter(|default| !default.is_empty()).unwrap_or(MISSING).into(),
+        };
+        table.row([text(&key["name"]).into(), text(&key["type"]).to_ascii_lowercase().into(), default]);
+        table.note(text(&key["documentation"]));
+    }
+    table
+}

@@ -1,0 +1,174 @@
+//! `ottla connect status`: the state, the tasks, the lag and the last error of connectors.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, one_line};
+use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, or_missing, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::time::local_text;
+use serde_json::{Value, json};
+
+use crate::client::{Client, items, path_of, text};
+use crate::lag;
+
+/// The states with the most urgent first. A connector is shown with the first that a part of it has.
+const STATES: [(&str, Tone); 6] = [
+    ("FAILED", Tone::Bad),
+    ("UNASSIGNED", Tone::Warning),
+    ("RESTARTING", Tone::Warning),
+    ("RUNNING", Tone::Good),
+    ("PAUSED", Tone::Quiet),
+    ("STOPPED", Tone::Quiet),
+];
+
+struct Connector {
+    info: Value,
+    /// Null until a worker has started the connector.
+    status: Value,
+}
+
+impl Connector {
+    fn name(&self) -> &str {
+        text(&self.info["name"])
+    }
+
+    fn tasks(&self) -> &[Value] {
+        items(&self.status["tasks"])
+    }
+
+    /// Returns the statuses of the connector itself and of its tasks.
+    fn parts(&self) -> impl Iterator<Item = &Value> {
+        std::iter::once(&self.status["connector"]).chain(self.tasks())
+    }
+
+    fn state(&self) -> &'static str {
+        let mut states = STATES.iter().map(|(state, _)| *state);
+        states.find(|state| self.parts().any(|part| part["state"] == *state)).unwrap_or("UNASSIGNED")
+    }
+
+    /// Returns the error of a failure that lasts, or else the newest.
+    fn last_error(&self) -> Option<String> {
+        self.parts().max_by_key(|part| (part["trace"].is_string(), part["last_error"]["timestamp"].as_i64())).and_then(last_error)
+    }
+}
+
+fn last_error(part: &Value) -> Option<String> {
+    let earlier = || {
+        let when = local_text(part["last_error"]["timestamp"].as_i64()?);
+        Some(format!("{when}: {}", text(&part["last_error"]["message"]).lines().next()?))
+    };
+    part["trace"].as_str().map(cause).or_else(earlier)
+}
+
+/// Returns the message of the innermost exception in a trace. Java's outer ones only say that a task
+/// has failed.
+pub(crate) fn cause(trace: &str) -> String {
+    let line = trace.lines().rev().find_map(|line| line.strip_prefix("Caused by: ")).or(trace.lines().next()).unwrap_or_default();
+    let is_class = |word: &str| word.starts_with("org.apache.kafka.") && !word.contains(' ');
+    line.split_once(": ").filter(|(class, _)| is_class(class)).map_or(line, |(_, message)| message).to_owned()
+}
+
+fn state_cell(state: &str) -> TableCell {
+    TableCell::toned(state, STATES.iter().find(|(known, _)| *known == state).map_or(Tone::Normal, |(_, tone)| *tone))
+}
+
+async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connector>> {
+    let (mut names, mut expanded) = (names.to_vec(), Value::Null);
+    if names.is_empty() {
+        // The expanded list lacks a connector that has no status.
+        names = items(&client.get("/connectors").await?).iter().map(|name| text(name).to_owned()).collect();
+        names.sort();
+        expanded = client.get("/connectors?expand=info&expand=status").await?;
+    }
+    let mut connectors = Vec::new();
+    for name in &names {
+        connectors.push(match expanded.get(name) {
+            Some(both) => Connector { info: both["info"].clone(), status: both["status"].clone() },
+            None => {
+                let info = client.connector(name).await?;
+                Connector { info, status: client.find(&path_of(name, "/status")).await?.unwrap_or_default() }
+            }
+        });
+    }
+    Ok(connectors)
+}
+
+pub(crate) async fn run(session: &mut Session, options: &Options, client: &Client, names: &[String]) -> anyhow::Result<Exit> {
+    let connectors = fetch(client, names).await?;
+    let sinks: Vec<&Value> = connectors.iter().map(|it| &it.info).filter(|info| info["type"] == "sink").collect();
+    let mut lags = BTreeMap::new();
+    if !sinks.is_empty()
+        && let Err(error) = lag::measure(session, options, client, &sinks, &mut lags).await
+        && !session.quiet()
+    {
+        session.warn(format_args!("the lag is unknown: {}", one_line(&error)));
+    }
+    if session.format() == Format::Json {
+        let row = |it: &Connector| {
+            json!({"name": it.name(), "type": it.info["type"], "state": it.state(), "lag": lags.get(it.name()),
+                   "last_error": it.last_error(), "connector": it.status["connector"], "tasks": it.tasks()})
+        };
+        print_json(session, &connectors.iter().map(row).collect::<Value>())?;
+    } else if connectors.is_empty() {
+        session.warn(format_args!("{} has no connectors; 'ottla connect create FILE' adds one", client.url));
+    } else {
+        overview(&connectors, &lags).print(session)?;
+        if !names.is_empty() {
+            writeln!(session.out)?;
+            details(&connectors).print(session)?;
+        }
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn overview(connectors: &[Connector], lags: &BTreeMap<String, i64>) -> Table {
+    let mut table = Table::new([
+        output::text("CONNECTOR").cut(Cut::Middle),
+        output::text("TYPE").optional(),
+        output::text("STATE"),
+        output::number("TASKS"),
+        output::number("LAG"),
+        output::text("LAST ERROR").whole(),
+    ]);
+    for it in connectors {
+        let running = it.tasks().iter().filter(|task| task["state"] == "RUNNING").count();
+        let tasks = format!("{running}/{}", it.tasks().len().max(items(&it.info["tasks"]).len()));
+        let lag = lags.get(it.name()).map_or_else(|| if it.info["type"] == "sink" { "?" } else { MISSING }.to_owned(), i64::to_string);
+        let error = or_missing(&it.last_error());
+        table.row([it.name().into(), text(&it.info["type"]).into(), state_cell(it.state()), tasks.into(), lag.into(), error.into()]);
+    }
+    table
+}
+
+fn details(connectors: &[Connector]) -> Table {
+    let mut table = Table::new([
+        output::text("CONNECTOR").cut(Cut::Middle),
+        output::number("TASK"),
+        output::text("STATE"),
+        output::text("WORKER").optional(),
+        output::text("LAST ERROR").whole(),
+    ]);
+    for it in connectors {
+        for part in it.parts().filter(|part| !part.is_null()) {
+            let (task, error) = (or_missing(&part["id"].as_i64()), or_missing(&last_error(part)));
+            table.row([it.name().into(), task.into(), state_cell(text(&part["state"])), text(&part["worker_id"]).into(), error.into()]);
+        }
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cause_of_a_trace_is_its_innermost_message() {
+        let javas = "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded\n\tat a.B.c(B.java:1)\n\
+                     Caused by: org.apache.kafka.connect.errors.DataException: outer\nCaused by: java.io.IOException: full\n\t... 9 more";
+        assert_eq!(cause(javas), "java.io.IOException: full");
+        assert_eq!(cause("org.apache.kafka.connect.errors.DataException: a: b"), "a: b");
+        assert_eq!(cause("cannot open a: b"), "cannot open a: b");
+    }
+}

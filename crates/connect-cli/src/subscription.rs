@@ -1,0 +1,28 @@
+//! The topics that a sink reads, and its consumer group, as its config names them.
+
+use ottla_wire::common::pattern::Pattern;
+use serde_json::Value;
+
+use crate::client::text;
+
+pub(crate) struct Subscription {
+    pub(crate) group: String,
+    names: Vec<String>,
+    pattern: Option<Pattern>,
+}
+
+impl Subscription {
+    /// `info` is the answer to `GET /connectors/NAME`.
+    pub(crate) fn of(info: &Value) -> Subscription {
+        let config = |key: &str| Some(text(&info["config"][key]).trim()).filter(|value| !value.is_empty());
+        Subscription {
+            group: config("consumer.override.group.id").map_or_else(|| format!("connect-{}", text(&info["name"])), str::to_owned),
+            names: config("topics").into_iter().flat_map(|names| names.split(',')).map(|name| name.trim().to_owned()).collect(),
+            pattern: config("topics.regex").and_then(|pattern| Pattern::whole(pattern).ok()),
+        }
+    }
+
+    pub(crate) fn has(&self, topic: &str) -> bool {
+        self.names.iter().any(|name| name == topic) || self.pattern.as_ref().is_some_and(|it| it.is_match(topic).unwrap_or(false))
+    }
+}
