@@ -1,0 +1,41 @@
+//! How a worker asks the leader to store task configs or to fence old tasks. The REST server's side
+//! supplies the HTTP.
+//!
+//! Source: `InternalClusterResource`, `InternalRequestSignature`; KIP-507.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+/// The headers that prove that a request comes from a worker of the cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Signature {
+    /// `X-Connect-Request-Signature-Algorithm`, such as `HmacSHA256`.
+    pub(crate) algorithm: String,
+    /// `X-Connect-Authorization`, which is in Base64.
+    pub(crate) authorization: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaderCall {
+    /// `POST /connectors/NAME/tasks`
+    TaskConfigs,
+    /// `PUT /connectors/NAME/fence`
+    Fence,
+}
+
+pub(crate) struct LeaderRequest<'a> {
+    /// What the leader advertises, such as `http://host:8083/`.
+    pub(crate) leader_url: &'a str,
+    pub(crate) call: LeaderCall,
+    pub(crate) connector: &'a str,
+    /// JSON, or nothing. The signature covers exactly these bytes.
+    pub(crate) body: Bytes,
+    pub(crate) signature: Option<Signature>,
+}
+
+#[async_trait]
+pub(crate) trait LeaderClient: Send + Sync {
+    /// Sends the request once, within a time limit. Any status but 2xx is an error, whose text has
+    /// the leader's message.
+    async fn send(&self, request: LeaderRequest<'_>) -> Result<(), String>;
+}
