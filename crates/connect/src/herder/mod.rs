@@ -13,8 +13,10 @@ use ottla_connect_api::{JsonMap, Properties};
 pub(crate) use self::answers::{ConnectorInfo, ConnectorStateInfo, Health};
 pub(crate) use self::error::HerderError;
 pub(crate) use self::leader_client::{LeaderCall, LeaderClient, LeaderRequest, Signature};
+use crate::config::WorkerConfig;
+use crate::plugins::Plugins;
 use crate::storage::Status;
-use crate::worker::{TargetState, Worker};
+use crate::worker::TargetState;
 
 type Result<T> = std::result::Result<T, HerderError>;
 
@@ -36,17 +38,17 @@ pub(crate) struct Herder {}
 
 impl Herder {
     /// Returns at once; [`Herder::run`] does the work.
-    pub(crate) fn standalone(worker: Arc<Worker>, set_log_level: SetLogLevel) -> Arc<Herder> {
+    pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, set_log_level: SetLogLevel) -> Arc<Herder> {
         todo!()
     }
 
     /// Returns at once; [`Herder::run`] does the work. It reads `group.id`, the topics and the rest
     /// of `DistributedConfig` from the worker's config, and fails if they contradict each other.
-    pub(crate) fn distributed(worker: Arc<Worker>, surroundings: Surroundings) -> anyhow::Result<Arc<Herder>> {
+    pub(crate) fn distributed(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> anyhow::Result<Arc<Herder>> {
         todo!()
     }
 
-    /// Works until `stop` returns. Then it stops all connectors and tasks, and leaves the group. It
+    /// Starts the worker, and works until `stop` returns. Then it stops all connectors and tasks, and leaves the group. It
     /// fails if the worker cannot start, as with a config topic of two partitions.
     pub(crate) fn run<'a>(self: &'a Arc<Herder>, stop: BoxFuture<'a, ()>) -> BoxFuture<'a, anyhow::Result<()>> {
         todo!()
@@ -83,7 +85,7 @@ impl Herder {
         todo!()
     }
 
-    /// Validates and stores a config, which has the key `name`. Returns whether the connector is new.
+    /// Restores hidden secrets, validates and stores a config, which has the key `name`. Returns whether the connector is new.
     pub(crate) async fn put_connector_config(
         &self,
         name: &str,

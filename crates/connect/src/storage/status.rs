@@ -25,4 +25,5 @@ pub(crate) struct Status {
     pub(crate) worker_id: String,
     pub(crate) generation: i32,
     pub(crate) version: Option<String>,
+    pub(crate) last_error: Option<crate::worker::LastError>,
 }
