@@ -23,8 +23,10 @@ type Result<T> = std::result::Result<T, HerderError>;
 /// Sets the level of a logger in this process.
 pub(crate) type SetLogLevel = Arc<dyn Fn(&str, &str) + Send + Sync>;
 
-/// What a distributed herder needs from the program around it.
+/// What a herder needs from the program around it.
 pub(crate) struct Surroundings {
+    /// What statuses call the worker, such as `host:8083`.
+    pub(crate) worker_id: String,
     /// The URL that the worker advertises, such as `http://host:8083/`.
     pub(crate) url: String,
     /// Without one, a follower cannot store task configs or fence tasks.
@@ -38,7 +40,7 @@ pub(crate) struct Herder {}
 
 impl Herder {
     /// Returns at once; [`Herder::run`] does the work.
-    pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, set_log_level: SetLogLevel) -> Arc<Herder> {
+    pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> Arc<Herder> {
         todo!()
     }
 
