@@ -1,0 +1,154 @@
+//! The classes that this program has, and the names under which a config finds them.
+//!
+//! Source: `Plugins`, `PluginUtils.computeAliases`, `PluginType`.
+
+use ottla_connect_api::internal::{Factory, PluginFacts};
+use ottla_connect_api::{ConnectError, Plugin, Properties, Result};
+use ottla_wire::common::suggest::closest;
+
+/// The version of every plugin.
+pub(crate) const PLUGIN_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The beginnings of the classes of optional connectors, each with its Cargo feature.
+const FEATURES: &[(&str, &str)] = &[
+    ("io.confluent.connect.aws.", "aws"),
+    ("io.confluent.connect.s3.", "aws"),
+    ("io.confluent.connect.http.HttpSink", "http"),
+    ("com.mongodb.kafka.connect.Mongo", "mongodb"),
+    ("io.debezium.connector.mysql.", "mysql"),
+    ("io.debezium.connector.mariadb.", "mysql"),
+    ("io.debezium.connector.postgresql.", "postgres"),
+    ("com.github.jcustenborder.kafka.connect.redis.", "redis"),
+    ("io.confluent.salesforce.", "salesforce"),
+    ("io.confluent.connect.elasticsearch.", "search"),
+    ("io.aiven.kafka.connect.opensearch.", "search"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PluginType {
+    Sink,
+    Source,
+    Converter,
+    HeaderConverter,
+    Transformation,
+    Predicate,
+}
+
+impl PluginType {
+    pub(crate) fn of(plugin: &PluginFacts) -> PluginType {
+        match plugin.factory {
+            Factory::Source(_) => PluginType::Source,
+            Factory::Sink(_) => PluginType::Sink,
+            Factory::Converter(_) => PluginType::Converter,
+            Factory::HeaderConverter(_) => PluginType::HeaderConverter,
+            Factory::Transformation(_) => PluginType::Transformation,
+            Factory::Predicate(_) => PluginType::Predicate,
+        }
+    }
+
+    /// Returns the name that REST prints.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            PluginType::Source => "source",
+            PluginType::Sink => "sink",
+            PluginType::Converter => "converter",
+            PluginType::HeaderConverter => "header_converter",
+            PluginType::Transformation => "transformation",
+            PluginType::Predicate => "predicate",
+        }
+    }
+
+    pub(crate) fn is_connector(self) -> bool {
+        matches!(self, PluginType::Source | PluginType::Sink)
+    }
+
+    /// Returns the last word of a class name, which a config may leave out.
+    fn suffix(self) -> &'static str {
+        match self {
+            PluginType::Source | PluginType::Sink => "Connector",
+            PluginType::Converter => "Converter",
+            PluginType::HeaderConverter => "HeaderConverter",
+            PluginType::Transformation => "Transformation",
+            PluginType::Predicate => "Predicate",
+        }
+    }
+}
+
+pub(crate) struct Plugins(Vec<Plugin>);
+
+impl Plugins {
+    /// Adds the converters, and Kafka's transforms and predicates, to the given plugins.
+    pub(crate) fn new(mut plugins: Vec<Plugin>) -> Plugins {
+        plugins.extend(ottla_connect_converters::plugins());
+        plugins.extend(ottla_connect_transforms::plugins());
+        plugins.sort_by_key(|plugin| (PluginType::of(plugin.facts()), plugin.facts().class));
+        Plugins(plugins)
+    }
+
+    /// Returns all plugins in the order in which REST lists them.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &PluginFacts> {
+        self.0.iter().map(Plugin::facts)
+    }
+
+    /// Returns the plugin of any type that has this name.
+    pub(crate) fn any(&self, name: &str) -> Option<&PluginFacts> {
+        self.search(name, &|_| true, "plugin").ok()
+    }
+
+    pub(crate) fn connector(&self, name: &str) -> Result<&PluginFacts> {
+        self.search(name, &PluginType::is_connector, "Connector")
+    }
+
+    /// Returns whether the config is a source's or a sink's, if its class exists.
+    pub(crate) fn connector_type(&self, config: &Properties) -> Option<PluginType> {
+        self.connector(config.get("connector.class")?).ok().map(PluginType::of)
+    }
+
+    pub(crate) fn find(&self, ty: PluginType, name: &str) -> Result<&PluginFacts> {
+        self.search(name, &|it| it == ty, ty.suffix())
+    }
+
+    fn search(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool, interface: &str) -> Result<&PluginFacts> {
+        let name = name.trim();
+        let candidates = || self.iter().filter(|plugin| accepts(PluginType::of(plugin)));
+        if let Some(plugin) = candidates().find(|plugin| classes(plugin).any(|class| class == name)) {
+            return Ok(plugin);
+        }
+        let found: Vec<&PluginFacts> = candidates().filter(|plugin| has_short_name(plugin, name)).collect();
+        let list = |plugins: &[&PluginFacts]| plugins.iter().map(|plugin| plugin.class).collect::<Vec<_>>().join(", ");
+        let advice = match found[..] {
+            [plugin] => return Ok(plugin),
+            [] => self.advice(name, candidates().flat_map(classes).flat_map(|class| [class, without_package(class)]).collect()),
+            _ => return Err(ConnectError::config(format!("More than one class is called {name}. Name one of {}", list(&found)))),
+        };
+        let all = list(&candidates().collect::<Vec<_>>());
+        Err(ConnectError::config(format!(
+            "Failed to find any class that implements {interface} and which name matches {name}. {advice} The classes are: {all}"
+        )))
+    }
+
+    fn advice(&self, name: &str, known: Vec<&str>) -> String {
+        let is_built = |feature: &str| {
+            let mut beginnings = FEATURES.iter().filter(|(_, it)| *it == feature);
+            beginnings.any(|(beginning, _)| self.iter().flat_map(classes).any(|class| class.starts_with(beginning)))
+        };
+        if let Some((_, feature)) = FEATURES.iter().find(|(beginning, feature)| name.starts_with(beginning) && !is_built(feature)) {
+            return format!("This build of ottla lacks the Cargo feature `{feature}`: build it with --features {feature}.");
+        }
+        let similar = closest(name, known).map(|similar| format!("Did you mean {similar}? ")).unwrap_or_default();
+        format!("{similar}Java plug-ins do not run in ottla.")
+    }
+}
+
+fn classes(plugin: &PluginFacts) -> impl Iterator<Item = &'static str> {
+    [plugin.class].into_iter().chain(plugin.aliases.iter().copied())
+}
+
+fn without_package(class: &str) -> &str {
+    class.rsplit('.').next().unwrap_or(class)
+}
+
+fn has_short_name(plugin: &PluginFacts, name: &str) -> bool {
+    let suffix = PluginType::of(plugin).suffix();
+    !name.is_empty() && classes(plugin).map(without_package).any(|short| short == name || short.strip_suffix(suffix) == Some(name))
+}
