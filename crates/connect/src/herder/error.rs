@@ -2,6 +2,10 @@
 //!
 //! Source: `ConnectExceptionMapper`, `HerderRequestHandler`.
 
+use ottla_connect_api::{ConnectError, ErrorKind};
+
+pub(super) type Result<T, E = HerderError> = std::result::Result<T, E>;
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HerderError {
     /// 404.
@@ -29,4 +33,29 @@ pub(crate) enum HerderError {
     /// 500.
     #[error("{0}")]
     Failed(String),
+}
+
+impl HerderError {
+    /// Java has two texts for a connector that does not exist. This is that of most changes.
+    pub(super) fn unknown_connector(name: &str) -> HerderError {
+        HerderError::NotFound(format!("Unknown connector: {name}"))
+    }
+
+    pub(super) fn connector_not_found(name: &str) -> HerderError {
+        HerderError::NotFound(format!("Connector {name} not found"))
+    }
+
+    /// Takes the error of a step that depends on what the user has sent.
+    pub(super) fn of_request(error: ConnectError) -> HerderError {
+        match error.kind() {
+            ErrorKind::Config => HerderError::BadRequest(error.to_string()),
+            _ => error.into(),
+        }
+    }
+}
+
+impl From<ConnectError> for HerderError {
+    fn from(error: ConnectError) -> HerderError {
+        HerderError::Failed(error.to_string())
+    }
 }

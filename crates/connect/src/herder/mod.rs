@@ -1,162 +1,107 @@
 //! The herder keeps the configs and statuses of connectors, and decides what its worker runs.
+//!
+//! A request writes records to the config store. The [`schedule`] compares the stored configs and the
+//! jobs that the [`group`] has assigned with what runs, and starts and stops the difference. A
+//! standalone herder is the same with its stores in memory, and with all jobs assigned to it.
+//!
+//! Source: `AbstractHerder`, `StandaloneHerder`, `DistributedHerder`.
 
 mod answers;
+mod changes;
+mod core;
 mod error;
+mod fencing;
+mod group;
+mod leader;
 mod leader_client;
+mod life;
+mod membership;
+mod queries;
+mod reports;
+mod restarts;
+mod runner;
+mod schedule;
+mod settings;
+mod signing;
+#[cfg(test)]
+mod sim;
+mod upkeep;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_client::internal::BoxFuture;
-use ottla_connect_api::{JsonMap, Properties};
+use tokio::sync::watch;
 
 pub(crate) use self::answers::{ConnectorInfo, ConnectorStateInfo, Health};
+use self::core::Core;
 pub(crate) use self::error::HerderError;
 pub(crate) use self::leader_client::{LeaderCall, LeaderClient, LeaderRequest, Signature};
+use self::membership::Leader;
+use self::settings::ClusterSettings;
+pub(crate) use self::settings::{SetLogLevel, Surroundings};
 use crate::config::WorkerConfig;
 use crate::plugins::Plugins;
-use crate::storage::Status;
-use crate::worker::TargetState;
 
-type Result<T> = std::result::Result<T, HerderError>;
-
-/// Sets the level of a logger in this process.
-pub(crate) type SetLogLevel = Arc<dyn Fn(&str, &str) + Send + Sync>;
-
-/// What a herder needs from the program around it.
-pub(crate) struct Surroundings {
-    /// What statuses call the worker, such as `host:8083`.
-    pub(crate) worker_id: String,
-    /// The URL that the worker advertises, such as `http://host:8083/`.
-    pub(crate) url: String,
-    /// Without one, a follower cannot store task configs or fence tasks.
-    pub(crate) leader_client: Option<Arc<dyn LeaderClient>>,
-    pub(crate) set_log_level: SetLogLevel,
+enum Phase {
+    /// With what the herder waits for.
+    Starting(String),
+    Running(Arc<Core>),
+    Stopped,
 }
 
 /// Callers limit the time of a request, and may drop it at any moment. A request that comes before
 /// the herder is ready waits for that.
-pub(crate) struct Herder {}
+pub(crate) struct Herder {
+    config: Arc<WorkerConfig>,
+    plugins: Arc<Plugins>,
+    surroundings: Arc<Surroundings>,
+    /// `None` in standalone mode.
+    cluster: Option<Arc<ClusterSettings>>,
+    phase: watch::Sender<Phase>,
+}
 
 impl Herder {
     /// Returns at once; [`Herder::run`] does the work.
     pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> Arc<Herder> {
-        todo!()
+        Herder::new(config, plugins, surroundings, None)
     }
 
-    /// Returns at once; [`Herder::run`] does the work. It reads `group.id`, the topics and the rest
-    /// of `DistributedConfig` from the worker's config, and fails if they contradict each other.
+    /// As [`Herder::standalone`]. It fails if the keys of the worker's config contradict each other.
     pub(crate) fn distributed(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> anyhow::Result<Arc<Herder>> {
-        todo!()
+        let cluster = Arc::new(ClusterSettings::new(&config)?);
+        Ok(Herder::new(config, plugins, surroundings, Some(cluster)))
     }
 
-    /// Starts the worker, and works until `stop` returns. Then it stops all connectors and tasks, and leaves the group. It
-    /// fails if the worker cannot start, as with a config topic of two partitions.
-    pub(crate) fn run<'a>(self: &'a Arc<Herder>, stop: BoxFuture<'a, ()>) -> BoxFuture<'a, anyhow::Result<()>> {
-        todo!()
+    fn new(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings, cluster: Option<Arc<ClusterSettings>>) -> Arc<Herder> {
+        let phase = watch::Sender::new(Phase::Starting("this worker is reading its configs and offsets".to_owned()));
+        Arc::new(Herder { config, plugins, surroundings: Arc::new(surroundings), cluster, phase })
     }
 
-    /// Waits until the herder has started. A distributed one has then joined its group.
+    async fn core(&self) -> error::Result<Arc<Core>> {
+        match self.phase.subscribe().wait_for(|phase| !matches!(phase, Phase::Starting(_))).await.as_deref() {
+            Ok(Phase::Running(core)) => Ok(Arc::clone(core)),
+            _ => Err(HerderError::Failed("Worker is shutting down".to_owned())),
+        }
+    }
+
+    /// Waits until the herder has started. A distributed one has then joined its group. It waits for
+    /// ever if [`Herder::run`] ends before.
     pub(crate) async fn ready(&self) {
-        todo!()
+        let Ok(core) = self.core().await else { return std::future::pending().await };
+        let _ = core.membership.subscribe().wait_for(|group| group.is_member()).await;
     }
 
     pub(crate) fn health(&self) -> Health {
-        todo!()
-    }
-
-    /// Returns the names in their order.
-    pub(crate) async fn connectors(&self) -> Result<Vec<String>> {
-        todo!()
-    }
-
-    pub(crate) async fn connector_info(&self, name: &str) -> Result<ConnectorInfo> {
-        todo!()
-    }
-
-    /// Returns the config of each task, in the order of their numbers.
-    pub(crate) async fn task_configs(&self, name: &str) -> Result<Vec<Properties>> {
-        todo!()
-    }
-
-    pub(crate) async fn connector_status(&self, name: &str) -> Result<ConnectorStateInfo> {
-        todo!()
-    }
-
-    pub(crate) async fn task_status(&self, name: &str, task: u32) -> Result<Status> {
-        todo!()
-    }
-
-    /// Restores hidden secrets, validates and stores a config, which has the key `name`. Returns whether the connector is new.
-    pub(crate) async fn put_connector_config(
-        &self,
-        name: &str,
-        config: Properties,
-        initial_state: Option<TargetState>,
-        allow_replace: bool,
-    ) -> Result<(bool, ConnectorInfo)> {
-        todo!()
-    }
-
-    /// `None` removes a key.
-    pub(crate) async fn patch_connector_config(&self, name: &str, patch: BTreeMap<String, Option<String>>) -> Result<ConnectorInfo> {
-        todo!()
-    }
-
-    pub(crate) async fn delete_connector(&self, name: &str) -> Result<()> {
-        todo!()
-    }
-
-    /// Pauses, resumes or stops a connector.
-    pub(crate) async fn set_target_state(&self, name: &str, state: TargetState) -> Result<()> {
-        todo!()
-    }
-
-    /// Restarts the connector, but not its tasks.
-    pub(crate) async fn restart_connector(&self, name: &str) -> Result<()> {
-        todo!()
-    }
-
-    pub(crate) async fn restart_connector_and_tasks(
-        &self,
-        name: &str,
-        include_tasks: bool,
-        only_failed: bool,
-    ) -> Result<ConnectorStateInfo> {
-        todo!()
-    }
-
-    pub(crate) async fn restart_task(&self, name: &str, task: u32) -> Result<()> {
-        todo!()
-    }
-
-    /// Is `Forbidden` with `topic.tracking.enable=false`.
-    pub(crate) async fn active_topics(&self, name: &str) -> Result<Vec<String>> {
-        todo!()
-    }
-
-    /// Is also `Forbidden` with `topic.tracking.allow.reset=false`.
-    pub(crate) async fn reset_active_topics(&self, name: &str) -> Result<()> {
-        todo!()
-    }
-
-    /// Returns each partition with its offset, as REST shows them.
-    pub(crate) async fn offsets(&self, name: &str) -> Result<Vec<(JsonMap, JsonMap)>> {
-        todo!()
-    }
-
-    /// Alters these offsets, or with `None` resets all. Returns the message for the user.
-    pub(crate) async fn modify_offsets(&self, name: &str, offsets: Option<Vec<(JsonMap, Option<JsonMap>)>>) -> Result<String> {
-        todo!()
-    }
-
-    /// Makes every worker, this one too, call its [`SetLogLevel`]. The caller has checked the level.
-    pub(crate) async fn set_cluster_log_level(&self, logger: &str, level: &str) -> Result<()> {
-        todo!()
-    }
-
-    /// Handles what another worker's [`LeaderClient`] has sent. `body` is as it arrived.
-    pub(crate) async fn handle_leader_call(&self, call: LeaderCall, name: &str, body: &[u8], signature: Option<Signature>) -> Result<()> {
-        todo!()
+        match &*self.phase.borrow() {
+            Phase::Starting(reason) => Health::Starting(reason.clone()),
+            Phase::Stopped => Health::Unhealthy("this worker is shutting down".to_owned()),
+            Phase::Running(core) => {
+                let group = core.membership.borrow();
+                match &group.leader {
+                    Leader::Unknown(reason) if group.generation == 0 => Health::Starting(reason.clone()),
+                    Leader::Unknown(reason) => Health::Unhealthy(reason.clone()),
+                    _ => Health::Healthy,
+                }
+            }
+        }
     }
 }

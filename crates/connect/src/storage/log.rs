@@ -2,45 +2,200 @@
 //!
 //! Source: `KafkaBasedLog`.
 
-use ottla_client::ConsumerRecord;
-use ottla_connect_api::{Properties, Result};
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::FutureExt;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord};
+use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
+use ottla_connect_api::{ConnectError, ErrorKind, Result};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::internal::Collect;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::failure::failure;
 use super::topic::InternalTopic;
 
-/// The properties of a log's clients. The log adds what it depends on, such as `acks=all` and
-/// `isolation.level=read_committed`.
-#[derive(Clone)]
-pub(crate) struct LogClients {
-    pub(crate) admin: Properties,
-    pub(crate) consumer: Properties,
-    /// `None` if the log is only read, or written by another producer.
-    pub(crate) producer: Option<Properties>,
+/// A poll does not return when it passes the marker of a transaction. So the reader looks at its
+/// positions this often while somebody waits for them.
+const WATCHED_POLL: Duration = Duration::from_millis(5);
+const IDLE_POLL: Duration = Duration::from_secs(60);
+const ERROR_PAUSE: Duration = Duration::from_secs(1);
+
+const CONSUMER: &[(&str, &str)] = &[
+    ("allow.auto.create.topics", "false"),
+    ("auto.offset.reset", "earliest"),
+    ("enable.auto.commit", "false"),
+    ("isolation.level", "read_committed"),
+];
+/// One request at a time keeps the order without idempotence, which old brokers want a right for.
+const PRODUCER: &[(&str, &str)] =
+    &[("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0"), ("max.in.flight.requests.per.connection", "1")];
+
+/// A key, and its value. `None` removes the key.
+pub(crate) type KeyValue = (Vec<u8>, Option<Vec<u8>>);
+
+/// Returns the config of a client, with these settings above all others.
+pub(crate) type ClientConfigs<'a> = &'a (dyn Fn(ClientKind, &[(&str, &str)]) -> Result<ClientConfig> + Sync);
+
+/// Gets records in the order of each partition. It must be quick.
+pub(crate) type Apply = Box<dyn FnMut(&[ConsumerRecord]) + Send>;
+
+#[derive(Default)]
+struct Progress {
+    /// For each partition, the offset of the next record to apply.
+    positions: Vec<i64>,
+    /// Why the last poll failed, if it is not for the brokers being away.
+    refusal: Option<ConnectError>,
+}
+
+#[derive(Default)]
+struct Shared {
+    progress: watch::Sender<Progress>,
+    /// Notified when somebody starts to wait for progress.
+    watched: Notify,
 }
 
 /// Dropping a log stops its reader and closes its connections. Errors have the kind `Retriable` if
 /// the brokers are away.
-pub(crate) struct TopicLog {}
+pub(crate) struct TopicLog {
+    name: String,
+    partitions: Vec<TopicPartition>,
+    admin: Admin,
+    producer: Option<Producer>,
+    shared: Arc<Shared>,
+    reader: JoinHandle<()>,
+}
 
 impl TopicLog {
-    /// Creates or checks the topic, and starts to hand its committed records to `apply`, which must
-    /// be quick. It does not wait for them: [`TopicLog::read_to_end`] does.
-    pub(crate) async fn open(
-        topic: &InternalTopic,
-        clients: &LogClients,
-        apply: Box<dyn FnMut(&[ConsumerRecord]) + Send>,
-    ) -> Result<TopicLog> {
-        todo!()
+    /// Creates or checks the topic, and starts to hand its committed records to `apply`. It does not
+    /// wait for them: [`TopicLog::read_to_end`] does.
+    pub(crate) async fn open(topic: &InternalTopic, clients: ClientConfigs<'_>, is_writable: bool, apply: Apply) -> Result<TopicLog> {
+        let name = topic.name.clone();
+        let failed = |error: ClientError| failure(format_args!("cannot open the topic {}", topic.name), &error);
+        let admin = Admin::connect(&clients(ClientKind::Admin, &[])?).await.map_err(failed)?;
+        topic.ensure(&admin).await?;
+        let count = partition_count(admin.cluster(), &name).await.map_err(failed)?;
+        let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
+        let producer = match is_writable {
+            true => Some(start_producer(&clients(ClientKind::Producer, PRODUCER)?).await.map_err(failed)?),
+            false => None,
+        };
+        let consumer = Consumer::new(&clients(ClientKind::Consumer, CONSUMER)?).await.map_err(|error| read_failure(&name, error))?;
+        consumer.assign(partitions.iter().cloned());
+        consumer.seek_to_beginning(&[]).map_err(|error| read_failure(&name, error))?;
+        let shared = Arc::new(Shared::default());
+        shared.progress.send_modify(|progress| progress.positions = vec![0; count]);
+        let reader = tokio::spawn(follow(name.clone(), consumer, partitions.clone(), Arc::clone(&shared), apply));
+        Ok(TopicLog { name, partitions, admin, producer, shared, reader })
+    }
+
+    pub(crate) fn partition_count(&self) -> usize {
+        self.partitions.len()
     }
 
     /// Waits until `apply` has all that was written before this call. It also waits for the end of
     /// transactions that are open now, so callers limit its time.
     pub(crate) async fn read_to_end(&self) -> Result<()> {
-        todo!()
+        // The last stable offset would hide what was committed behind an open transaction.
+        let wanted = self.partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
+        let mut listed = self.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;
+        let mut ends = Vec::new();
+        for partition in &self.partitions {
+            let end = listed.remove(partition).unwrap_or(Err(ErrorCode::UnknownTopicOrPartition.into()));
+            ends.push(end.map_err(|error| failure(format_args!("cannot find the end of the topic {}", self.name), &error))?.offset);
+        }
+        let is_at_end = |progress: &Progress| progress.positions.iter().zip(&ends).all(|(position, end)| position >= end);
+        let mut progress = self.shared.progress.subscribe();
+        self.shared.watched.notify_one();
+        match progress.wait_for(|progress| progress.refusal.is_some() || is_at_end(progress)).await {
+            Ok(progress) => progress.refusal.clone().map_or(Ok(()), Err),
+            Err(closed) => Err(ConnectError::failed(closed)),
+        }
     }
 
-    /// Writes keys and values in this order, and waits until the brokers have them all. `None`
-    /// removes a key.
-    pub(crate) async fn write(&self, records: &[(Vec<u8>, Option<Vec<u8>>)]) -> Result<()> {
-        todo!()
+    /// Writes keys and values in this order, and waits until the brokers have them all.
+    pub(crate) async fn write(&self, records: &[KeyValue]) -> Result<()> {
+        let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} is only read here", self.name)))?;
+        send_all(producer, &self.name, records).await.map_err(|error| failure(format_args!("cannot write to the topic {}", self.name), &error))
+    }
+}
+
+impl Drop for TopicLog {
+    fn drop(&mut self) {
+        self.reader.abort();
+    }
+}
+
+/// A topic that somebody has deleted must not return with the brokers' default of `cleanup.policy`.
+pub(super) async fn start_producer(config: &ClientConfig) -> Result<Producer, ClientError> {
+    Producer::start(config, Cluster::connect(config, "connect").await?, AutoCreate::Never, SystemClock::shared())
+}
+
+pub(super) async fn send_all(producer: &Producer, topic: &str, records: &[KeyValue]) -> Result<(), ClientError> {
+    let mut deliveries = Vec::new();
+    for (key, value) in records {
+        deliveries.push(producer.send(ProducerRecord { topic, key: Some(key), value: value.as_deref(), ..Default::default() }).await?);
+    }
+    for delivery in deliveries {
+        delivery.wait().await?;
+    }
+    Ok(())
+}
+
+/// Brokers learn of a new topic a moment after the controller.
+async fn partition_count(cluster: &Cluster, name: &str) -> Result<usize, ClientError> {
+    let mut attempts = cluster.attempts("finding the topic");
+    loop {
+        match cluster.topic(name, AutoCreate::Never).await {
+            Ok(topic) => return Ok(topic.partitions.len()),
+            Err(error) => attempts.pause(error).await?,
+        }
+    }
+}
+
+fn read_failure(topic: &str, error: ConsumerError) -> ConnectError {
+    match error {
+        ConsumerError::Client(error) => failure(format_args!("cannot read the topic {topic}"), &error),
+        error => ConnectError::failed(format!("cannot read the topic {topic}: {error}")),
+    }
+}
+
+async fn follow(topic: String, consumer: Consumer, partitions: Vec<TopicPartition>, shared: Arc<Shared>, mut apply: Apply) {
+    loop {
+        let is_watched = shared.progress.receiver_count() > 0;
+        let polled = tokio::select! {
+            biased;
+            polled = consumer.poll(if is_watched { WATCHED_POLL } else { IDLE_POLL }) => polled,
+            () = shared.watched.notified() => Ok(Vec::new()),
+        };
+        match polled {
+            Ok(records) => {
+                if !records.is_empty() {
+                    apply(&records);
+                }
+                shared.progress.send_modify(|progress| {
+                    progress.refusal = None;
+                    for (partition, position) in partitions.iter().zip(&mut progress.positions) {
+                        if let Some(Ok(now)) = consumer.position(partition).now_or_never() {
+                            *position = now;
+                        }
+                    }
+                });
+            }
+            Err(error) => {
+                let error = read_failure(&topic, error);
+                if error.kind() != ErrorKind::Retriable && shared.progress.borrow().refusal.as_ref() != Some(&error) {
+                    warn!("{error}");
+                    shared.progress.send_modify(|progress| progress.refusal = Some(error));
+                }
+                sleep(ERROR_PAUSE).await;
+            }
+        }
     }
 }

@@ -1,10 +1,23 @@
-//! What workers keep in topics.
+//! What workers keep in topics: configs, statuses, and the log on which the offsets are built too.
 
+mod config_record;
+mod config_state;
+mod config_store;
 mod failure;
+mod job;
 mod log;
-mod status;
+mod status_record;
+mod status_store;
+#[cfg(test)]
+pub(crate) mod test_log;
 mod topic;
 
-pub(crate) use self::log::{LogClients, TopicLog};
-pub(crate) use self::status::{State, Status};
+pub(crate) use self::config_record::{ConfigRecord, RestartRequest, SessionKey, properties};
+pub(crate) use self::config_state::{ConfigState, Revision, StoredConnector};
+pub(crate) use self::config_store::{ConfigStore, Notice, Writer};
+pub(crate) use self::failure::failure;
+pub(crate) use self::job::{Job, Jobs};
+pub(crate) use self::log::{ClientConfigs, TopicLog};
+pub(crate) use self::status_record::{Discovery, State, Status, StatusRecord};
+pub(crate) use self::status_store::StatusStore;
 pub(crate) use self::topic::InternalTopic;
