@@ -7,32 +7,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::internal::{BoxFuture, Group};
 use ottla_client::retry::Backoff;
 use ottla_client::{ClientKind, Cluster};
-use ottla_connect_api::{ErrorKind, Result};
+use ottla_connect_api::{ErrorKind, Properties, Result};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::core::Core;
 use super::group::lease::Lease;
 use super::group::member::Member;
+use super::group::protocol::Protocol;
 use super::membership::{Leader, Membership};
 use super::reports::Reports;
 use super::schedule::Schedule;
 use super::settings::ClusterSettings;
 use super::{Herder, Phase};
-use crate::storage::{ConfigStore, Notice, StatusStore, failure};
+use crate::config::client_config;
+use crate::storage::{ConfigStore, LogClients, Notice, StatusStore, failure};
 use crate::worker::Worker;
 
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// The transaction of a leader that was killed keeps a starting worker from the end of the config
-/// topic for this long.
-const LEADER_TRANSACTION_MS: &str = "10000";
 
 type Notices = mpsc::UnboundedReceiver<Notice>;
 
@@ -82,7 +79,7 @@ impl Herder {
             }
         };
         // Until the group has chosen, the worker's own protocol says whether requests must be signed.
-        let is_sessioned = self.cluster.as_ref().is_some_and(|settings| settings.protocol == super::group::protocol::Protocol::Sessioned);
+        let is_sessioned = self.cluster.as_ref().is_some_and(|settings| settings.protocol == Protocol::Sessioned);
         let membership = watch::Sender::new(Membership { is_sessioned, ..Membership::new(leader) });
         let (configs, statuses, worker_id) = (Arc::new(configs), Arc::new(statuses), self.surroundings.worker_id.clone());
         let reports = Arc::new(Reports::new(worker_id, Arc::clone(&configs), Arc::clone(&statuses), membership.subscribe()));
@@ -100,35 +97,31 @@ impl Herder {
         Ok((Arc::new(core), notices, cluster))
     }
 
-    /// Returns the client id that the user has chosen.
-    fn client_id(&self) -> Option<&str> {
-        self.config.values().originals().get("client.id").map(String::as_str).filter(|id| !id.is_empty())
+    fn client_properties(&self, kind: ClientKind, client_id: &str) -> Properties {
+        let mut properties = self.config.client_properties(kind);
+        properties.insert("client.id".to_owned(), client_id.to_owned());
+        properties
     }
 
-    /// Returns the group's client, once a broker has answered it.
+    /// Returns the group's client.
     async fn connect(&self) -> Result<Cluster> {
-        let client_id = self.client_id().map_or_else(|| format!("connect-{}", self.surroundings.worker_id), str::to_owned);
-        let failed = |error| failure("cannot reach the brokers", &error);
-        let cluster = Cluster::connect(&self.config.client(ClientKind::Admin, &client_id, &[])?, &client_id).await.map_err(failed)?;
-        cluster.until(Instant::now() + CONTACT_TIMEOUT).refresh(Topics::None, AutoCreate::Never).await.map_err(failed)?;
-        Ok(cluster)
+        let own_id = format!("connect-{}", self.surroundings.worker_id);
+        let id = self.config.values().optional("client.id").unwrap_or(&own_id);
+        let config = client_config(ClientKind::Admin, &self.client_properties(ClientKind::Admin, id))?;
+        Cluster::connect(&config, id).await.map_err(|error| failure("cannot reach the brokers", &error))
     }
 
     async fn open_stores(&self, settings: &ClusterSettings, notices: mpsc::UnboundedSender<Notice>) -> Result<(ConfigStore, StatusStore)> {
         let group = &settings.group.group_id;
-        let base = self.client_id().map_or_else(|| group.clone(), |id| format!("{group}-{id}"));
-        let of_configs = |kind, settings: &[(&str, &str)]| self.config.client(kind, &format!("{base}-configs"), settings);
-        let of_statuses = |kind, settings: &[(&str, &str)]| self.config.client(kind, &format!("{base}-statuses"), settings);
-        let transactional_id = format!("connect-cluster-{group}");
-        let of_leader = [
-            ("acks", "all"),
-            ("enable.idempotence", "true"),
-            ("transaction.timeout.ms", LEADER_TRANSACTION_MS),
-            ("transactional.id", transactional_id.as_str()),
-        ];
-        let transactional = self.config.transactional_leader().then(|| of_configs(ClientKind::Producer, &of_leader)).transpose()?;
+        let base = self.config.values().optional("client.id").map_or_else(|| group.clone(), |id| format!("{group}-{id}"));
+        let [of_configs, of_statuses] = ["configs", "statuses"].map(|store| {
+            let of = |kind| self.client_properties(kind, &format!("{base}-{store}"));
+            LogClients { admin: of(ClientKind::Admin), consumer: of(ClientKind::Consumer), producer: Some(of(ClientKind::Producer)) }
+        });
+        let transactional_id = self.config.transactional_leader().then(|| format!("connect-cluster-{group}"));
         let (config_topic, status_topic) = (self.config.internal_topic("config"), self.config.internal_topic("status"));
-        tokio::try_join!(ConfigStore::open(&config_topic, &of_configs, transactional, notices), StatusStore::open(&status_topic, &of_statuses))
+        let configs = ConfigStore::open(&config_topic, &of_configs, transactional_id.as_deref(), notices);
+        tokio::try_join!(configs, StatusStore::open(&status_topic, &of_statuses))
     }
 
     async fn work(&self, core: &Arc<Core>, notices: Notices, cluster: Option<Cluster>, stop: BoxFuture<'_, ()>) -> anyhow::Result<()> {
@@ -151,7 +144,7 @@ impl Herder {
         upkeep.spawn(Arc::clone(core).keep_leading());
         let (lease, mut group) = (Lease::new(core, cluster.clone(), &settings.group), Group::new(cluster, settings.group.clone()));
         let keeping = async {
-            let is_recognizable = self.client_id().is_none() && self.surroundings.leader_client.is_some();
+            let is_recognizable = self.config.values().optional("client.id").is_none() && self.surroundings.leader_client.is_some();
             let removing = async {
                 if is_recognizable {
                     lease.remove_predecessor().await;

@@ -46,11 +46,6 @@ impl ClusterSettings {
         let values = config.values();
         let (heartbeat, session) = (values.millis("heartbeat.interval.ms"), values.millis("session.timeout.ms"));
         ensure!(!heartbeat.is_zero() && heartbeat < session, "heartbeat.interval.ms must be above 0 and below session.timeout.ms");
-        let [configs, offsets, statuses] = ["config", "offset", "status"].map(|store| config.internal_topic(store).name);
-        ensure!(
-            configs != offsets && configs != statuses && offsets != statuses,
-            "config.storage.topic, offset.storage.topic and status.storage.topic must name three different topics"
-        );
         let zero_unless_set = |key: &str| if values.is_set(key) || config.like_kafka() { values.millis(key) } else { Duration::ZERO };
         Ok(ClusterSettings {
             group: GroupSettings::new(values.string("group.id").to_owned(), heartbeat, session, values.millis("rebalance.timeout.ms")),

@@ -44,8 +44,6 @@ impl Signing {
         let (key_algorithm, signs_with) = (one("inter.worker.key.generation.algorithm")?, one("inter.worker.signature.algorithm")?);
         let key = "inter.worker.verification.algorithms";
         let accepts = config.list(key).iter().map(|name| find(key, name)).collect::<anyhow::Result<Vec<_>>>()?;
-        let name = signs_with.0;
-        ensure!(accepts.iter().any(|it| it.0 == name), "{key} lacks {name}, which is inter.worker.signature.algorithm; add it");
         let bits = config.optional_integer("inter.worker.key.size");
         ensure!(bits.is_none_or(|bits| KEY_BITS.contains(&bits)), "inter.worker.key.size must be between 40 and 65536 bits");
         let key_bytes = bits.map_or(key_algorithm.2, |bits| (bits as usize).div_ceil(8));

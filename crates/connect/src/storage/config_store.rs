@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_client::{ClientConfig, ClientError, ConsumerRecord, Producer};
+use ottla_client::{ClientConfig, ClientError, ClientKind, ConsumerRecord, Producer};
 use ottla_connect_api::{ConnectError, Result};
 use serde_json::Value;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, watch};
@@ -18,8 +18,12 @@ use tracing::warn;
 use super::config_record::{ConfigRecord, RestartRequest};
 use super::config_state::{ConfigState, Revision};
 use super::failure::failure;
-use super::log::{ClientConfigs, KeyValue, TopicLog, send_all, start_producer};
+use super::log::{KeyValue, LogClients, TopicLog, config_with, send_all, start_producer};
 use super::topic::InternalTopic;
+
+/// The transaction of a leader that was killed keeps a starting worker from the end of the topic,
+/// so it times out soon.
+const TRANSACTIONAL: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
 
 /// What a worker has to act on once. Records from before its start cause none.
 pub(crate) enum Notice {
@@ -90,19 +94,22 @@ impl ConfigStore {
         ConfigStore { reader, topic: None, claim: Arc::default() }
     }
 
-    /// Creates or checks the topic, and reads it to its end.
+    /// Creates or checks the topic, and reads it to its end. With a transactional id, the leader
+    /// writes in transactions, and so fences the leaders before it.
     pub(crate) async fn open(
         topic: &InternalTopic,
-        clients: ClientConfigs<'_>,
-        transactional: Option<ClientConfig>,
+        clients: &LogClients,
+        transactional_id: Option<&str>,
         notices: mpsc::UnboundedSender<Notice>,
     ) -> Result<ConfigStore> {
+        let of_leader = |(id, properties)| config_with(ClientKind::Producer, properties, &[TRANSACTIONAL, &[("transactional.id", id)]].concat());
+        let transactional = transactional_id.zip(clients.producer.as_ref()).map(of_leader).transpose()?;
         let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(false) });
         let of_log = Arc::clone(&reader);
         let apply = move |records: &[ConsumerRecord]| {
             of_log.state.send_modify(|state| records.iter().for_each(|record| of_log.read(Arc::make_mut(state), record)));
         };
-        let log = TopicLog::open(topic, clients, true, Box::new(apply)).await?;
+        let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
         if log.partition_count() != 1 {
             return Err(ConnectError::config(format!(
                 "the topic {}, which {} names, has {} partitions, but configs need the order of a single one; name another topic, or \

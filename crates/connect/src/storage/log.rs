@@ -10,7 +10,7 @@ use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord};
 use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
-use ottla_connect_api::{ConnectError, ErrorKind, Result};
+use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::internal::Collect;
 use tokio::sync::{Notify, watch};
@@ -40,8 +40,15 @@ const PRODUCER: &[(&str, &str)] =
 /// A key, and its value. `None` removes the key.
 pub(crate) type KeyValue = (Vec<u8>, Option<Vec<u8>>);
 
-/// Returns the config of a client, with these settings above all others.
-pub(crate) type ClientConfigs<'a> = &'a (dyn Fn(ClientKind, &[(&str, &str)]) -> Result<ClientConfig> + Sync);
+/// The properties of a log's clients. The log adds what it depends on, such as `acks=all` and
+/// `isolation.level=read_committed`.
+#[derive(Clone)]
+pub(crate) struct LogClients {
+    pub(crate) admin: Properties,
+    pub(crate) consumer: Properties,
+    /// `None` if the log is only read, or written by another producer.
+    pub(crate) producer: Option<Properties>,
+}
 
 /// Gets records in the order of each partition. It must be quick.
 pub(crate) type Apply = Box<dyn FnMut(&[ConsumerRecord]) + Send>;
@@ -75,18 +82,19 @@ pub(crate) struct TopicLog {
 impl TopicLog {
     /// Creates or checks the topic, and starts to hand its committed records to `apply`. It does not
     /// wait for them: [`TopicLog::read_to_end`] does.
-    pub(crate) async fn open(topic: &InternalTopic, clients: ClientConfigs<'_>, is_writable: bool, apply: Apply) -> Result<TopicLog> {
+    pub(crate) async fn open(topic: &InternalTopic, clients: &LogClients, apply: Apply) -> Result<TopicLog> {
         let name = topic.name.clone();
         let failed = |error: ClientError| failure(format_args!("cannot open the topic {}", topic.name), &error);
-        let admin = Admin::connect(&clients(ClientKind::Admin, &[])?).await.map_err(failed)?;
+        let admin = Admin::connect(&config_with(ClientKind::Admin, &clients.admin, &[])?).await.map_err(failed)?;
         topic.ensure(&admin).await?;
         let count = partition_count(admin.cluster(), &name).await.map_err(failed)?;
         let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
-        let producer = match is_writable {
-            true => Some(start_producer(&clients(ClientKind::Producer, PRODUCER)?).await.map_err(failed)?),
-            false => None,
+        let producer = match &clients.producer {
+            Some(properties) => Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER)?).await.map_err(failed)?),
+            None => None,
         };
-        let consumer = Consumer::new(&clients(ClientKind::Consumer, CONSUMER)?).await.map_err(|error| read_failure(&name, error))?;
+        let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER)?;
+        let consumer = Consumer::new(&consumer).await.map_err(|error| read_failure(&name, error))?;
         consumer.assign(partitions.iter().cloned());
         consumer.seek_to_beginning(&[]).map_err(|error| read_failure(&name, error))?;
         let shared = Arc::new(Shared::default());
@@ -130,6 +138,12 @@ impl Drop for TopicLog {
     fn drop(&mut self) {
         self.reader.abort();
     }
+}
+
+/// Returns the config of a client, in which `settings` replace what the properties say.
+pub(super) fn config_with(kind: ClientKind, properties: &Properties, settings: &[(&str, &str)]) -> Result<ClientConfig> {
+    let builder = ClientConfig::builder(kind).file(properties.clone());
+    settings.iter().fold(builder, |builder, (key, value)| builder.flag(*key, *value)).build().map_err(ConnectError::config)
 }
 
 /// A topic that somebody has deleted must not return with the brokers' default of `cleanup.policy`.

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::job::Job;
-use super::log::{ClientConfigs, TopicLog};
+use super::log::{LogClients, TopicLog};
 use super::status_record::{State, Status, StatusRecord};
 use super::topic::InternalTopic;
 
@@ -72,7 +72,7 @@ impl StatusStore {
     }
 
     /// Creates or checks the topic, and reads it to its end.
-    pub(crate) async fn open(topic: &InternalTopic, clients: ClientConfigs<'_>) -> Result<StatusStore> {
+    pub(crate) async fn open(topic: &InternalTopic, clients: &LogClients) -> Result<StatusStore> {
         let statuses = watch::Sender::<Statuses>::default();
         let of_log = statuses.clone();
         let apply = move |records: &[ConsumerRecord]| {
@@ -85,7 +85,7 @@ impl StatusStore {
                 }
             });
         };
-        let log = TopicLog::open(topic, clients, true, Box::new(apply)).await?;
+        let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
         log.read_to_end().await?;
         Ok(StatusStore { statuses, log: Some(log), unwritten: watch::Sender::default() })
     }
