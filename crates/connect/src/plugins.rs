@@ -2,6 +2,9 @@
 //!
 //! Source: `Plugins`, `PluginUtils.computeAliases`, `PluginType`.
 
+use std::panic::AssertUnwindSafe;
+
+use futures_util::FutureExt;
 use ottla_connect_api::internal::{Factory, PluginFacts};
 use ottla_connect_api::{ConnectError, Plugin, Properties, Result};
 use ottla_wire::common::suggest::closest;
@@ -151,4 +154,12 @@ fn without_package(class: &str) -> &str {
 fn has_short_name(plugin: &PluginFacts, name: &str) -> bool {
     let suffix = PluginType::of(plugin).suffix();
     !name.is_empty() && classes(plugin).map(without_package).any(|short| short == name || short.strip_suffix(suffix) == Some(name))
+}
+
+/// Runs code that calls a plugin, and turns a panic into an error.
+pub(crate) async fn guarded<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
+    AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|panic| {
+        let message = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+        Err(ConnectError::failed(format!("a plugin has panicked, which is a bug in it: {}", message.unwrap_or("no message"))))
+    })
 }

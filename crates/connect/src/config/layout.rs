@@ -1,0 +1,63 @@
+//! Finds the plugins that a connector's config names, and the keys that belong to each.
+
+use ottla_connect_api::internal::PluginFacts;
+use ottla_connect_api::{ConnectError, Properties, Result};
+
+use crate::plugins::{PluginType, Plugins};
+
+pub(super) const CONVERTERS: [(&str, PluginType); 3] = [
+    ("key.converter", PluginType::Converter),
+    ("value.converter", PluginType::Converter),
+    ("header.converter", PluginType::HeaderConverter),
+];
+
+/// The most transforms, and the most predicates, of one connector.
+pub(super) const MAX_ALIASES: usize = 1000;
+
+/// A converter, transform or predicate that a config names.
+pub(super) struct Part<'a> {
+    pub(super) ty: PluginType,
+    /// Such as `key.converter.` or `transforms.mask.`.
+    pub(super) prefix: String,
+    /// Empty for a converter.
+    pub(super) alias: &'a str,
+    pub(super) class_key: String,
+    pub(super) plugin: Result<&'a PluginFacts>,
+}
+
+impl<'a> Part<'a> {
+    pub(super) fn converter(plugins: &'a Plugins, key: &str, ty: PluginType, class: &str) -> Part<'a> {
+        Part { ty, prefix: format!("{key}."), alias: "", class_key: key.to_owned(), plugin: plugins.find(ty, class) }
+    }
+
+    pub(super) fn aliased(plugins: &'a Plugins, config: &Properties, ty: PluginType, alias: &'a str) -> Part<'a> {
+        let prefix = format!("{}.{alias}.", if ty == PluginType::Predicate { "predicates" } else { "transforms" });
+        let class_key = format!("{prefix}type");
+        let plugin = match config.get(&class_key) {
+            Some(class) => plugins.find(ty, class),
+            None => Err(ConnectError::config(format!("Missing required configuration \"{class_key}\" which has no default value."))),
+        };
+        Part { ty, prefix, alias, class_key, plugin }
+    }
+
+    /// Returns the part's keys without their prefix.
+    pub(super) fn settings(&self, config: &Properties) -> Properties {
+        let own = config.range(self.prefix.clone()..).map_while(|(key, value)| Some((key.strip_prefix(&self.prefix)?, value)));
+        own.map(|(key, value)| (key.to_owned(), value.clone())).collect()
+    }
+}
+
+/// Returns the items of a list, or none if the key is absent.
+pub(super) fn items<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    config.get(key).map_or("", String::as_str).split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// Returns the converters, transforms and predicates that the config itself names.
+pub(super) fn parts<'a>(plugins: &'a Plugins, config: &'a Properties) -> Vec<Part<'a>> {
+    let mut parts = Vec::new();
+    for (key, ty) in [("transforms", PluginType::Transformation), ("predicates", PluginType::Predicate)] {
+        parts.extend(items(config, key).take(MAX_ALIASES).map(|alias| Part::aliased(plugins, config, ty, alias)));
+    }
+    parts.extend(CONVERTERS.iter().filter_map(|(key, ty)| Some(Part::converter(plugins, key, *ty, config.get(*key)?))));
+    parts
+}

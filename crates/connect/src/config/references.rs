@@ -1,0 +1,114 @@
+//! Resolves `${provider:path:key}` in a connector's config, and takes what was resolved out of
+//! messages again.
+//!
+//! Source: `WorkerConfigTransformer`.
+//!
+//! Differs: Java keeps a reference that its provider cannot resolve, which then serves as a password.
+
+use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
+use ottla_wire::common::config_providers::{ProviderError, resolve_strictly};
+
+use super::secrets::without_logins;
+use super::worker::WorkerConfig;
+
+/// The names that people give their providers. Any other `${a:b}` may be a plugin's own syntax.
+const USUAL_PROVIDERS: [&str; 7] = ["env", "file", "dir", "directory", "secrets", "vault", "secretsmanager"];
+/// A shorter secret counts only as a whole word, because it may be a part of any word.
+const DISTINCT_LENGTH: usize = 8;
+
+/// Secrets, each with what a message shows in its place.
+#[derive(Clone, Default)]
+pub(crate) struct Redactor(Vec<(String, String)>);
+
+impl Redactor {
+    fn add(&mut self, secret: &str, shown: &str) {
+        let secret = secret.trim();
+        if !secret.is_empty() && secret != shown.trim() {
+            // Of two secrets that begin alike, the longer one has to be found first.
+            let place = self.0.partition_point(|(known, _)| known.len() > secret.len());
+            self.0.insert(place, (secret.to_owned(), shown.to_owned()));
+        }
+    }
+
+    pub(crate) fn extend(&mut self, other: &Redactor) {
+        other.0.iter().for_each(|(secret, shown)| self.add(secret, shown));
+    }
+
+    pub(crate) fn redact(&self, message: &str) -> String {
+        let mut shown = String::new();
+        let (mut rest, mut after_word) = (message, false);
+        while let Some(first) = rest.chars().next() {
+            let is_whole = |secret: &str| !after_word && !rest[secret.len()..].starts_with(char::is_alphanumeric);
+            let found = self.0.iter().find(|(secret, _)| rest.starts_with(secret) && (secret.len() >= DISTINCT_LENGTH || is_whole(secret)));
+            let (length, text) = found.map_or((first.len_utf8(), &rest[..first.len_utf8()]), |(secret, text)| (secret.len(), text.as_str()));
+            shown.push_str(text);
+            (rest, after_word) = (&rest[length..], first.is_alphanumeric());
+        }
+        shown
+    }
+}
+
+/// A config whose references have been replaced.
+pub(crate) struct Resolved {
+    pub(crate) properties: Properties,
+    pub(crate) redactor: Redactor,
+    /// The references that could not be replaced.
+    pub(super) problems: Vec<ConfigProblem>,
+}
+
+impl Resolved {
+    /// Reads the secrets again at each call, so a task that restarts gets a new password.
+    pub(crate) async fn new(worker: &WorkerConfig, raw: &Properties) -> Result<Resolved> {
+        let mut providers = worker.values().originals().clone();
+        providers.retain(|key, _| key.starts_with("config.providers"));
+        let (names, raw) = (worker.values().list("config.providers").to_vec(), raw.clone());
+        tokio::task::spawn_blocking(move || resolve(&providers, &names, raw)).await.map_err(ConnectError::failed)
+    }
+
+    /// Fails if a reference remains.
+    pub(crate) fn complete(self) -> Result<Resolved> {
+        match self.problems.first() {
+            Some(problem) => Err(ConnectError::config(&problem.message)),
+            None => Ok(self),
+        }
+    }
+}
+
+fn resolve(providers: &Properties, names: &[String], mut properties: Properties) -> Resolved {
+    let (mut redactor, mut problems) = (Redactor::default(), Vec::new());
+    for (key, value) in &mut properties {
+        let mut resolved = String::new();
+        for piece in value.split_inclusive('}') {
+            let (before, reference) = piece.split_at(piece.rfind("${").filter(|_| piece.ends_with('}')).unwrap_or(piece.len()));
+            resolved.push_str(before);
+            let provider = reference.get(2..).and_then(|inner| inner.split_once(':')).map(|(provider, _)| provider);
+            if !provider.is_some_and(|provider| USUAL_PROVIDERS.contains(&provider) || names.iter().any(|name| name == provider)) {
+                resolved.push_str(reference);
+                continue;
+            }
+            match look_up(providers, reference) {
+                Ok(secret) => {
+                    redactor.add(&secret, reference);
+                    resolved.push_str(&secret);
+                }
+                Err(reason) => {
+                    problems.push(ConfigProblem::new(key, format!("{reason} (for the configuration {key})")));
+                    resolved.push_str(reference);
+                }
+            }
+        }
+        redactor.add(&resolved, &without_logins(value));
+        *value = resolved;
+    }
+    Resolved { properties, redactor, problems }
+}
+
+fn look_up(providers: &Properties, reference: &str) -> Result<String, String> {
+    let mut values = providers.clone();
+    values.insert(String::new(), reference.to_owned());
+    match resolve_strictly(&mut values, |_| true) {
+        Ok(_) => Ok(values.remove("").unwrap_or_default()),
+        Err(ProviderError::Failed { reason, .. }) => Err(reason),
+        Err(error) => Err(error.to_string()),
+    }
+}

@@ -1,0 +1,150 @@
+//! Hides the secrets of a connector's config from those who read it over REST.
+//!
+//! Differs: Java shows a config as it was stored, with its passwords.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_connect_api::{ConfigType, Properties};
+
+use super::layout::parts;
+use crate::plugins::Plugins;
+
+/// What stands for a secret.
+pub(super) const HIDDEN: &str = "[hidden]";
+
+/// The endings of the names of secrets, for the keys that no plugin defines.
+const SECRET_ENDINGS: &[&str] = &[
+    "password",
+    "passphrase",
+    "pwd",
+    "secret",
+    "token",
+    "credentials",
+    "jaas.config",
+    "user.info",
+    "authorization",
+    "apikey",
+    "api_key",
+    "api.key",
+    "access.key",
+    "private.key",
+    "secret.key",
+    "keystore.key",
+    "key.pem",
+    "certificate.chain",
+    "truststore.certificates",
+];
+
+/// Returns a connector's or a task's config without its secrets. References stay.
+pub(crate) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties {
+    let connector = config.get("connector.class").and_then(|class| plugins.connector(class).ok());
+    let parts = parts(plugins, config);
+    let named = parts.iter().filter_map(|part| Some((part.prefix.as_str(), *part.plugin.as_ref().ok()?)));
+    let mut types = BTreeMap::new();
+    for (prefix, plugin) in connector.map(|plugin| ("", plugin)).into_iter().chain(named) {
+        types.extend((plugin.config_def)().keys().iter().map(|key| (format!("{prefix}{}", key.facts().name), key.facts().ty)));
+    }
+    let shown = |key: &str, value: &str| match types.get(key).map_or_else(|| is_named_as_secret(key), |ty| *ty == ConfigType::Password) {
+        true if !value.trim().is_empty() && !is_reference(value.trim()) => HIDDEN.to_owned(),
+        _ => without_logins(value),
+    };
+    config.iter().map(|(key, value)| (key.clone(), shown(key, value))).collect()
+}
+
+/// Puts back the secrets of `stored` that `config` has in their hidden form, so that a user can read
+/// a config, edit it and send it back. Validation refuses a value that is still hidden.
+pub(crate) fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored: &Properties) {
+    for ((key, shown), secret) in hide_secrets(plugins, stored).iter().zip(stored.values()) {
+        if let Some(value) = config.get_mut(key).filter(|value| *value == shown) {
+            value.clone_from(secret);
+        }
+    }
+}
+
+fn is_named_as_secret(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    SECRET_ENDINGS.iter().any(|ending| key.ends_with(ending)) || key.contains("password.") && !key.ends_with(".ms")
+}
+
+fn is_reference(text: &str) -> bool {
+    text.starts_with("${") && text.find('}') == Some(text.len() - 1) && text.contains(':')
+}
+
+/// Returns a text without the passwords of the URLs in it.
+pub(super) fn without_logins(text: &str) -> String {
+    let mut shown = String::new();
+    let mut done = 0;
+    for range in logins(text) {
+        shown.push_str(&text[done..range.start]);
+        shown.push_str(HIDDEN);
+        done = range.end;
+    }
+    shown + &text[done..]
+}
+
+/// Returns where the passwords of URLs are, in order: `//user:password@`, and `?password=…`.
+fn logins(text: &str) -> Vec<Range<usize>> {
+    let starts: Vec<usize> = text.match_indices("://").map(|(at, _)| at + 3).collect();
+    let mut found: Vec<Range<usize>> = Vec::new();
+    for (index, &start) in starts.iter().enumerate() {
+        let url = &text[start..starts.get(index + 1).map_or(text.len(), |next| next - 3)];
+        let before_host = password_before_host(url);
+        let mut at = before_host.as_ref().map_or(0, |range| range.end);
+        found.extend(before_host.map(|range| start + range.start..start + range.end));
+        for parameter in url[at..].split_inclusive(['?', '&', ';']) {
+            if let Some((name, value)) = parameter.split_once('=').filter(|(name, _)| is_named_as_secret(name)) {
+                // A question mark ends a path, but not a value.
+                let from = at + name.len() + 1;
+                let length = if value.ends_with('?') { url[from..].find(['&', ';']) } else { value.find(['&', ';']) };
+                let range = start + from..start + length.map_or(url.len(), |length| from + length);
+                if found.last().is_none_or(|last| last.end <= range.start) {
+                    found.push(range);
+                }
+            }
+            at += parameter.len();
+        }
+    }
+    found.retain(|range| !range.is_empty() && !is_reference(&text[range.clone()]));
+    found
+}
+
+fn password_before_host(url: &str) -> Option<Range<usize>> {
+    let user_start = if url.starts_with("${") { url.find('}')? } else { 0 };
+    let colon = user_start + url[user_start..].find([':', '/', '?'])?;
+    let rest = url[colon..].strip_prefix(':')?;
+    let after_digits = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_port = after_digits.len() < rest.len() && after_digits.starts_with(['/', ',', '?', ';']);
+    // People do not always escape their passwords, so the last `@` counts.
+    rest.rfind('@').filter(|_| !is_port).map(|length| colon + 1..colon + 1 + length)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn urls_lose_their_passwords_and_nothing_else() {
+        for (url, shown) in [
+            ("mongodb://app:p@ss/w@a:27017,b:27017/db", "mongodb://app:[hidden]@a:27017,b:27017/db"),
+            ("http://a:one@x:9200,https://b:two@y", "http://a:[hidden]@x:9200,https://b:[hidden]@y"),
+            ("jdbc:postgresql://db:5432/shop?user=a@b&password=x?y&ssl=true", "jdbc:postgresql://db:5432/shop?user=a@b&password=[hidden]&ssl=true"),
+            ("jdbc:mysql://db/shop?Password=x", "jdbc:mysql://db/shop?Password=[hidden]"),
+            ("redis://:secret@cache", "redis://:[hidden]@cache"),
+            ("http://${env:USER}:${env:PASSWORD}@host", "http://${env:USER}:${env:PASSWORD}@host"),
+            ("http://host/a:b@c", "http://host/a:b@c"),
+        ] {
+            assert_eq!(without_logins(url), shown);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_can_be_hidden(text in "(://|[:@?&;/é1a]|password=|\\$\\{|\\}){0,24}") {
+            prop_assert!(text.contains("://") || without_logins(&text) == text);
+            prop_assert_eq!(without_logins(&text).is_empty(), text.is_empty());
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The keys of a worker's properties. Those of its clients and of its REST server stand elsewhere.
+//!
+//! Source: `WorkerConfig`, `StandaloneConfig`, `DistributedConfig`.
+
+use ottla_connect_api::ConfigKey;
+use ottla_connect_api::ConfigType::{Boolean, Class, Int, List, Long, Short, String};
+use ottla_wire::common::topic_name;
+
+const POLICIES: &[&str] = &[
+    "All",
+    "None",
+    "Principal",
+    "Allowlist",
+    "org.apache.kafka.connect.connector.policy.AllConnectorClientConfigOverridePolicy",
+    "org.apache.kafka.connect.connector.policy.NoneConnectorClientConfigOverridePolicy",
+    "org.apache.kafka.connect.connector.policy.PrincipalConnectorClientConfigOverridePolicy",
+    "org.apache.kafka.connect.connector.policy.AllowlistConnectorClientConfigOverridePolicy",
+    "AllConnectorClientConfigOverridePolicy",
+    "NoneConnectorClientConfigOverridePolicy",
+    "PrincipalConnectorClientConfigOverridePolicy",
+    "AllowlistConnectorClientConfigOverridePolicy",
+];
+
+const MACS: &[&str] = &["HmacSHA1", "HmacSHA256", "HmacSHA384", "HmacSHA512"];
+
+pub(super) const COMMON: &[ConfigKey] = &[
+    ConfigKey::new("bootstrap.servers", List, "The brokers to connect to first.").required(),
+    ConfigKey::new("key.converter", Class, "The converter of keys, unless a connector names one.").required(),
+    ConfigKey::new("value.converter", Class, "The converter of values, unless a connector names one.").required(),
+    ConfigKey::new("header.converter", Class, "The converter of headers, unless a connector names one.")
+        .default("org.apache.kafka.connect.storage.SimpleHeaderConverter"),
+    ConfigKey::new("task.shutdown.graceful.timeout.ms", Long, "How long tasks may take to stop.").default("5000").at_least(0),
+    ConfigKey::new("offset.flush.interval.ms", Long, "How often tasks commit their offsets.").default("5000").at_least(0),
+    ConfigKey::new("offset.flush.timeout.ms", Long, "How long a commit may take before it is put off.").default("5000").at_least(1),
+    ConfigKey::new("config.providers", List, "The names of the providers of secrets."),
+    ConfigKey::new("connector.client.config.override.policy", String, "Which client properties a connector may override.")
+        .default("All")
+        .one_of(POLICIES),
+    ConfigKey::new("connector.client.config.override.allowlist", List, "The properties that the policy Allowlist allows."),
+    ConfigKey::new("topic.creation.enable", Boolean, "Whether sources may create their topics.").default("true"),
+    ConfigKey::new("topic.tracking.enable", Boolean, "Whether the worker notes the topics of each connector.").default("true"),
+    ConfigKey::new("topic.tracking.allow.reset", Boolean, "Whether users may reset a connector's topics.").default("true"),
+    ConfigKey::new("errors.restart.enable", Boolean, "Whether failed connectors and tasks restart by themselves.").default("true"),
+    ConfigKey::new("errors.restart.delay.max.ms", Long, "The longest pause before a restart.").default("60000").at_least(1),
+];
+
+/// The keys whose defaults are other ones with `KAFKA_CLI_COMPAT=4.3`.
+pub(super) const KAFKAS_DEFAULTS: [(&str, &str); 2] = [("offset.flush.interval.ms", "60000"), ("errors.restart.enable", "false")];
+
+pub(super) const STANDALONE: &[ConfigKey] =
+    &[ConfigKey::new("offset.storage.file.filename", String, "The file with the offsets of sources.").required()];
+
+pub(super) const DISTRIBUTED: &[ConfigKey] = &[
+    ConfigKey::new("group.id", String, "The group of the workers.").required(),
+    ConfigKey::new("client.id", String, "The name by which brokers know this worker.").default(""),
+    ConfigKey::new("session.timeout.ms", Int, "How long a silent worker stays in the group.").default("10000").at_least(1),
+    ConfigKey::new("rebalance.timeout.ms", Int, "How long a rebalance waits for a worker.").default("60000").at_least(1),
+    ConfigKey::new("heartbeat.interval.ms", Int, "The time between heartbeats.").default("3000").at_least(1),
+    ConfigKey::new("exactly.once.source.support", String, "Whether sources write in transactions.").default("disabled").one_of(&[
+        "disabled",
+        "preparing",
+        "enabled",
+    ]),
+    ConfigKey::new("worker.sync.timeout.ms", Int, "How long a worker may take to catch up with the configs.").default("3000"),
+    ConfigKey::new("worker.unsync.backoff.ms", Int, "How long a worker that has not caught up stays away.").default("300000"),
+    ConfigKey::new("config.storage.topic", String, "The topic of the configs.").required().check(topic_name::validate),
+    ConfigKey::new("config.storage.replication.factor", Short, "The replicas of a new topic of configs.").default("3").at_least(-1),
+    ConfigKey::new("offset.storage.topic", String, "The topic of the offsets of sources.").required().check(topic_name::validate),
+    ConfigKey::new("offset.storage.partitions", Int, "The partitions of a new topic of offsets.").default("25").at_least(-1),
+    ConfigKey::new("offset.storage.replication.factor", Short, "The replicas of a new topic of offsets.").default("3").at_least(-1),
+    ConfigKey::new("status.storage.topic", String, "The topic of the statuses.").required().check(topic_name::validate),
+    ConfigKey::new("status.storage.partitions", Int, "The partitions of a new topic of statuses.").default("5").at_least(-1),
+    ConfigKey::new("status.storage.replication.factor", Short, "The replicas of a new topic of statuses.").default("3").at_least(-1),
+    ConfigKey::new("connect.protocol", String, "The newest protocol that the worker offers.").default("sessioned").one_of(&[
+        "eager",
+        "compatible",
+        "sessioned",
+    ]),
+    ConfigKey::new("scheduled.rebalance.max.delay.ms", Int, "How long the tasks of a lost worker wait for it.")
+        .default("300000")
+        .at_least(0),
+    ConfigKey::new("inter.worker.key.ttl.ms", Int, "How long a session key lasts.").default("3600000").at_least(0),
+    ConfigKey::new("inter.worker.key.generation.algorithm", String, "The algorithm of session keys.").default("HmacSHA256").one_of(MACS),
+    ConfigKey::new("inter.worker.key.size", Int, "The size of session keys, in bits."),
+    ConfigKey::new("inter.worker.signature.algorithm", String, "The algorithm that signs requests.").default("HmacSHA256").one_of(MACS),
+    ConfigKey::new("inter.worker.verification.algorithms", List, "The algorithms of accepted signatures.").default("HmacSHA256"),
+];
+
+/// The beginnings of keys that real files have and that mean nothing here, each with the reason.
+pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
+    ("plugin.", "Java plug-ins do not run in ottla, whose connectors are built in"),
+    ("metric.reporters", "they are Java classes"),
+    ("metrics.", "the worker keeps no samples"),
+    ("internal.key.converter", "the internal topics always hold JSON"),
+    ("internal.value.converter", "the internal topics always hold JSON"),
+    ("key.converter.plugin.version", "each plugin has one version"),
+    ("value.converter.plugin.version", "each plugin has one version"),
+    ("header.converter.plugin.version", "each plugin has one version"),
+    ("config.storage.partitions", "that topic always has one partition"),
+    ("config.storage.cleanup.policy", "that topic is always compacted"),
+    ("offset.storage.cleanup.policy", "that topic is always compacted"),
+    ("status.storage.cleanup.policy", "that topic is always compacted"),
+    ("consumer.enable.auto.commit", "a sink commits only what it has written"),
+    ("producer.transactional.id", "each task has an id of its own"),
+];
