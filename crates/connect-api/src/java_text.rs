@@ -3,15 +3,15 @@
 //! Differs: Java prints an array of bytes as its address. Here it is Base64.
 
 use std::fmt::{self, Display};
+use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use jiff::Timestamp;
+use bigdecimal::BigDecimal;
 use ottla_wire::internal::java::number::{double, float};
 
+use crate::date_format::{DAY_MS, DateFormat};
 use crate::value::Value;
-
-const DAY_MS: i64 = 86_400_000;
 
 impl Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -26,7 +26,7 @@ impl Display for Value {
             Value::Float64(number) => f.write_str(&double(*number)),
             Value::String(text) => f.write_str(text),
             Value::Bytes(bytes) => f.write_str(&STANDARD.encode(bytes)),
-            Value::Decimal(number) => number.fmt(f),
+            Value::Decimal(number) => decimal(f, number),
             Value::Date(days) => date(f, i64::from(*days) * DAY_MS),
             Value::Time(ms) => date(f, (*ms).into()),
             Value::Timestamp(ms) => date(f, *ms),
@@ -56,9 +56,26 @@ impl Display for Value {
     }
 }
 
-fn date(f: &mut fmt::Formatter<'_>, ms: i64) -> fmt::Result {
-    match Timestamp::from_millisecond(ms) {
-        Ok(moment) => moment.strftime("%a %b %d %H:%M:%S UTC %Y").fmt(f),
-        Err(_) => ms.fmt(f),
+/// Has an exponent if the scale is negative, or if more than five zeros would follow the point.
+fn decimal(f: &mut fmt::Formatter<'_>, number: &BigDecimal) -> fmt::Result {
+    let (unscaled, scale) = number.as_bigint_and_scale();
+    let text = unscaled.to_string();
+    let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
+    let exponent = digits.len() as i128 - 1 - i128::from(scale);
+    if scale == 0 {
+        f.write_str(&text)
+    } else if scale < 0 || exponent < -6 {
+        let (first, rest) = digits.split_at(1);
+        write!(f, "{sign}{first}{}{rest}E{exponent:+}", if rest.is_empty() { "" } else { "." })
+    } else if exponent < 0 {
+        write!(f, "{sign}0.{}{digits}", &"00000"[..(-exponent - 1) as usize])
+    } else {
+        let (whole, fraction) = digits.split_at(exponent as usize + 1);
+        write!(f, "{sign}{whole}.{fraction}")
     }
+}
+
+fn date(f: &mut fmt::Formatter<'_>, ms: i64) -> fmt::Result {
+    static FORMAT: LazyLock<DateFormat> = LazyLock::new(|| DateFormat::new("EEE MMM dd HH:mm:ss zzz y").expect("a valid pattern"));
+    f.write_str(&FORMAT.format(ms))
 }

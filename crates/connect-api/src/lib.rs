@@ -12,7 +12,9 @@
 
 mod config;
 mod connector;
+mod date_format;
 mod error;
+mod fit;
 mod java_text;
 mod offsets;
 mod plugin;
@@ -46,5 +48,7 @@ pub use value::{Struct, Value};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::config::KeyFacts;
+    pub use crate::date_format::{DAY_MS, DateFormat, civil};
+    pub use crate::fit::{check_fit, has_type, java_class};
     pub use crate::plugin::{Factory, PluginFacts};
 }
