@@ -1,9 +1,71 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
-//! The converters of ottla's Kafka Connect.
+//! The converters of ottla's Kafka Connect, which [`plugins`] lists. Connectors that handle JSON
+//! themselves use [`json`]. The other public modules hold what the transforms need too.
 
-use ottla_connect_api::Plugin;
+pub mod decimal;
+pub mod json;
+pub mod maps;
+pub mod schema_cache;
+mod simple;
+#[cfg(test)]
+mod tests;
+pub mod values;
 
+use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigType, Converter, Data, HeaderConverter, Importance};
+use ottla_connect_api::{Plugin, RecordHeader, Result, Type, async_trait};
+
+use crate::json::converter::JsonConverter;
+use crate::simple::{BinaryConverter, StringConverter};
+use crate::values::SimpleHeaderConverter;
+
+/// Java's worker sets this key itself, whatever the config says.
+const TYPE: ConfigKey =
+    ConfigKey::new("converter.type", ConfigType::String, "What the converter is for. The worker knows that by itself.")
+        .check(|word| {
+            if ["key", "value", "header"].contains(&word) { Ok(()) } else { Err("String must be one of: key, value, header".to_owned()) }
+        })
+        .importance(Importance::Low);
+
+/// Returns the converters. One that also converts headers is listed once for each use.
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    let mut plugins = Vec::new();
+    macro_rules! add {
+        ($class:expr, $keys:expr, $make:expr) => {{
+            fn config_def() -> ConfigDef {
+                ConfigDef::new(&[TYPE]).with_keys($keys)
+            }
+            let class = concat!("org.apache.kafka.connect.", $class);
+            plugins.push(Plugin::converter(class, config_def, |config, _| Ok(Box::new(ForRecords(Box::new($make(config)?))))));
+            plugins.push(Plugin::header_converter(class, config_def, |config| Ok(Box::new($make(config)?))));
+        }};
+    }
+    macro_rules! binary {
+        ($($name:literal $ty:ident),*) => {$({
+            fn make(_: &Config) -> Result<BinaryConverter> {
+                Ok(BinaryConverter::new($name, Type::$ty))
+            }
+            add!(concat!("converters.", $name, "Converter"), &[], make);
+        })*};
+    }
+    add!("json.JsonConverter", json::converter::KEYS, JsonConverter::new);
+    add!("storage.StringConverter", simple::STRING_KEYS, StringConverter::new);
+    binary!("ByteArray" Bytes, "Boolean" Boolean, "Short" Int16, "Integer" Int32, "Long" Int64, "Float" Float32, "Double" Float64);
+    let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
+    plugins.push(Plugin::header_converter(class, ConfigDef::default, |_| Ok(Box::new(SimpleHeaderConverter))));
+    plugins
+}
+
+/// Converts keys or values as it would headers, without regard to the topic.
+struct ForRecords(Box<dyn HeaderConverter>);
+
+#[async_trait]
+impl Converter for ForRecords {
+    async fn encode(&mut self, _: &str, data: &Data, _: &mut Vec<RecordHeader>) -> Result<Option<Bytes>> {
+        self.0.encode(data)
+    }
+
+    async fn decode(&mut self, _: &str, bytes: Option<&Bytes>, _: &[RecordHeader]) -> Result<Data> {
+        self.0.decode(bytes)
+    }
 }

@@ -1,0 +1,11 @@
+//! JSON: the converter, and [`write_plain`] and [`read_plain`] for connectors that handle JSON
+//! themselves.
+
+pub(crate) mod converter;
+mod read;
+mod schemas;
+pub(crate) mod syntax;
+mod write;
+
+pub use read::read_plain;
+pub use write::{Decimals, Style, Times, write_plain};
