@@ -29,7 +29,13 @@ const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 type Edit<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
 
 impl Core {
-    async fn put_config(self: &Arc<Core>, name: &str, edit: Edit<'_>, state: Option<TargetState>, may_replace: bool) -> Result<(bool, ConnectorInfo)> {
+    async fn put_config(
+        self: &Arc<Core>,
+        name: &str,
+        edit: Edit<'_>,
+        state: Option<TargetState>,
+        may_replace: bool,
+    ) -> Result<(bool, ConnectorInfo)> {
         const ONLY_THE_LEADER: &str = "Only the leader can set connector configs.";
         // A validation may wait for another system, so it does not hold the config topic.
         let (change, stored, config) = loop {
@@ -68,7 +74,9 @@ impl Core {
             return Err(HerderError::BadRequest(format!("A connector's name may have {MAX_NAME_BYTES} bytes at most")));
         }
         if let Some(other) = config.get("name").filter(|other| *other != name) {
-            return Err(HerderError::BadRequest(format!("Connector name configuration ({other}) doesn't match connector name in the URL ({name})")));
+            return Err(HerderError::BadRequest(format!(
+                "Connector name configuration ({other}) doesn't match connector name in the URL ({name})"
+            )));
         }
         let infos = validate(self.worker.config(), self.worker.plugins(), config).await.map_err(HerderError::of_request)?;
         match infos.errors() {
@@ -168,7 +176,9 @@ impl Herder {
             return Err(HerderError::connector_not_found(name));
         }
         // In the other order a stopped connector would run for a moment.
-        change.write(vec![vec![ConfigRecord::Connector(name.to_owned(), None)], vec![ConfigRecord::TargetState(name.to_owned(), None)]]).await?;
+        change
+            .write(vec![vec![ConfigRecord::Connector(name.to_owned(), None)], vec![ConfigRecord::TargetState(name.to_owned(), None)]])
+            .await?;
         core.settle(&|job| job.connector == name).await;
         core.forget_deleted();
         Ok(())

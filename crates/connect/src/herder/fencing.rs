@@ -54,7 +54,9 @@ impl Core {
         }
         let change = self.begin_change(ONLY_THE_LEADER).await?;
         if change.configs.connectors.get(name).is_none_or(|latest| latest.tasks_revision != connector.tasks_revision) {
-            return Err(HerderError::RebalanceNeeded("Fencing failed because new task configurations were generated for the connector".to_owned()));
+            return Err(HerderError::RebalanceNeeded(
+                "Fencing failed because new task configurations were generated for the connector".to_owned(),
+            ));
         }
         change.write(vec![vec![ConfigRecord::TaskCount(name.to_owned(), now)]]).await
     }
@@ -91,7 +93,11 @@ impl Gate {
             return Err(ConnectError::config(format!("{cannot} as it has already been revoked from this worker")));
         }
         let is_member = self.core.membership.borrow().is_member();
-        if is_member { Ok(configs) } else { Err(ConnectError::retriable(format!("{cannot} as this worker has lost contact with its group"))) }
+        if is_member {
+            Ok(configs)
+        } else {
+            Err(ConnectError::retriable(format!("{cannot} as this worker has lost contact with its group")))
+        }
     }
 }
 

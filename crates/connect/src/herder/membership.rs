@@ -11,8 +11,12 @@ pub(super) enum Leader {
     /// This worker is outside its group, for this reason.
     Unknown(String),
     /// The term differs each time that this worker becomes the leader.
-    This { term: u64 },
-    Other { url: String },
+    This {
+        term: u64,
+    },
+    Other {
+        url: String,
+    },
 }
 
 pub(super) struct Membership {

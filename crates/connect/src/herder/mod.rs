@@ -71,7 +71,12 @@ impl Herder {
         Ok(Herder::new(config, plugins, surroundings, Some(cluster)))
     }
 
-    fn new(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings, cluster: Option<Arc<ClusterSettings>>) -> Arc<Herder> {
+    fn new(
+        config: Arc<WorkerConfig>,
+        plugins: Arc<Plugins>,
+        surroundings: Surroundings,
+        cluster: Option<Arc<ClusterSettings>>,
+    ) -> Arc<Herder> {
         let phase = watch::Sender::new(Phase::Starting("this worker is reading its configs and offsets".to_owned()));
         Arc::new(Herder { config, plugins, surroundings: Arc::new(surroundings), cluster, phase })
     }

@@ -52,7 +52,12 @@ impl Herder {
     pub(crate) async fn connector_info(&self, name: &str) -> Result<ConnectorInfo> {
         let core = self.core().await?;
         let stored = core.connector(name).await?;
-        Ok(ConnectorInfo { name: name.to_owned(), config: stored.config.clone(), task_count: stored.task_count(), kind: core.kind(&stored.config) })
+        Ok(ConnectorInfo {
+            name: name.to_owned(),
+            config: stored.config.clone(),
+            task_count: stored.task_count(),
+            kind: core.kind(&stored.config),
+        })
     }
 
     /// Returns the config of each task, in the order of their numbers.

@@ -25,7 +25,12 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) fn new(worker_id: String, configs: Arc<ConfigStore>, statuses: Arc<StatusStore>, membership: watch::Receiver<Membership>) -> Reports {
+    pub(super) fn new(
+        worker_id: String,
+        configs: Arc<ConfigStore>,
+        statuses: Arc<StatusStore>,
+        membership: watch::Receiver<Membership>,
+    ) -> Reports {
         Reports { worker_id, configs, statuses, membership, own: Mutex::default(), task_configs: watch::Sender::default() }
     }
 

@@ -41,7 +41,8 @@ impl Core {
             return Ok(());
         }
         self.require_leader(ONLY_THE_LEADER).await?;
-        let url = self.membership.borrow().owners.get(&job).filter(|url| **url != self.surroundings.url).cloned().ok_or_else(rebalancing)?;
+        let url =
+            self.membership.borrow().owners.get(&job).filter(|url| **url != self.surroundings.url).cloned().ok_or_else(rebalancing)?;
         Err(HerderError::Forward { url, reason: "Cannot restart it since it is not assigned to this member" })
     }
 }
@@ -57,7 +58,12 @@ impl Herder {
     }
 
     /// Tells all workers, and returns the status with `RESTARTING` for what they will restart.
-    pub(crate) async fn restart_connector_and_tasks(&self, name: &str, include_tasks: bool, only_failed: bool) -> Result<ConnectorStateInfo> {
+    pub(crate) async fn restart_connector_and_tasks(
+        &self,
+        name: &str,
+        include_tasks: bool,
+        only_failed: bool,
+    ) -> Result<ConnectorStateInfo> {
         let core = self.core().await?;
         let change = core.begin_change(ONLY_THE_LEADER).await?;
         if !change.configs.connectors.contains_key(name) {

@@ -79,7 +79,8 @@ impl Signing {
                 signature.algorithm
             )));
         };
-        let tag = STANDARD.decode(&signature.authorization).map_err(|_| HerderError::BadRequest("The signature is not Base64".to_owned()))?;
+        let tag =
+            STANDARD.decode(&signature.authorization).map_err(|_| HerderError::BadRequest("The signature is not Base64".to_owned()))?;
         let missing = "This worker is still starting up and has not been able to read a session key from the config topic yet";
         let key = key.ok_or_else(|| HerderError::Unavailable(missing.to_owned()))?;
         let verified = hmac::verify(&hmac::Key::new(**algorithm, &key.bytes), body, &tag);

@@ -103,7 +103,8 @@ impl World {
             }
             2 => {
                 let is_current = |job: &Job| job.task.is_none() && node.schedule.runs(job, node.configs.revision_of(job));
-                let mut wanted = node.running.iter().filter(|(job, _)| is_current(job)).map(|(job, config)| (&job.connector, tasks_of(config)));
+                let mut wanted =
+                    node.running.iter().filter(|(job, _)| is_current(job)).map(|(job, config)| (&job.connector, tasks_of(config)));
                 if let Some((name, tasks)) = wanted.find(|(name, tasks)| node.configs.needs_task_configs(name, tasks))
                     && self.log.read().connectors.contains_key(name)
                 {
@@ -120,7 +121,8 @@ impl World {
                         node.reschedule();
                     }
                     if node.schedule.stopping().next().is_none() {
-                        node.joined = Some(WorkerState { url: node.url.clone(), revision: node.configs.revision, held: node.schedule.held() });
+                        node.joined =
+                            Some(WorkerState { url: node.url.clone(), revision: node.configs.revision, held: node.schedule.held() });
                     }
                 }
             }
@@ -185,7 +187,8 @@ fn no_job_runs_twice_or_is_lost_in_any_of_the_histories() {
         let protocol = if random.one_in(4) { Protocol::Eager } else { Protocol::Sessioned };
         let max_delay = Duration::from_secs(5 * random.below(3));
         let (log, assignor) = (TestLog::default(), Assignor::new(max_delay));
-        let mut world = World { random, protocol, max_delay, log, nodes: Vec::new(), assignor, is_rebalancing: false, now: Duration::ZERO, serial: 0 };
+        let mut world =
+            World { random, protocol, max_delay, log, nodes: Vec::new(), assignor, is_rebalancing: false, now: Duration::ZERO, serial: 0 };
         world.add_node();
         for _ in 0..30 {
             world.disturb();

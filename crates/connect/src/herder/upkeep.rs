@@ -64,7 +64,7 @@ impl Core {
             tokio::select! {
                 _ = reported.changed() => {}
                 _ = configs.changed() => {}
-                Some(name) = publishing.next() => _ = busy.remove(&name),
+                Some(name) = publishing.next() => drop(busy.take(&name)),
             }
         }
     }
@@ -100,14 +100,17 @@ impl Core {
 
     async fn store_task_configs(&self, name: &str, configs: &[Properties]) -> Result<()> {
         match self.write_task_configs(name, configs).await {
-            Err(HerderError::Forward { url, .. }) => self.call_leader(&url, LeaderCall::TaskConfigs, name, json!(configs).to_string().into()).await,
+            Err(HerderError::Forward { url, .. }) => {
+                self.call_leader(&url, LeaderCall::TaskConfigs, name, json!(configs).to_string().into()).await
+            }
             written => written,
         }
     }
 
     /// Restores the statuses of this worker's jobs. The leader removes those of deleted jobs.
     pub(super) async fn tidy_statuses(self: Arc<Core>) {
-        let (mut statuses, mut configs, mut membership) = (self.statuses.subscribe(), self.configs.subscribe(), self.membership.subscribe());
+        let (mut statuses, mut configs, mut membership) =
+            (self.statuses.subscribe(), self.configs.subscribe(), self.membership.subscribe());
         loop {
             sleep(TIDY_PAUSE).await;
             let (is_member, leads) = {

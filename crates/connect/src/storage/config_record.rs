@@ -42,7 +42,10 @@ pub(crate) enum ConfigRecord {
     TaskCount(String, u32),
     Restart(RestartRequest),
     SessionKey(SessionKey),
-    LogLevel { logger: String, level: String },
+    LogLevel {
+        logger: String,
+        level: String,
+    },
 }
 
 const TARGET_STATES: [(TargetState, &str); 3] =
@@ -56,7 +59,10 @@ impl ConfigRecord {
             ConfigRecord::TargetState(name, state) => {
                 // Workers before Kafka 3.5 know only `state`, and cannot stop a connector.
                 let older = |state| if state == TargetState::Stopped { TargetState::Paused } else { state };
-                (format!("target-state-{name}"), state.map(|state| json!({"state": state_name(older(state)), "state.v2": state_name(state)})))
+                (
+                    format!("target-state-{name}"),
+                    state.map(|state| json!({"state": state_name(older(state)), "state.v2": state_name(state)})),
+                )
             }
             ConfigRecord::Task(name, task, config) => (format!("task-{name}-{task}"), Some(json!({"properties": config}))),
             ConfigRecord::Commit(name, tasks) => (format!("commit-{name}"), Some(json!({"tasks": tasks}))),
@@ -64,9 +70,10 @@ impl ConfigRecord {
             ConfigRecord::Restart(RestartRequest { connector, include_tasks, only_failed }) => {
                 (format!("restart-connector-{connector}"), Some(json!({"include-tasks": include_tasks, "only-failed": only_failed})))
             }
-            ConfigRecord::SessionKey(SessionKey { bytes, algorithm, created }) => {
-                ("session-key".to_owned(), Some(json!({"key": STANDARD.encode(bytes), "algorithm": algorithm, "creation-timestamp": created})))
-            }
+            ConfigRecord::SessionKey(SessionKey { bytes, algorithm, created }) => (
+                "session-key".to_owned(),
+                Some(json!({"key": STANDARD.encode(bytes), "algorithm": algorithm, "creation-timestamp": created})),
+            ),
             ConfigRecord::LogLevel { logger, level } => (format!("logger-cluster-{logger}"), Some(json!({"level": level}))),
         };
         (key.into_bytes(), value.map(|value| value.to_string().into_bytes()))
@@ -91,7 +98,11 @@ impl ConfigRecord {
         } else if let Some(name) = named("tasks-fencing-") {
             ConfigRecord::TaskCount(name, count("task-count")?)
         } else if let Some(connector) = named("restart-connector-").filter(|_| value.is_object()) {
-            ConfigRecord::Restart(RestartRequest { connector, include_tasks: value["include-tasks"] == true, only_failed: value["only-failed"] == true })
+            ConfigRecord::Restart(RestartRequest {
+                connector,
+                include_tasks: value["include-tasks"] == true,
+                only_failed: value["only-failed"] == true,
+            })
         } else if key == "session-key" {
             let bytes = STANDARD.decode(text("key")?).ok()?;
             ConfigRecord::SessionKey(SessionKey { bytes, algorithm: text("algorithm")?, created: value["creation-timestamp"].as_i64()? })
@@ -142,7 +153,9 @@ mod tests {
         assert!(paused == Some(ConfigRecord::TargetState("a".to_owned(), Some(TargetState::Paused))));
         let with_null = decode(b"connector-a", Some(br#"{"properties":{"x":null}}"#));
         assert!(with_null == Some(ConfigRecord::Connector("a".to_owned(), Some(Properties::new()))));
-        for (key, value) in [("connector-a", "{}"), ("target-state-a", r#"{"state":"X"}"#), ("task-a", r#"{"properties":{}}"#), ("commit-a", "[]")] {
+        for (key, value) in
+            [("connector-a", "{}"), ("target-state-a", r#"{"state":"X"}"#), ("task-a", r#"{"properties":{}}"#), ("commit-a", "[]")]
+        {
             assert!(decode(key.as_bytes(), Some(value.as_bytes())).is_none(), "{key}");
         }
     }

@@ -28,7 +28,10 @@ const TRANSACTIONAL: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence",
 /// What a worker has to act on once. Records from before its start cause none.
 pub(crate) enum Notice {
     Restart(RestartRequest),
-    LogLevel { logger: String, level: String },
+    LogLevel {
+        logger: String,
+        level: String,
+    },
     /// The topic no longer continues what was read from it.
     LostRecords,
 }
@@ -102,7 +105,8 @@ impl ConfigStore {
         transactional_id: Option<&str>,
         notices: mpsc::UnboundedSender<Notice>,
     ) -> Result<ConfigStore> {
-        let of_leader = |(id, properties)| config_with(ClientKind::Producer, properties, &[TRANSACTIONAL, &[("transactional.id", id)]].concat());
+        let of_leader =
+            |(id, properties)| config_with(ClientKind::Producer, properties, &[TRANSACTIONAL, &[("transactional.id", id)]].concat());
         let transactional = transactional_id.zip(clients.producer.as_ref()).map(of_leader).transpose()?;
         let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(false) });
         let of_log = Arc::clone(&reader);

@@ -130,7 +130,9 @@ impl TopicLog {
     /// Writes keys and values in this order, and waits until the brokers have them all.
     pub(crate) async fn write(&self, records: &[KeyValue]) -> Result<()> {
         let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} is only read here", self.name)))?;
-        send_all(producer, &self.name, records).await.map_err(|error| failure(format_args!("cannot write to the topic {}", self.name), &error))
+        send_all(producer, &self.name, records)
+            .await
+            .map_err(|error| failure(format_args!("cannot write to the topic {}", self.name), &error))
     }
 }
 

@@ -68,9 +68,7 @@ impl StatusRecord {
                 (format!("status-{}-{job}", if job.task.is_some() { "task" } else { "connector" }), status.as_ref().map(to_json))
             }
             StatusRecord::Topic { connector, topic, discovery } => {
-                let to_json = |Discovery { task, timestamp }| {
-                    json!({"topic": {"name": topic, "connector": connector, "task": task, "discoverTimestamp": timestamp}})
-                };
+                let to_json = |Discovery { task, timestamp }| json!({"topic": {"name": topic, "connector": connector, "task": task, "discoverTimestamp": timestamp}});
                 (format!("status-topic-{topic}:connector-{connector}"), discovery.map(to_json))
             }
         };

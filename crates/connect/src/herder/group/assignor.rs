@@ -62,9 +62,17 @@ impl Assignor {
     }
 
     /// Returns the jobs and the delay for each member. `now` counts from any fixed moment.
-    pub(crate) fn assign(&mut self, protocol: Protocol, configured: &Jobs, members: &Members, now: Duration) -> BTreeMap<String, Assignment> {
-        let mut loads: Vec<Load<'_>> =
-            members.iter().map(|(member, state)| Load { member, url: &state.url, kept: Vec::new(), result: Assignment::default() }).collect();
+    pub(crate) fn assign(
+        &mut self,
+        protocol: Protocol,
+        configured: &Jobs,
+        members: &Members,
+        now: Duration,
+    ) -> BTreeMap<String, Assignment> {
+        let mut loads: Vec<Load<'_>> = members
+            .iter()
+            .map(|(member, state)| Load { member, url: &state.url, kept: Vec::new(), result: Assignment::default() })
+            .collect();
         let mut holders: BTreeMap<&Job, usize> = BTreeMap::new();
         for job in members.values().filter(|_| protocol != Protocol::Eager).flat_map(|state| &state.held) {
             *holders.entry(job).or_default() += 1;
@@ -147,7 +155,8 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn configured(tasks: &[u32]) -> Jobs {
-        let of_connector = |(name, count): (usize, &u32)| (0..*count).map(Some).chain([None]).map(move |task| Job { connector: name.to_string(), task });
+        let of_connector =
+            |(name, count): (usize, &u32)| (0..*count).map(Some).chain([None]).map(move |task| Job { connector: name.to_string(), task });
         tasks.iter().enumerate().flat_map(of_connector).collect()
     }
 

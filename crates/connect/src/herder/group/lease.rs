@@ -128,7 +128,8 @@ impl<'a> Lease<'a> {
             }
             let Some(Ok(group)) = admin.describe_classic_groups(&groups).await.remove(&groups[0]) else { continue };
             let Some(own) = group.members.iter().find(|member| member.member_id == own_id) else { continue };
-            let earlier = group.members.iter().filter(|it| it.member_id != own_id && (&it.client_id, &it.host) == (&own.client_id, &own.host));
+            let earlier =
+                group.members.iter().filter(|it| it.member_id != own_id && (&it.client_id, &it.host) == (&own.client_id, &own.host));
             let earlier: Vec<_> = earlier.map(|it| MemberToRemove { member_id: it.member_id.clone(), group_instance_id: None }).collect();
             if !earlier.is_empty() && admin.remove_members_from_group(&groups[0], &earlier).await.is_ok() {
                 info!("took the place in the group {} that this worker had before", groups[0]);

@@ -87,7 +87,9 @@ impl<'a> Member<'a> {
         }
         let urls: BTreeSet<&str> = members.values().map(|state| state.url.as_str()).collect_set();
         if urls.len() < members.len() && self.core.surroundings.leader_client.is_some() {
-            warn!("two workers advertise the same URL, so they cannot reach each other; give each its own listeners or rest.advertised.host.name");
+            warn!(
+                "two workers advertise the same URL, so they cannot reach each other; give each its own listeners or rest.advertised.host.name"
+            );
         }
         let furthest = members.values().map(|state| state.revision).max().unwrap_or(0);
         let is_failed = !self.catch_up(furthest).await;
@@ -222,7 +224,12 @@ impl GroupProtocol for Member<'_> {
         Box::pin(async move { Ok(self.assign(response).await.map_err(unencodable)?) })
     }
 
-    fn on_join_complete<'a>(&'a mut self, group: &'a mut Group, name: &'a str, assignment: Bytes) -> BoxFuture<'a, Result<(), Interruption>> {
+    fn on_join_complete<'a>(
+        &'a mut self,
+        group: &'a mut Group,
+        name: &'a str,
+        assignment: Bytes,
+    ) -> BoxFuture<'a, Result<(), Interruption>> {
         Box::pin(async move {
             match Assignment::decode(assignment) {
                 Ok(assignment) => self.accept(group.generation(), Protocol::named(name), assignment).await,
@@ -261,7 +268,8 @@ impl GroupProtocol for Member<'_> {
             Some(ErrorCode::InvalidSessionTimeout) => "; change session.timeout.ms",
             _ => "",
         };
-        let refusal = format!("cannot join the group {}: {}{advice}", self.settings.group.group_id, error.to_string().trim_end_matches('.'));
+        let refusal =
+            format!("cannot join the group {}: {}{advice}", self.settings.group.group_id, error.to_string().trim_end_matches('.'));
         if self.protocol.is_some() && self.refusal.as_ref() != Some(&refusal) {
             error!("{refusal}");
         }

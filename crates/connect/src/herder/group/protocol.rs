@@ -105,7 +105,8 @@ impl WorkerState {
         write_revision(&mut writer, self.revision);
         if protocol != Protocol::Eager {
             // A leader reads only the jobs of this assignment.
-            let held = (!self.held.is_empty()).then(|| Assignment { assigned: self.held.clone(), ..Assignment::default() }.encode(protocol));
+            let held =
+                (!self.held.is_empty()).then(|| Assignment { assigned: self.held.clone(), ..Assignment::default() }.encode(protocol));
             writer.nullable_bytes(false, held.transpose()?.as_ref())?;
         }
         Ok(writer.into_bytes())
