@@ -130,7 +130,7 @@ impl ConfigState {
     pub(crate) fn needs_task_configs(&self, name: &str, configs: &[Properties]) -> bool {
         let Some(connector) = self.connectors.get(name).filter(|_| self.target_state(name) == TargetState::Started) else { return false };
         let is_at_risk = connector.tasks_revision < connector.revision || self.uncommitted.contains_key(name);
-        connector.is_incomplete || connector.tasks != configs || (is_at_risk && !configs.is_empty())
+        connector.is_incomplete || connector.tasks != configs || is_at_risk
     }
 }
 
