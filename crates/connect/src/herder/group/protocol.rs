@@ -11,6 +11,8 @@ use crate::storage::{Job, Jobs, Revision};
 
 /// Stands for the connector itself in a list of tasks.
 const CONNECTOR: i32 = -1;
+/// The wire has a connector's name once, and each of its jobs gets a copy. This limits the copies.
+const MAX_NAME_BYTES: usize = 64 << 20;
 
 /// The number is the version on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,11 +141,15 @@ fn write_jobs(writer: &mut Writer, jobs: &Jobs) -> Result<(), EncodeError> {
 }
 
 fn read_jobs(reader: &mut Reader) -> Result<Jobs, DecodeError> {
-    let mut jobs = Jobs::new();
+    let (mut jobs, mut name_bytes) = (Jobs::new(), 0_usize);
     if reader.remaining() > 0 {
         reader.nullable_array(false, |reader| {
             let connector = reader.string(false, "connector")?;
             let tasks = reader.array(false, "tasks", Reader::i32)?;
+            name_bytes = name_bytes.saturating_add(connector.len().saturating_mul(tasks.len()));
+            if name_bytes > MAX_NAME_BYTES {
+                return Err(DecodeError::InvalidLength(tasks.len() as i64));
+            }
             jobs.extend(tasks.into_iter().map(|task| Job { connector: connector.clone(), task: task.try_into().ok() }));
             Ok(())
         })?;
