@@ -70,7 +70,7 @@ impl Drop for Process {
 }
 
 pub(crate) struct Broker {
-    _process: Process,
+    pub(crate) process: Process,
     /// Such as `127.0.0.1:40123`.
     pub(crate) address: String,
 }
@@ -81,7 +81,7 @@ impl Broker {
         let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0"]);
         command.args(["--override", "group.initial.rebalance.delay.ms=0", "--override", "group.min.session.timeout.ms=100"]);
         let (process, address) = Process::start(command.env("KAFKA_LOG", "error"), " ready on ");
-        Broker { _process: process, address: address.expect("the broker says that it is ready") }
+        Broker { process, address: address.expect("the broker says that it is ready") }
     }
 
     /// Runs a tool, such as `["topics", "--list"]`, on this broker, and returns its output.

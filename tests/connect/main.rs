@@ -1,3 +1,4 @@
 //! Kafka Connect on real processes, with the connectors that need no other server.
 
+mod distributed;
 mod fixture;

@@ -1,0 +1,178 @@
+//! Workers in a group: how they share connectors, and what happens when one of them goes.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::fixture::{Broker, Worker, eventually, ottla};
+
+/// Two files, each followed by a source that has its name and writes to a topic of that name.
+struct Sources {
+    dir: TempDir,
+    lines: Vec<String>,
+}
+
+const NAMES: [&str; 2] = ["a", "b"];
+
+impl Sources {
+    fn create(worker: &Worker) -> Sources {
+        let mut sources = Sources { dir: tempfile::tempdir().expect("a directory"), lines: Vec::new() };
+        sources.append(3);
+        NAMES.iter().for_each(|name| worker.put(name, &source(name, &sources.path(name))));
+        sources
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn append(&mut self, count: usize) {
+        let lines: Vec<String> = (self.lines.len()..).take(count).map(|number| number.to_string()).collect();
+        for name in NAMES {
+            let mut file = std::fs::File::options().create(true).append(true).open(self.path(name)).expect("opened");
+            file.write_all(format!("{}\n", lines.join("\n")).as_bytes()).expect("written");
+        }
+        self.lines.extend(lines);
+    }
+
+    /// Appends a line. A record that was repeated before it would stand in its place.
+    fn assert_each_line_arrives_once(&mut self, broker: &Broker) {
+        self.append(1);
+        for name in NAMES {
+            assert!(broker.consume(name, self.lines.len()) == self.lines, "the topic {name} differs from its file");
+        }
+    }
+}
+
+fn source(topic: &str, file: &Path) -> Value {
+    json!({"connector.class": "FileStreamSource", "file": file, "topic": topic, "batch.size": "50"})
+}
+
+fn id(worker: &Worker) -> String {
+    worker.url.trim_start_matches("http://").trim_end_matches('/').to_owned()
+}
+
+/// Waits until the sources' tasks run on exactly these workers.
+fn wait_for_tasks_on(workers: &[&Worker]) {
+    let wanted: BTreeSet<String> = workers.iter().map(|worker| id(worker)).collect();
+    let owner = |name: &str| workers[0].wait_for_state(name, "RUNNING", 1)["tasks"][0]["worker_id"].as_str().expect("an id").to_owned();
+    eventually("the tasks are where they belong", || (BTreeSet::from(NAMES.map(owner)) == wanted).then_some(()));
+}
+
+#[test]
+fn two_workers_share_the_tasks_and_one_that_stops_hands_them_on_without_a_repeat() {
+    let broker = Broker::start();
+    let (mut first, second) = (Worker::distributed(&broker, &[]), Worker::distributed(&broker, &[]));
+    let mut sources = Sources::create(&second);
+    wait_for_tasks_on(&[&first, &second]);
+    sources.assert_each_line_arrives_once(&broker);
+    sources.append(500);
+    assert_eq!(first.process.end(Signal::TERM), Some(0));
+    wait_for_tasks_on(&[&second]);
+    sources.assert_each_line_arrives_once(&broker);
+}
+
+#[test]
+fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
+    let (broker, exactly_once) = (Broker::start(), ["exactly.once.source.support=enabled", "session.timeout.ms=1500"]);
+    let (first, mut second) = (Worker::distributed(&broker, &exactly_once), Worker::distributed(&broker, &exactly_once));
+    let mut sources = Sources::create(&second);
+    wait_for_tasks_on(&[&first, &second]);
+    // The zombie is the leader. It wakes with a task that has these lines still before it.
+    sources.append(1000);
+    first.process.signal(Signal::STOP);
+    sources.append(1000);
+    wait_for_tasks_on(&[&second]);
+    sources.assert_each_line_arrives_once(&broker);
+    first.process.signal(Signal::CONT);
+    wait_for_tasks_on(&[&second, &first]);
+    sources.append(1000);
+    second.process.end(Signal::KILL);
+    wait_for_tasks_on(&[&first]);
+    sources.assert_each_line_arrives_once(&broker);
+}
+
+#[test]
+fn either_worker_takes_every_request() {
+    let broker = Broker::start();
+    let workers = [Worker::distributed(&broker, &[]), Worker::distributed(&broker, &[])];
+    let sources = Sources::create(&workers[1]);
+    wait_for_tasks_on(&[&workers[0], &workers[1]]);
+    for (worker, name) in workers.iter().zip(NAMES) {
+        let at = |path: &str| format!("/connectors/{name}/{path}");
+        for name in NAMES {
+            worker.ask("POST", &format!("/connectors/{name}/tasks/0/restart"), None);
+            worker.ask("POST", &format!("/connectors/{name}/restart"), None);
+        }
+        assert_eq!(worker.ask("POST", &at("restart?includeTasks=true"), None)["tasks"][0]["state"], "RESTARTING");
+        worker.wait_for_state(name, "RUNNING", 1);
+        assert_eq!(broker.consume(name, 3), sources.lines);
+        eventually("the topic is active", || (worker.get(&at("topics"))[name]["topics"] == json!([name])).then_some(()));
+        worker.ask("PUT", &at("pause"), None);
+        worker.wait_for_state(name, "PAUSED", 1);
+        assert_eq!(worker.call("DELETE", &at("offsets"), None).0, 400);
+        worker.ask("PUT", &at("stop"), None);
+        let offsets = json!({"offsets": [{"partition": {"filename": sources.path(name)}, "offset": {"position": 4}}]});
+        worker.ask("PATCH", &at("offsets"), Some(&offsets));
+        assert_eq!(worker.get(&at("offsets")), offsets);
+        worker.wait_for_state(name, "STOPPED", 0);
+        let copy = format!("{name}-copy");
+        worker.ask("PATCH", &at("config"), Some(&json!({"topic": copy})));
+        worker.ask("PUT", &at("resume"), None);
+        assert_eq!(broker.consume(&copy, 1), ["2"]);
+    }
+    workers[1].ask("PUT", "/admin/loggers/ottla::connect?scope=cluster", Some(&json!({"level": "WARN"})));
+    eventually("the level arrives", || (workers[0].call("GET", "/admin/loggers/ottla::connect", None).1["level"] == "WARN").then_some(()));
+    assert_eq!(workers[0].call("POST", "/connectors/a/tasks", Some(&json!([{}]))).0, 400);
+    workers[1].ask("DELETE", "/connectors/a", None);
+    assert_eq!(workers[0].call("GET", "/connectors/a/status", None).0, 404);
+    eventually("the topics are forgotten", || (workers[1].get("/connectors/a/topics")["a"]["topics"] == json!([])).then_some(()));
+}
+
+#[test]
+fn with_a_delay_the_tasks_of_a_worker_wait_for_it() {
+    let (broker, delay) = (Broker::start(), ["scheduled.rebalance.max.delay.ms=600000"]);
+    let (first, mut second) = (Worker::distributed(&broker, &delay), Worker::distributed(&broker, &delay));
+    let sources = Sources::create(&first);
+    wait_for_tasks_on(&[&first, &second]);
+    second.process.end(Signal::TERM);
+    // A new connector starts at once, and its rebalances would have assigned the others too.
+    first.put("new", &source("new", &sources.path("a")));
+    first.wait_for_state("new", "RUNNING", 1);
+    let states = || NAMES.map(|name| first.get(&format!("/connectors/{name}/status"))["tasks"][0]["state"].clone());
+    eventually("a task is unassigned", || states().contains(&json!("UNASSIGNED")).then_some(()));
+}
+
+#[test]
+fn a_worker_that_loses_the_brokers_stops_its_tasks_until_they_return() {
+    let broker = Broker::start();
+    let worker = Worker::distributed(&broker, &["exactly.once.source.support=enabled", "session.timeout.ms=1500"]);
+    let mut sources = Sources::create(&worker);
+    wait_for_tasks_on(&[&worker]);
+    broker.process.signal(Signal::STOP);
+    eventually("the worker is unhealthy", || (worker.call("GET", "/health", None).0 == 500).then_some(()));
+    assert!(worker.log().contains("so it stops its connectors and tasks"));
+    assert_eq!(worker.get("/connectors"), json!(NAMES));
+    broker.process.signal(Signal::CONT);
+    sources.assert_each_line_arrives_once(&broker);
+    eventually("the worker is healthy", || (worker.call("GET", "/health", None).0 == 200).then_some(()));
+}
+
+#[test]
+fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
+    let broker = Broker::start();
+    broker.tool(&["topics", "--create", "--topic", "deleted"]);
+    broker.tool(&["topics", "--create", "--topic", "split", "--partitions", "2", "--config", "cleanup.policy=compact"]);
+    let dir = tempfile::tempdir().expect("a directory");
+    for (topic, reason) in [("deleted", "has cleanup.policy=delete"), ("split", "has 2 partitions")] {
+        let properties = format!("bootstrap.servers={}\nlisteners=http://127.0.0.1:0\nconfig.storage.topic={topic}\n", broker.address);
+        std::fs::write(dir.path().join("worker.properties"), properties).expect("written");
+        let output = ottla(&["connect", "worker.properties"]).current_dir(dir.path()).output().expect("it runs");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && errors.contains(reason), "{errors}");
+    }
+}
