@@ -10,6 +10,7 @@ use ottla_client::{ClientConfig, ClientKind, ConfigError};
 use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
 
 use super::worker::{WorkerConfig, is_of_security};
+use crate::storage::LogClients;
 
 const KINDS: [ClientKind; 3] = [ClientKind::Producer, ClientKind::Consumer, ClientKind::Admin];
 const FOREVER_MS: &str = "2147483647";
@@ -78,6 +79,22 @@ impl Clients<'_> {
         }
         // Kafka's tasks wait for their brokers. Ours fail, which shows the reason, and restart.
         Ok(if self.worker.like_kafka() { config.connecting_later() } else { config })
+    }
+
+    /// Returns the clients for a source's own offsets, which are in the cluster that gets its
+    /// records. A client that would connect elsewhere takes the producer's address and login.
+    pub(crate) fn of_offsets(&self, client_id: &str) -> Result<LogClients> {
+        let producer = self.properties(ClientKind::Producer, client_id)?;
+        let beside_producer = |kind| {
+            let mut properties = self.properties(kind, client_id)?;
+            properties.remove("group.id");
+            if properties.get("bootstrap.servers") != producer.get("bootstrap.servers") {
+                properties = producer.clone();
+                properties.retain(|key, _| key == "bootstrap.servers" || key == "client.id" || is_of_security(key));
+            }
+            Result::<_>::Ok(properties)
+        };
+        Ok(LogClients { admin: beside_producer(ClientKind::Admin)?, consumer: beside_producer(ClientKind::Consumer)?, producer: Some(producer) })
     }
 
     /// Returns the group of a sink's consumers.

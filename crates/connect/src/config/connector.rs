@@ -22,7 +22,7 @@ pub(crate) struct Stage<T: ?Sized> {
 }
 
 /// A transform, and the predicate that must have this result for the transform to apply.
-type Transform = (Stage<dyn Transformation>, Option<(Stage<dyn Predicate>, bool)>);
+pub(crate) type Transform = (Stage<dyn Transformation>, Option<(Stage<dyn Predicate>, bool)>);
 
 pub(crate) struct ConnectorConfig {
     pub(crate) worker: Arc<WorkerConfig>,

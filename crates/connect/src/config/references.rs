@@ -5,7 +5,7 @@
 //!
 //! Differs: Java keeps a reference that its provider cannot resolve, which then serves as a password.
 
-use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
+use ottla_connect_api::{ConfigProblem, ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::config_providers::{ProviderError, resolve_strictly};
 
 use super::secrets::without_logins;
@@ -32,6 +32,15 @@ impl Redactor {
 
     pub(crate) fn extend(&mut self, other: &Redactor) {
         other.0.iter().for_each(|(secret, shown)| self.add(secret, shown));
+    }
+
+    pub(crate) fn redact_error(&self, error: &ConnectError) -> ConnectError {
+        let message = self.redact(&error.to_string());
+        match error.kind() {
+            ErrorKind::Config => ConnectError::config(message),
+            ErrorKind::Retriable => ConnectError::retriable(message),
+            _ => ConnectError::failed(message),
+        }
     }
 
     pub(crate) fn redact(&self, message: &str) -> String {

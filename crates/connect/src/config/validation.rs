@@ -37,7 +37,7 @@ const TYPE: ConfigKey = ConfigKey::new("type", ConfigType::Class, "The class of 
 /// names no connector, or the config is too large.
 pub(crate) async fn validate(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties) -> Result<ConfigInfos> {
     let resolved = Resolved::new(worker, raw).await?;
-    let redacted = |error: ConnectError| ConnectError::config(resolved.redactor.redact(&error.to_string()));
+    let redacted = |error| resolved.redactor.redact_error(&error);
     let mut infos = guarded(async { Validation::run(worker, plugins, &resolved) }).await.map_err(redacted)?;
     if infos.errors().is_empty() {
         let asked = guarded(ask_connector(connector(plugins, &resolved.properties)?, &resolved.properties));

@@ -1,0 +1,82 @@
+//! Runs a connector, whose only work is to make the configs of its tasks.
+//!
+//! Source: `WorkerConnector`, `Worker.connectorTaskConfigs`, `AbstractHerder.reverseTransform`.
+
+use std::time::Duration;
+
+use ottla_connect_api::internal::Factory;
+use ottla_connect_api::{ConnectError, Connector, Properties, Result};
+
+use super::control::Order;
+use super::run::Run;
+use super::status::{RunState, TargetState};
+use crate::config::ConnectorConfig;
+
+const SHORTEST_REFRESH: Duration = Duration::from_millis(10);
+
+/// Returns when the connector fails, or gets another order than to run.
+pub(super) async fn run(run: &Run, config: &ConnectorConfig) -> Result<()> {
+    tokio::select! {
+        biased;
+        _ = run.control.other_than(Order::Have(TargetState::Started)) => Ok(()),
+        result = divide_work(run, config) => result,
+    }
+}
+
+async fn divide_work(run: &Run, config: &ConnectorConfig) -> Result<()> {
+    let (mut connector, is_source): (Box<dyn Connector>, bool) = match &config.plugin.factory {
+        Factory::Source(make) => (make(), true),
+        Factory::Sink(make) => (make(), false),
+        _ => unreachable!("a connector is found by its type"),
+    };
+    let (own, context, max_tasks) = (config.own()?, run.context(config, is_source)?, config.values.count("tasks.max"));
+    let mut reported = None;
+    loop {
+        match connector.task_configs(&own, &context, max_tasks).await {
+            Ok(extras) if extras.len() > max_tasks && config.values.boolean("tasks.max.enforce") => {
+                return Err(ConnectError::failed(format!(
+                    "The connector {} has generated {} tasks, which is greater than {max_tasks}, the maximum number of tasks it is \
+                     configured to create. Raise tasks.max, or set tasks.max.enforce=false",
+                    context.connector,
+                    extras.len()
+                )));
+            }
+            Ok(extras) => {
+                let configs: Vec<Properties> = extras.into_iter().map(|extras| task_config(run, config, extras)).collect();
+                run.reporter.enter(RunState::Running);
+                if reported.as_ref() != Some(&configs) {
+                    run.shared.listener.on_task_configs(&context.connector, configs.clone());
+                    reported = Some(configs);
+                }
+            }
+            Err(error) if reported.is_some() => run.reporter.warn(&format!("its tasks stay as they are for now: {error}")),
+            Err(error) => return Err(error),
+        }
+        match connector.refresh_interval(&own) {
+            Some(interval) => tokio::time::sleep(interval.max(SHORTEST_REFRESH)).await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+fn task_config(run: &Run, config: &ConnectorConfig, mut extras: Properties) -> Properties {
+    // A connector that has copied its config to a task has copied the secrets too.
+    extras.retain(|key, value| config.values.originals().get(key) != Some(value));
+    let mut properties = run.connector_config.clone();
+    properties.insert("task.class".to_owned(), task_class(config.plugin.class));
+    properties.extend(extras);
+    properties
+}
+
+/// Returns the class that the tasks of Java's connector have.
+fn task_class(connector: &str) -> String {
+    let (package, name) = connector.split_at(connector.rfind('.').map_or(0, |dot| dot + 1));
+    let stem = name.strip_suffix("Connector").unwrap_or(name);
+    match package {
+        _ if package.starts_with("io.debezium.") => format!("{connector}Task"),
+        "io.confluent.connect.jdbc." | "com.mongodb.kafka.connect." => {
+            format!("{package}{}.{stem}Task", if stem.ends_with("Sink") { "sink" } else { "source" })
+        }
+        _ => format!("{package}{stem}Task"),
+    }
+}

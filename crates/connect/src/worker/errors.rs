@@ -1,0 +1,103 @@
+//! What a task does about an error: repeats the call, skips the record, or fails.
+//!
+//! Source: `RetryWithToleranceOperator`, `LogReporter`.
+//!
+//! Differs: Java's `errors.tolerance=all` also skips a record because a schema registry is away,
+//! and so it skips all of them. Here only an error of the kind `Data` skips a record.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_connect_api::{Config, ConnectError, ErrorKind, Result};
+use tokio::time::Instant;
+
+use super::reporter::Reporter;
+
+const FIRST_DELAY: Duration = Duration::from_millis(300);
+/// The least time between two lines about skipped records, unless the user wants one for each.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// An error, and where on a record's way it happened.
+pub(super) struct StageError {
+    /// The name of Java's `Stage`.
+    pub(super) stage: &'static str,
+    pub(super) class: &'static str,
+    pub(super) error: ConnectError,
+}
+
+/// The tries of one call.
+#[derive(Default)]
+pub(super) struct Tries {
+    first_failure: Option<Instant>,
+    failures: u32,
+}
+
+pub(super) struct Errors {
+    reporter: Arc<Reporter>,
+    /// `None` is forever.
+    retry_timeout: Option<Duration>,
+    max_delay: Duration,
+    pub(super) tolerates: bool,
+    logs_each: bool,
+    logs_records: bool,
+    /// The skipped records that the log has not mentioned.
+    unmentioned: u64,
+    last_summary: Option<Instant>,
+}
+
+impl Errors {
+    pub(super) fn new(values: &Config, reporter: Arc<Reporter>) -> Errors {
+        Errors {
+            reporter,
+            retry_timeout: (values.integer("errors.retry.timeout") >= 0).then(|| values.millis("errors.retry.timeout")),
+            max_delay: values.millis("errors.retry.delay.max.ms").max(Duration::from_millis(1)),
+            tolerates: values.string("errors.tolerance") == "all",
+            logs_each: values.boolean("errors.log.enable"),
+            logs_records: values.boolean("errors.log.include.messages"),
+            unmentioned: 0,
+            last_summary: None,
+        }
+    }
+
+    /// Returns whether a record is needed again after an error.
+    pub(super) fn needs_record(&self) -> bool {
+        self.retry_timeout != Some(Duration::ZERO) || (self.logs_each && self.logs_records)
+    }
+
+    /// Returns the pause before the next try, or the error if there is none.
+    pub(super) fn pause(&self, tries: &mut Tries, error: ConnectError) -> Result<Duration> {
+        let spent = tries.first_failure.get_or_insert_with(Instant::now).elapsed();
+        let left = self.retry_timeout.map_or(Duration::MAX, |limit| limit.saturating_sub(spent));
+        if error.kind() != ErrorKind::Retriable || left.is_zero() {
+            return Err(error);
+        }
+        let delay = FIRST_DELAY.saturating_mul(2u32.saturating_pow(tries.failures)).min(self.max_delay).min(left);
+        tries.failures = tries.failures.saturating_add(1);
+        self.reporter.warn(&format!("{error}; it tries again in {} ms", delay.as_millis()));
+        Ok(delay)
+    }
+
+    /// Reports a bad record, and fails unless the user tolerates it. `which` says where the record
+    /// is, and `details` returns what only `errors.log.include.messages` may show.
+    pub(super) fn reject(&mut self, which: &str, details: &dyn Fn() -> String, failure: &StageError) -> Result<()> {
+        let StageError { stage, class, error } = failure;
+        if self.logs_each {
+            let details = if self.logs_records { details() } else { String::new() };
+            let line = self.reporter.shown(&format!("Executing stage '{stage}' with class '{class}'{details}. {error}"));
+            tracing::error!("Error encountered in {}. {line}", self.reporter.subject);
+        }
+        let cause = format!("{which} fails at the stage {stage}: {}", error.to_string().trim_end_matches('.'));
+        if !self.tolerates {
+            return Err(ConnectError::data(format!("Tolerance exceeded in error handler: {cause}. errors.tolerance=all would skip it")));
+        }
+        self.unmentioned += 1;
+        if self.logs_each || self.last_summary.is_some_and(|moment| moment.elapsed() < SUMMARY_INTERVAL) {
+            self.reporter.note(&format!("skipped a record: {cause}"));
+        } else {
+            let count = if self.unmentioned == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unmentioned) };
+            self.reporter.warn(&format!("skipped {count}: {cause}"));
+            (self.unmentioned, self.last_summary) = (0, Some(Instant::now()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,102 @@
+//! The file of offsets of a standalone worker.
+//!
+//! Invariant: the file always holds a whole map, and a write returns only when the disk has it.
+//!
+//! Differs: Java rewrites the file in place, takes a torn one for empty, and lets two workers with
+//! one file erase each other's offsets. Here each write reads the file again under a lock.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use ottla_connect_api::{ConnectError, Result};
+
+use super::java_map;
+use super::records::{Change, Entries};
+
+pub(super) struct OffsetFile(PathBuf);
+
+impl OffsetFile {
+    pub(super) fn new(path: &str) -> OffsetFile {
+        // A rename would replace a link, and not the file behind it.
+        OffsetFile(fs::canonicalize(path).unwrap_or_else(|_| path.into()))
+    }
+
+    pub(super) async fn read(&self) -> Result<Entries> {
+        self.blocking("read", read).await
+    }
+
+    pub(super) async fn write(&self, changes: Vec<Change>) -> Result<()> {
+        self.blocking("write", move |path| write(path, changes)).await
+    }
+
+    async fn blocking<T: Send + 'static>(&self, verb: &str, step: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T> {
+        let path = self.0.clone();
+        let result = tokio::task::spawn_blocking(move || step(&path)).await.map_err(ConnectError::failed)?;
+        result.map_err(|error| ConnectError::failed(format!("cannot {verb} {}, which offset.storage.file.filename names: {error}", self.0.display())))
+    }
+}
+
+fn read(path: &Path) -> io::Result<Entries> {
+    match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Entries::new()),
+        Err(error) => Err(error),
+        Ok(metadata) if !metadata.is_file() => Err(io::Error::other("it is not a regular file")),
+        Ok(metadata) if metadata.len() == 0 => Ok(Entries::new()),
+        Ok(_) => java_map::decode(&fs::read(path)?).ok_or_else(|| {
+            io::Error::other("it is not a file of offsets, or is damaged; name another file, or remove it to let all sources start over")
+        }),
+    }
+}
+
+fn write(path: &Path, changes: Vec<Change>) -> io::Result<()> {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    fs::create_dir_all(folder)?;
+    let lock = File::options().create(true).append(true).open(path.with_added_extension("lock"))?;
+    lock.lock()?;
+    let mut entries = read(path)?;
+    for (key, value) in changes {
+        match value {
+            Some(value) => entries.insert(key, value),
+            None => entries.remove(&key),
+        };
+    }
+    let temporary = path.with_added_extension("new");
+    // A file of that name is left from a crash. If it stays, the next line says why.
+    let _ = fs::remove_file(&temporary);
+    let mut file = File::create_new(&temporary)?;
+    if let Ok(metadata) = fs::metadata(path) {
+        file.set_permissions(metadata.permissions())?;
+    }
+    file.write_all(&java_map::encode(&entries))?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    File::open(folder)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writers_keep_each_others_offsets() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = &folder.path().join("new/offsets");
+        std::thread::scope(|scope| {
+            for writer in 0..4 {
+                scope.spawn(move || (0..5).for_each(|key| write(path, vec![(vec![writer, key], Some(vec![1]))]).expect("written")));
+            }
+        });
+        write(path, vec![(vec![0, 0], None)]).expect("written");
+        assert_eq!(read(path).expect("read").len(), 19);
+    }
+
+    #[test]
+    fn another_file_is_left_as_it_is() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("notes");
+        fs::write(&path, "my notes").expect("written");
+        assert!(write(&path, Vec::new()).expect_err("refused").to_string().contains("not a file of offsets"));
+        assert_eq!(fs::read(&path).expect("read"), b"my notes");
+    }
+}

@@ -1,0 +1,182 @@
+//! The offsets of sources: in the worker's file or topic, and in a topic of a connector's own.
+//!
+//! A connector with its own topic starts from the worker's offsets where it has none. The worker's
+//! topic gets a copy of each offset, so that the connector can go back to it.
+//!
+//! Source: `KafkaOffsetBackingStore`, `ConnectorOffsetBackingStore`.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_client::{ClientKind, ConsumerRecord};
+use ottla_connect_api::{ConnectError, Offsets, Result};
+use tokio::time::timeout;
+
+use super::file::OffsetFile;
+use super::records::{Change, Entries, OffsetChanges, Stored, parse_key};
+use crate::config::{ConnectorConfig, Mode, WorkerConfig};
+use crate::storage::{InternalTopic, LogClients, TopicLog};
+
+/// How long a read, or a user's change, may take. A read waits for open transactions, which end
+/// after a minute unless a connector has another time limit.
+const LIMIT: Duration = Duration::from_secs(80);
+
+/// The entries of each connector.
+type Table = Arc<Mutex<HashMap<String, Entries>>>;
+
+enum Backing {
+    File(OffsetFile),
+    Topic { name: String, log: TopicLog, table: Table },
+}
+
+impl Backing {
+    async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<Backing> {
+        let table = Table::default();
+        let shared = table.clone();
+        let apply = move |records: &[ConsumerRecord]| {
+            let mut table = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            for record in records {
+                let Some((key, (connector, _))) = record.key.as_deref().and_then(|key| Some((key, parse_key(key)?))) else { continue };
+                let entries = table.entry(connector).or_default();
+                match &record.value {
+                    Some(value) => entries.insert(key.to_vec(), value.to_vec()),
+                    None => entries.remove(key),
+                };
+            }
+        };
+        Ok(Backing::Topic { name: topic.name.clone(), log: TopicLog::open(topic, clients, Box::new(apply)).await?, table })
+    }
+
+    /// Returns at least the entries of this connector.
+    async fn read(&self, connector: &str) -> Result<Entries> {
+        match self {
+            Backing::File(file) => file.read().await,
+            Backing::Topic { name, log, table } => {
+                let reason = "the brokers are away, or a transaction in it is still open";
+                timeout(LIMIT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
+                Ok(table.lock().unwrap_or_else(PoisonError::into_inner).get(connector).cloned().unwrap_or_default())
+            }
+        }
+    }
+
+    async fn write(&self, changes: Vec<Change>, limit: Duration) -> Result<()> {
+        match self {
+            // A write that was given up could still land, and after a later one.
+            Backing::File(file) => file.write(changes).await,
+            Backing::Topic { name, log, .. } => {
+                let late = || format!("the brokers have not acknowledged a write to {name} within {} ms", limit.as_millis());
+                timeout(limit, log.write(&changes)).await.map_err(|_| ConnectError::retriable(late()))?
+            }
+        }
+    }
+}
+
+/// The worker's own store.
+pub(in crate::worker) struct OffsetStore(Backing);
+
+impl OffsetStore {
+    pub(in crate::worker) async fn open(config: &WorkerConfig) -> Result<OffsetStore> {
+        if config.mode() == Mode::Standalone {
+            let file = OffsetFile::new(config.values().string("offset.storage.file.filename"));
+            file.read().await?;
+            return Ok(OffsetStore(Backing::File(file)));
+        }
+        let client = |kind| {
+            let mut properties = config.client_properties(kind);
+            properties.insert("client.id".to_owned(), format!("{}-offsets", config.values().string("group.id")));
+            properties
+        };
+        let clients =
+            LogClients { admin: client(ClientKind::Admin), consumer: client(ClientKind::Consumer), producer: Some(client(ClientKind::Producer)) };
+        Backing::topic(&config.internal_topic("offset"), &clients).await.map(OffsetStore)
+    }
+
+    /// Returns the stores of a source, and creates its own topic if it has one.
+    pub(in crate::worker) async fn of(&self, config: &ConnectorConfig, client_id: &str) -> Result<ConnectorOffsets<'_>> {
+        let mut own = None;
+        if let Backing::Topic { name, .. } = &self.0 {
+            let (clients, named) = (config.clients().of_offsets(client_id)?, config.values.optional("offsets.storage.topic"));
+            let is_elsewhere = clients.admin.get("bootstrap.servers") != config.worker.values().originals().get("bootstrap.servers");
+            // A transaction cannot span two clusters, so the offsets go where the records go.
+            if named.is_some_and(|own| own != name) || (is_elsewhere && (named.is_some() || config.worker.exactly_once())) {
+                let name = named.unwrap_or(name).to_owned();
+                let topic = InternalTopic { name, key: "offsets.storage.topic", ..config.worker.internal_topic("offset") };
+                own = Some(Backing::topic(&topic, &clients).await?);
+            }
+        }
+        let (connector, write_limit) = (config.values.string("name").to_owned(), config.worker.values().millis("offset.flush.timeout.ms"));
+        Ok(ConnectorOffsets { connector, of_worker: &self.0, own, stored: Stored::default(), write_limit })
+    }
+}
+
+/// The stores of one connector.
+pub(in crate::worker) struct ConnectorOffsets<'a> {
+    connector: String,
+    of_worker: &'a Backing,
+    own: Option<Backing>,
+    /// What the last read has found.
+    stored: Stored,
+    write_limit: Duration,
+}
+
+impl ConnectorOffsets<'_> {
+    fn primary(&self) -> &Backing {
+        self.own.as_ref().unwrap_or(self.of_worker)
+    }
+
+    /// Returns the topic that counts, unless the offsets are in a file.
+    pub(in crate::worker) fn topic(&self) -> Option<&str> {
+        if let Backing::Topic { name, .. } = self.primary() { Some(name) } else { None }
+    }
+
+    async fn load(&mut self) -> Result<()> {
+        let mut stored = Stored::default();
+        stored.add(&self.connector, self.of_worker.read(&self.connector).await?);
+        if let Some(own) = &self.own {
+            stored.add(&self.connector, own.read(&self.connector).await?);
+        }
+        self.stored = stored;
+        Ok(())
+    }
+
+    pub(in crate::worker) async fn read(&mut self) -> Result<Offsets> {
+        self.load().await?;
+        self.stored.offsets()
+    }
+
+    /// Fails if the file cannot be written, before a task writes records that it would write again.
+    pub(in crate::worker) async fn check_writable(&self) -> Result<()> {
+        if let Backing::File(file) = self.primary() { file.write(Vec::new()).await } else { Ok(()) }
+    }
+
+    pub(in crate::worker) fn records(&self, offsets: &Offsets) -> Vec<Change> {
+        let mut changes = Vec::new();
+        offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, Some(offset), &mut changes));
+        changes
+    }
+
+    pub(in crate::worker) async fn write(&self, offsets: &Offsets) -> Result<()> {
+        self.primary().write(self.records(offsets), self.write_limit).await
+    }
+
+    /// Copies offsets that the connector's own topic has.
+    pub(in crate::worker) async fn copy_to_worker(&self, offsets: &Offsets) -> Result<()> {
+        if self.own.is_some() { self.of_worker.write(self.records(offsets), self.write_limit).await } else { Ok(()) }
+    }
+
+    /// Reads the stores, and returns a user's changes or, for a reset, the removal of all offsets.
+    pub(in crate::worker) async fn plan(&mut self, changes: Option<OffsetChanges>) -> Result<OffsetChanges> {
+        self.load().await?;
+        Ok(changes.unwrap_or_else(|| self.stored.partitions().map(|partition| (partition.clone(), None)).collect()))
+    }
+
+    pub(in crate::worker) async fn modify(&self, offsets: &OffsetChanges) -> Result<()> {
+        let mut changes = Vec::new();
+        offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, offset.as_ref(), &mut changes));
+        // The worker's store comes first. Otherwise a failure in between would bring back its copy
+        // of an offset that the connector's topic has lost.
+        self.of_worker.write(changes.clone(), LIMIT).await?;
+        if let Some(own) = &self.own { own.write(changes, LIMIT).await } else { Ok(()) }
+    }
+}

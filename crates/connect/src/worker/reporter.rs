@@ -1,0 +1,165 @@
+//! Tells the log and the listener how one connector or task is doing, without its secrets.
+
+use std::fmt::{self, Display};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_connect_api::ConnectError;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::runtime::Handle;
+
+use super::status::{LastError, Report, RunState, StatusListener, TaskId};
+use crate::config::Redactor;
+
+/// The least time between two warnings in a status, each of which is a record in a topic.
+const WARNING_INTERVAL: Duration = Duration::from_secs(2);
+/// The most bytes of a message. It may quote a record, and has to fit into another one.
+const MAX_MESSAGE: usize = 8192;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    Connector(String),
+    Task(TaskId),
+}
+
+impl Subject {
+    pub(super) fn connector(&self) -> &str {
+        match self {
+            Subject::Connector(name) => name,
+            Subject::Task(id) => &id.connector,
+        }
+    }
+}
+
+impl Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Subject::Connector(name) => write!(f, "connector {name}"),
+            Subject::Task(id) => write!(f, "task {id}"),
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    /// `None` before the first report.
+    state: Option<RunState>,
+    trace: Option<String>,
+    last_error: Option<LastError>,
+    redactor: Redactor,
+    /// Whether a warning was reported a moment ago, so that the next one has to wait.
+    is_quiet: bool,
+    has_waiting_warning: bool,
+}
+
+pub(super) struct Reporter {
+    pub(super) subject: Subject,
+    listener: Arc<dyn StatusListener>,
+    like_kafka: bool,
+    /// A plugin may warn from a thread of its own.
+    runtime: Handle,
+    state: Mutex<State>,
+}
+
+impl Reporter {
+    pub(super) fn new(subject: Subject, listener: Arc<dyn StatusListener>, like_kafka: bool) -> Arc<Reporter> {
+        Arc::new(Reporter { subject, listener, like_kafka, runtime: Handle::current(), state: Mutex::default() })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_redactor(&self, redactor: Redactor) {
+        self.lock().redactor = redactor;
+    }
+
+    /// Returns a message as others may see it.
+    pub(super) fn shown(&self, message: &str) -> String {
+        let mut shown = self.lock().redactor.redact(message);
+        if shown.len() > MAX_MESSAGE {
+            shown.truncate(shown.floor_char_boundary(MAX_MESSAGE));
+            shown.push('…');
+        }
+        shown
+    }
+
+    /// Reports a state. `Unassigned` is the last one: a task that was given up says nothing more.
+    pub(super) fn enter(&self, next: RunState) {
+        let mut state = self.lock();
+        if state.state == Some(next) || state.state == Some(RunState::Unassigned) {
+            return;
+        }
+        (state.state, state.trace) = (Some(next), None);
+        let verb = match next {
+            RunState::Running => "is running",
+            RunState::Paused => "is paused",
+            _ => "has stopped",
+        };
+        tracing::info!("{} {verb}", self.subject);
+        self.publish(&state);
+    }
+
+    /// Reports a failure. `sequel` says what happens next, or is empty.
+    pub(super) fn fail(&self, error: &ConnectError, sequel: &str) {
+        let message = self.shown(&error.to_string());
+        tracing::error!("{} has failed: {message}{}{sequel}", self.subject, if sequel.is_empty() { "" } else { "; " });
+        let mut state = self.lock();
+        if state.state != Some(RunState::Unassigned) {
+            let trace = format!("{}: {message}{}{sequel}", error.class(), if sequel.is_empty() { "" } else { "\n" });
+            (state.state, state.trace, state.last_error) = (Some(RunState::Failed), Some(trace), Some(dated(message)));
+            self.publish(&state);
+        }
+    }
+
+    /// Reports trouble that the connector or task survives.
+    pub(super) fn warn(self: &Arc<Self>, message: &str) {
+        let message = self.shown(message);
+        tracing::warn!("{}: {message}", self.subject);
+        self.remember(message);
+    }
+
+    /// Puts a message into the status, and not into the log.
+    pub(super) fn note(self: &Arc<Self>, message: &str) {
+        self.remember(self.shown(message));
+    }
+
+    fn remember(self: &Arc<Self>, message: String) {
+        let mut state = self.lock();
+        if self.like_kafka || state.state == Some(RunState::Unassigned) {
+            return;
+        }
+        state.last_error = Some(dated(message));
+        state.has_waiting_warning = std::mem::replace(&mut state.is_quiet, true);
+        if !state.has_waiting_warning {
+            self.publish(&state);
+            self.runtime.spawn(self.clone().end_quiet());
+        }
+    }
+
+    async fn end_quiet(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(WARNING_INTERVAL).await;
+            let mut state = self.lock();
+            state.is_quiet = std::mem::take(&mut state.has_waiting_warning) && state.state != Some(RunState::Unassigned);
+            if !state.is_quiet {
+                return;
+            }
+            self.publish(&state);
+        }
+    }
+
+    /// The lock is held, so that the listener gets the reports in their order.
+    fn publish(&self, state: &State) {
+        let Some(now) = state.state else { return };
+        let report = Report { state: now, trace: state.trace.clone(), last_error: state.last_error.clone().filter(|_| !self.like_kafka) };
+        match &self.subject {
+            Subject::Connector(name) => self.listener.on_connector(name, report),
+            Subject::Task(id) => self.listener.on_task(id, report),
+        }
+    }
+}
+
+fn dated(message: String) -> LastError {
+    LastError { message, timestamp: SystemClock::new().now_ms() }
+}

@@ -1,0 +1,342 @@
+//! Runs a sink task: converts what the consumer reads, puts it, and finds the records that are bad.
+//!
+//! Source: `WorkerSinkTask`.
+//!
+//! Differs: Java fails the task over a batch with a bad record, whatever `errors.tolerance` says.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
+use ottla_connect_api::{Config, ConnectError, ErrorKind, Origin, Result, SinkConnector, SinkOffsets, SinkRecord, TopicPartition};
+use tokio::time::Instant;
+
+use super::control::Order;
+use super::dead_letters::DeadLetters;
+use super::errors::{Errors, StageError, Tries};
+use super::run::{History, Run};
+use super::sink_member::Member;
+use super::stages::Stages;
+use super::status::{RunState, TargetState, TaskId};
+use crate::config::ConnectorConfig;
+
+/// How often a task without records gets an empty `put`.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const SHORTEST_POLL: Duration = Duration::from_millis(10);
+const LEAVE_LIMIT: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(
+    run: &Run,
+    id: &TaskId,
+    config: &ConnectorConfig,
+    connector: &dyn SinkConnector,
+    own: &Config,
+    history: &mut History,
+) -> Result<()> {
+    let stages = Stages::new(config)?;
+    let client = config.clients().config(ClientKind::Consumer, &run.client_id("consumer"))?;
+    let start = async {
+        let unreadable = |error: ConsumerError| ConnectError::failed(format!("cannot read the topics: {error}"));
+        let dead_letters = DeadLetters::open(run, id, config).await?;
+        let consumer = Consumer::new(&client).await.map_err(unreadable)?;
+        match config.values.optional("topics.regex") {
+            Some(regex) => consumer.subscribe_pattern(regex).map_err(unreadable)?,
+            None => consumer.subscribe(config.topics()).map_err(unreadable)?,
+        }
+        let task = connector.start_task(own, run.context(config, false)?).await?;
+        Result::<_>::Ok((consumer, Member::new(run, task, dead_letters)))
+    };
+    let Some((consumer, member)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
+    let mut sink = Sink {
+        run,
+        consumer: &consumer,
+        member,
+        stages,
+        errors: Errors::new(&config.values, run.reporter.clone()),
+        class: config.plugin.class,
+        starts_at_earliest: client.string("auto.offset.reset").is_some_and(|reset| reset.eq_ignore_ascii_case("earliest")),
+        history,
+    };
+    let result = match sink.work().await {
+        Halt::Failed(error) => Err(error),
+        // The records before the bad one are not written again at each restart.
+        Halt::BadRecord(error) => sink.member.hand_over(&consumer, &consumer.assignment()).await.and(Err(error)),
+        Halt::Ending | Halt::Rebalanced => sink.member.hand_over(&consumer, &consumer.assignment()).await,
+    };
+    sink.history.is_zombie = sink.member.is_fenced;
+    sink.member.task.stop().await;
+    // This commits nothing, so it has nothing to report.
+    let _ = consumer.close(LEAVE_LIMIT).await;
+    result
+}
+
+/// Why the work on a batch ends early.
+enum Halt {
+    Failed(ConnectError),
+    /// The task is sound, but the user does not tolerate a record.
+    BadRecord(ConnectError),
+    /// Partitions were taken away while the task waited for another try.
+    Rebalanced,
+    Ending,
+}
+
+impl From<ConnectError> for Halt {
+    fn from(error: ConnectError) -> Halt {
+        Halt::Failed(error)
+    }
+}
+
+/// What one poll has returned.
+struct Batch {
+    raw: Vec<ConsumerRecord>,
+    /// The number of raw records that have been put, filtered or rejected.
+    done: usize,
+    /// The bad records that are not done yet, by their places among the raw ones.
+    bad: BTreeMap<usize, StageError>,
+}
+
+struct Sink<'a> {
+    run: &'a Run,
+    consumer: &'a Consumer,
+    member: Member<'a>,
+    stages: Stages,
+    errors: Errors,
+    class: &'static str,
+    starts_at_earliest: bool,
+    history: &'a mut History,
+}
+
+fn is_same_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
+    one.partition == other.partition && one.topic == other.topic
+}
+
+fn partition_of(raw: &ConsumerRecord) -> TopicPartition {
+    TopicPartition::new(&*raw.topic, raw.partition)
+}
+
+impl Sink<'_> {
+    async fn work(&mut self) -> Halt {
+        let interval = self.run.shared.config.values().millis("offset.flush.interval.ms");
+        let began = Instant::now();
+        let mut last_commit = began;
+        loop {
+            self.member.taken.clear();
+            // After a failure each batch is committed. If the task fails at the same place again,
+            // it then writes no more than one batch twice.
+            let is_careful = self.history.has_failed && began.elapsed() < interval;
+            let until_commit = if is_careful { Duration::ZERO } else { interval.saturating_sub(last_commit.elapsed()) };
+            let step = match self.run.control.order() {
+                Order::End(_) => return Halt::Ending,
+                order @ Order::Have(TargetState::Started) => self.turn(order, until_commit, &mut last_commit).await,
+                order => self.pause(order).await,
+            };
+            match step {
+                Ok(()) | Err(Halt::Rebalanced) => tokio::task::yield_now().await,
+                Err(halt) => return halt,
+            }
+        }
+    }
+
+    async fn turn(&mut self, order: Order, until_commit: Duration, last_commit: &mut Instant) -> Result<(), Halt> {
+        self.run.reporter.enter(RunState::Running);
+        let began = Instant::now();
+        let limit = if self.member.has_uncommitted() && !until_commit.is_zero() { until_commit } else { IDLE_INTERVAL };
+        let raw = self.member.poll(self.consumer, limit.clamp(SHORTEST_POLL, IDLE_INTERVAL), order).await?;
+        self.member.taken.clear();
+        let mut batch = Batch { raw, done: 0, bad: BTreeMap::new() };
+        let written = self.write(&mut batch).await;
+        if matches!(written, Err(Halt::Rebalanced)) {
+            self.rewind(&batch.raw[batch.done..])?;
+        }
+        written?;
+        if began.elapsed() >= until_commit {
+            self.member.catch_up(self.consumer);
+            self.commit().await?;
+            *last_commit = Instant::now();
+        }
+        Ok(())
+    }
+
+    async fn pause(&mut self, order: Order) -> Result<(), Halt> {
+        self.commit().await?;
+        self.run.reporter.enter(RunState::Paused);
+        Ok(self.member.hold(self.consumer, IDLE_INTERVAL, order).await?)
+    }
+
+    async fn commit(&mut self) -> Result<(), Halt> {
+        let mut tries = Tries::default();
+        while let Err(error) = self.member.commit(self.consumer).await {
+            self.wait_to_retry(&mut tries, error).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits inside the group, so that the partitions stay this task's however long that takes.
+    async fn wait_to_retry(&mut self, tries: &mut Tries, error: ConnectError) -> Result<(), Halt> {
+        let (delay, began) = (self.errors.pause(tries, error)?, Instant::now());
+        while began.elapsed() < delay {
+            let order = self.run.control.order();
+            if matches!(order, Order::End(_)) {
+                return Err(Halt::Ending);
+            }
+            self.member.hold(self.consumer, delay.saturating_sub(began.elapsed()).min(IDLE_INTERVAL), order).await?;
+        }
+        if self.member.taken.is_empty() { Ok(()) } else { Err(Halt::Rebalanced) }
+    }
+
+    /// Makes the consumer return records again, of the partitions that the task has kept.
+    fn rewind(&self, unwritten: &[ConsumerRecord]) -> Result<()> {
+        for first in unwritten.chunk_by(is_same_partition).rev().map(|records| &records[0]) {
+            let partition = partition_of(first);
+            if !self.member.taken.contains(&partition) {
+                match self.consumer.seek(&partition, first.offset) {
+                    Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
+                    Err(error) => return Err(ConnectError::failed(format!("cannot go back in {partition}: {error}"))),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, batch: &mut Batch) -> Result<(), Halt> {
+        if batch.raw.is_empty() {
+            let mut tries = Tries::default();
+            while let Err(error) = self.member.task.put(&[]).await {
+                self.wait_to_retry(&mut tries, error).await?;
+            }
+            return Ok(());
+        }
+        self.run.uses_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
+        if !self.starts_at_earliest {
+            self.commit_beginnings(&batch.raw).await?;
+        }
+        let (mut records, mut places) = (Vec::with_capacity(batch.raw.len()), Vec::with_capacity(batch.raw.len()));
+        let (mut partition, mut end) = (Arc::new(partition_of(&batch.raw[0])), batch.raw.len());
+        'records: for (place, raw) in batch.raw.iter().enumerate() {
+            if partition.partition != raw.partition || *partition.topic != *raw.topic {
+                partition = Arc::new(partition_of(raw));
+            }
+            let mut tries = Tries::default();
+            loop {
+                match self.stages.decode(raw, &partition).await {
+                    Ok(Some(record)) => {
+                        records.push(record);
+                        places.push(place);
+                    }
+                    Ok(None) => {}
+                    Err(failure) if failure.error.kind() == ErrorKind::Data => {
+                        batch.bad.insert(place, failure);
+                        if !self.errors.tolerates {
+                            end = place + 1;
+                            break 'records;
+                        }
+                    }
+                    Err(failure) => {
+                        self.wait_to_retry(&mut tries, failure.error).await?;
+                        continue;
+                    }
+                }
+                break;
+            }
+        }
+        self.put(batch, &records, &places).await?;
+        self.advance(batch, end).await
+    }
+
+    /// Commits where the task begins to read. Otherwise `auto.offset.reset=latest` would let a task
+    /// that fails before its first commit skip all that it has read.
+    async fn commit_beginnings(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
+        let firsts = raw.chunk_by(is_same_partition).rev().map(|records| (partition_of(&records[0]), records[0].offset));
+        let mut beginnings = SinkOffsets::new();
+        beginnings.extend(firsts.filter(|(partition, _)| !self.member.current.contains_key(partition)));
+        self.member.current.extend(beginnings.clone());
+        self.member.store(self.consumer, beginnings).await.map(drop)
+    }
+
+    /// Puts records in their order. A range that the task refuses is put again in two halves.
+    async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], places: &[usize]) -> Result<(), Halt> {
+        let mut ranges = self.first_ranges(records);
+        let mut tries = Tries::default();
+        while let Some(range) = ranges.pop() {
+            let bad = |error| StageError { stage: "TASK_PUT", class: self.class, error };
+            match self.member.task.put(&records[range.clone()]).await {
+                Ok(rejections) => {
+                    for rejection in rejections {
+                        let place = places[range.clone()].get(rejection.index);
+                        let place = place.ok_or_else(|| ConnectError::failed("the task has rejected a record that it did not get"))?;
+                        batch.bad.insert(*place, bad(rejection.error));
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => _ = batch.bad.insert(places[range.start], bad(error)),
+                Err(error) if error.kind() == ErrorKind::Data => {
+                    let middle = range.start + range.len() / 2;
+                    ranges.extend([middle..range.end, range.start..middle]);
+                    continue;
+                }
+                Err(error) => {
+                    self.wait_to_retry(&mut tries, error).await?;
+                    ranges.push(range);
+                    continue;
+                }
+            }
+            tries = Tries::default();
+            self.advance(batch, places[range.end - 1] + 1).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the ranges to put, the first one last. A record that has failed the task stands
+    /// alone, or else a task that rejects it would write its neighbours again at each restart.
+    fn first_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
+        let (mut ranges, mut end) = (Vec::new(), records.len());
+        for place in (0..records.len()).rev().filter(|place| self.history.bad_records.contains(&records[*place].origin)) {
+            ranges.extend([place + 1..end, place..place + 1]);
+            end = place;
+        }
+        ranges.push(0..end);
+        ranges.retain(|range| !range.is_empty());
+        ranges
+    }
+
+    /// Moves past the raw records before `end`, and rejects the bad ones among them. Without
+    /// tolerance, each partition stops at its first bad record.
+    async fn advance(&mut self, batch: &mut Batch, end: usize) -> Result<(), Halt> {
+        let (mut stops, mut refusal) = (SinkOffsets::new(), None);
+        for records in batch.raw[batch.done..end].chunk_by(is_same_partition) {
+            let partition = partition_of(&records[0]);
+            batch.done += records.len();
+            while let Some(entry) = batch.bad.first_entry().filter(|entry| *entry.key() < batch.done) {
+                let (place, failure) = entry.remove_entry();
+                if let Some(error) = self.reject(&batch.raw[place], &failure).await? {
+                    stops.entry(partition.clone()).or_insert(batch.raw[place].offset);
+                    refusal.get_or_insert(error);
+                }
+            }
+            let next = stops.get(&partition).copied().unwrap_or(records[records.len() - 1].offset + 1);
+            self.member.current.insert(partition, next);
+        }
+        refusal.map_or(Ok(()), |error| Err(Halt::BadRecord(error)))
+    }
+
+    /// Reports a bad record. Returns the task's error if the user does not tolerate it.
+    async fn reject(&mut self, raw: &ConsumerRecord, failure: &StageError) -> Result<Option<ConnectError>> {
+        let mut origin = Origin::new(partition_of(raw), raw.offset);
+        origin.timestamp_type = raw.timestamp_type;
+        let is_new = !self.history.bad_records.contains(&origin);
+        if let Some(dead_letters) = self.member.dead_letters.as_mut().filter(|_| is_new) {
+            dead_letters.send(raw, failure).await?;
+        }
+        let ConsumerRecord { topic, partition, offset, timestamp, timestamp_type, .. } = raw;
+        let details = || {
+            let times = format!("timestamp={timestamp}, timestampType={timestamp_type:?}");
+            format!(", where consumed record is {{topic='{topic}', partition={partition}, offset={offset}, {times}}}")
+        };
+        let refusal = self.errors.reject(&format!("the record at offset {offset} of {topic}-{partition}"), &details, failure).err();
+        if refusal.is_some() && is_new {
+            self.history.bad_records.push(origin);
+        }
+        Ok(refusal)
+    }
+}

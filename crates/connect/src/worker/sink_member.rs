@@ -1,0 +1,191 @@
+//! A sink task as a member of its consumer group: polls, pauses, commits, and hands partitions over.
+//!
+//! Invariant: an offset is committed only after the task has confirmed it in `pre_commit`, and the
+//! brokers have the dead letters before it.
+//!
+//! Source: `WorkerSinkTask.commitOffsets`, `WorkerSinkTask.HandleRebalance`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use ottla_client::consumer::{OffsetAndMetadata, RebalanceHook};
+use ottla_client::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
+use ottla_connect_api::{ConnectError, ErrorKind, Result, SinkOffsets, SinkTask, TopicPartition};
+use tokio::time::timeout;
+
+use super::control::Order;
+use super::dead_letters::DeadLetters;
+use super::run::Run;
+
+pub(super) struct Member<'a> {
+    run: &'a Run,
+    pub(super) task: Box<dyn SinkTask>,
+    pub(super) dead_letters: Option<DeadLetters>,
+    /// For each partition that has had records, the offset after those that were put or skipped.
+    pub(super) current: SinkOffsets,
+    committed: SinkOffsets,
+    /// The partitions that were taken from the task since the caller has cleared this.
+    pub(super) taken: Vec<TopicPartition>,
+    /// Whether another consumer has taken this one's `group.instance.id`.
+    pub(super) is_fenced: bool,
+    is_holding: bool,
+    /// Whether a poll is inside a call of the task, where it must not be dropped.
+    is_in_task: Arc<AtomicBool>,
+}
+
+pub(super) enum PollError {
+    Consumer(ConsumerError),
+    Task(ConnectError),
+}
+
+impl From<ConsumerError> for PollError {
+    fn from(error: ConsumerError) -> PollError {
+        PollError::Consumer(error)
+    }
+}
+
+impl<'a> Member<'a> {
+    pub(super) fn new(run: &'a Run, task: Box<dyn SinkTask>, dead_letters: Option<DeadLetters>) -> Member<'a> {
+        let (current, committed, taken) = Default::default();
+        Member { run, task, dead_letters, current, committed, taken, is_fenced: false, is_holding: false, is_in_task: Arc::default() }
+    }
+
+    /// Returns the next records. It returns none after `limit`, or if `order` no longer holds.
+    pub(super) async fn poll(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<Vec<ConsumerRecord>> {
+        let (run, is_in_task) = (self.run, self.is_in_task.clone());
+        let result = {
+            let mut poll = std::pin::pin!(consumer.poll_with_hook(limit, self));
+            tokio::select! {
+                biased;
+                result = &mut poll => result,
+                _ = run.control.other_than(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
+            }
+        };
+        match result {
+            Ok(records) => Ok(records),
+            Err(PollError::Task(error)) => Err(error),
+            Err(PollError::Consumer(error)) => {
+                self.is_fenced = error.code() == Some(ErrorCode::FencedInstanceId);
+                Err(ConnectError::failed(format!("cannot read the topics: {error}")))
+            }
+        }
+    }
+
+    /// Reads nothing, and stays in the group, for `limit` or until `order` no longer holds.
+    pub(super) async fn hold(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<()> {
+        self.is_holding = true;
+        pause(consumer, &consumer.assignment());
+        let records = self.poll(consumer, limit, order).await?;
+        self.is_holding = false;
+        for partition in consumer.paused() {
+            // A partition that has been lost since is not paused either.
+            let _ = consumer.resume(&[partition]);
+        }
+        if records.is_empty() { Ok(()) } else { Err(ConnectError::failed("a paused consumer has returned records")) }
+    }
+
+    pub(super) fn has_uncommitted(&self) -> bool {
+        self.current != self.committed
+    }
+
+    /// Moves past transaction markers and aborted records, so that a task that has caught up shows
+    /// no lag. All records that the consumer has returned must have been handled.
+    pub(super) fn catch_up(&mut self, consumer: &Consumer) {
+        for (partition, offset) in &mut self.current {
+            if let Some(Ok(position)) = consumer.position(partition).now_or_never() {
+                *offset = position;
+            }
+        }
+    }
+
+    /// Lets the task make its records durable, and commits what it confirms.
+    pub(super) async fn commit(&mut self, consumer: &Consumer) -> Result<()> {
+        if !self.has_uncommitted() {
+            return Ok(());
+        }
+        let mut offsets = self.task.pre_commit(self.current.clone()).await?;
+        if let Some(dead_letters) = &mut self.dead_letters {
+            dead_letters.confirm().await?;
+        }
+        offsets.retain(|partition, offset| {
+            self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset)) && self.committed.get(partition) != Some(offset)
+        });
+        self.store(consumer, offsets).await.map(drop)
+    }
+
+    /// Commits offsets, and returns whether that has worked. If not, the next commit makes up for it.
+    pub(super) async fn store(&mut self, consumer: &Consumer, offsets: SinkOffsets) -> Result<bool> {
+        if offsets.is_empty() {
+            return Ok(true);
+        }
+        let request = offsets.iter().map(|(partition, offset)| (partition.clone(), OffsetAndMetadata::from(*offset))).collect();
+        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        let reason = match timeout(limit, consumer.commit_sync_offsets(&request)).await {
+            Ok(Ok(())) => {
+                self.committed.extend(offsets);
+                return Ok(true);
+            }
+            Ok(Err(error)) if matches!(error.code(), Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)) => {
+                return Err(ConnectError::failed(format!("cannot commit offsets: {error}")));
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("the brokers have not answered within offset.flush.timeout.ms, {} ms", limit.as_millis()),
+        };
+        self.run.reporter.warn(&format!("cannot commit offsets for now: {reason}"));
+        Ok(false)
+    }
+
+    /// Commits before partitions go. That cannot wait for a system that is away, so then their next
+    /// owner repeats some records.
+    pub(super) async fn hand_over(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<()> {
+        match self.commit(consumer).await {
+            Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&format!("cannot commit offsets: {error}")),
+            result => result?,
+        }
+        self.forget(partitions).await
+    }
+
+    async fn forget(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        for partition in partitions {
+            self.current.remove(partition);
+            self.committed.remove(partition);
+        }
+        self.taken.extend_from_slice(partitions);
+        if partitions.is_empty() { Ok(()) } else { self.task.close(partitions).await }
+    }
+}
+
+fn pause(consumer: &Consumer, partitions: &[TopicPartition]) {
+    for partition in partitions {
+        // A partition that has been lost since returns no records either.
+        let _ = consumer.pause(std::slice::from_ref(partition));
+    }
+}
+
+impl RebalanceHook for Member<'_> {
+    type Error = PollError;
+
+    async fn on_partitions_revoked(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+        self.is_in_task.store(true, Ordering::Relaxed);
+        let result = self.hand_over(consumer, partitions).await;
+        self.is_in_task.store(false, Ordering::Relaxed);
+        result.map_err(PollError::Task)
+    }
+
+    async fn on_partitions_lost(&mut self, _: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+        self.run.reporter.warn("it has dropped out of its group, so the records since its last commit are read again");
+        self.is_in_task.store(true, Ordering::Relaxed);
+        let result = self.forget(partitions).await;
+        self.is_in_task.store(false, Ordering::Relaxed);
+        result.map_err(PollError::Task)
+    }
+
+    async fn on_partitions_assigned(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+        if self.is_holding {
+            pause(consumer, partitions);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,316 @@
+//! Runs a source task, and stores its offsets: after the brokers have the records before them, or in
+//! one transaction with those records (KIP-618).
+//!
+//! Source: `WorkerSourceTask`, `ExactlyOnceWorkerSourceTask`.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use ottla_client::ProducerRecord;
+use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Result, SourceBatch, SourceConnector, SourceTask};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::control::Order;
+use super::errors::Tries;
+use super::in_flight::{Acknowledged, InFlight, Runs};
+use super::offsets::ConnectorOffsets;
+use super::run::{History, Run};
+use super::source_writer::{Writer, in_transaction};
+use super::status::{RunState, TargetState, TaskId};
+use crate::config::{ConnectorConfig, WorkerConfig};
+
+/// The least time between two polls that return nothing, for a task that does not wait itself.
+const SHORTEST_IDLE: Duration = Duration::from_millis(5);
+/// How long the brokers may take before the status says so.
+const PATIENCE: Duration = Duration::from_secs(30);
+const ABORT_LIMIT: Duration = Duration::from_secs(1);
+/// The records after which a transaction ends before its interval, which bounds the task's memory.
+const MAX_TRANSACTION_RECORDS: usize = 500_000;
+
+pub(super) fn transactional_id(worker: &WorkerConfig, id: &TaskId) -> String {
+    format!("{}-{id}", worker.values().string("group.id"))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Boundary {
+    Poll,
+    Interval,
+    Connector,
+}
+
+/// The transactions of an exactly-once task.
+struct Transaction {
+    boundary: Boundary,
+    is_open: bool,
+    records: usize,
+    /// Whether the connector has asked for the end, and has sent no record since.
+    is_complete: bool,
+    written: Vec<Runs>,
+}
+
+pub(super) async fn run(
+    run: &Run,
+    id: &TaskId,
+    config: &ConnectorConfig,
+    connector: &dyn SourceConnector,
+    own: &Config,
+    history: &mut History,
+) -> Result<()> {
+    let exactly_once = config.worker.exactly_once();
+    let start = async {
+        let writer = Writer::connect(run, config, exactly_once.then(|| transactional_id(&config.worker, id))).await?;
+        let mut store = run.shared.offsets.of(config, &run.client_id("offsets")).await?;
+        if exactly_once {
+            take_over(run, &writer, history).await?;
+        }
+        // Only now has the last transaction of an earlier task ended, one way or the other.
+        let offsets = store.read().await?;
+        store.check_writable().await?;
+        let task = connector.start_task(own, run.context(config, true)?, offsets).await?;
+        Result::<_>::Ok((writer, store, task))
+    };
+    let Some((writer, store, task)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
+    let boundary = match config.values.string("transaction.boundary") {
+        "interval" => Boundary::Interval,
+        "connector" => Boundary::Connector,
+        _ => Boundary::Poll,
+    };
+    let own_interval = "transaction.boundary.interval.ms";
+    let interval = match exactly_once && boundary == Boundary::Interval && config.values.is_set(own_interval) {
+        true => config.values.millis(own_interval),
+        false => config.worker.values().millis("offset.flush.interval.ms"),
+    };
+    let mut source = Source {
+        run,
+        task,
+        writer,
+        store,
+        in_flight: InFlight::default(),
+        unstored: Offsets::default(),
+        is_covered: true,
+        transaction: exactly_once.then(|| Transaction { boundary, is_open: false, records: 0, is_complete: false, written: Vec::new() }),
+        interval,
+        last_commit: Instant::now(),
+    };
+    let result = source.work().await;
+    if result.is_err() {
+        history.repeats_records = !source.salvage().await;
+    }
+    source.task.stop().await;
+    // This aborts an open transaction, so that readers need not wait for its time limit.
+    source.writer.producer.close(ABORT_LIMIT).await;
+    result
+}
+
+/// Fences all earlier tasks, and makes sure that no later one has started.
+async fn take_over(run: &Run, writer: &Writer<'_>, history: &mut History) -> Result<()> {
+    let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task has been started without its checks")) };
+    let has_failed = history.has_failed;
+    let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
+    if has_failed {
+        // A task that its successor has fenced must not fence that one in return.
+        judge(gate.verify().await)?;
+    }
+    gate.fence_zombies().await?;
+    writer.producer.init_transactions().await.map_err(|error| in_transaction("cannot begin to use transactions", &error))?;
+    judge(gate.verify().await)
+}
+
+struct Source<'a> {
+    run: &'a Run,
+    task: Box<dyn SourceTask>,
+    writer: Writer<'a>,
+    store: ConnectorOffsets<'a>,
+    in_flight: InFlight,
+    /// The offsets of acknowledged batches, or of those in the open transaction.
+    unstored: Offsets,
+    /// Whether offsets have followed the last record that was sent.
+    is_covered: bool,
+    transaction: Option<Transaction>,
+    interval: Duration,
+    last_commit: Instant,
+}
+
+impl Source<'_> {
+    async fn work(&mut self) -> Result<()> {
+        let (run, mut tries) = (self.run, Tries::default());
+        loop {
+            match run.control.order() {
+                Order::End(_) => return self.settle().await,
+                // A transaction must not stay open during a pause, so the task first reaches its end.
+                Order::Have(TargetState::Paused | TargetState::Stopped) if self.may_commit() => {
+                    self.settle().await?;
+                    run.rest().await;
+                    continue;
+                }
+                Order::Have(_) => run.reporter.enter(RunState::Running),
+            }
+            let began = Instant::now();
+            match self.task.poll().await {
+                Ok(batch) => {
+                    tries = Tries::default();
+                    if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < SHORTEST_IDLE {
+                        sleep(SHORTEST_IDLE).await;
+                    }
+                    if !self.send(batch).await? {
+                        return self.settle().await;
+                    }
+                }
+                Err(error) => {
+                    let delay = self.writer.errors.pause(&mut tries, error)?;
+                    self.settle().await?;
+                    run.control.unless_ending(sleep(delay)).await;
+                }
+            }
+            self.collect(InFlight::is_full).await?;
+            if self.is_commit_due() {
+                self.commit().await?;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Returns false if the task had to end before the whole batch was sent.
+    async fn send(&mut self, batch: SourceBatch) -> Result<bool> {
+        let SourceBatch { records, mut offsets, ends_transaction, .. } = batch;
+        let (count, has_offsets, control) = (records.len(), !offsets.is_empty(), &self.run.control);
+        let Some(encoded) = control.unless_overdue(self.writer.encode(records)).await.transpose()? else { return Ok(false) };
+        if control.unless_overdue(self.writer.prepare(&encoded)).await.transpose()?.is_none() {
+            return Ok(false);
+        }
+        if let Some(transaction) = &mut self.transaction {
+            if let Some(record) = encoded.iter().flatten().find(|record| Some(&*record.topic) == self.store.topic()) {
+                return Err(ConnectError::config(format!("an exactly-once source cannot write to {}, which has its offsets", record.topic)));
+            }
+            transaction.is_complete = ends_transaction || (transaction.is_complete && count == 0);
+            transaction.records += count;
+            if count > 0 && !std::mem::replace(&mut transaction.is_open, true) {
+                self.writer.producer.begin_transaction().map_err(|error| in_transaction("cannot begin a transaction", &error))?;
+            }
+        }
+        self.is_covered &= count == 0;
+        let Some((deliveries, bytes)) = control.unless_overdue(self.writer.send(encoded)).await.transpose()? else { return Ok(false) };
+        self.is_covered |= has_offsets;
+        if self.transaction.is_some() {
+            self.unstored.extend(std::mem::take(&mut offsets));
+        }
+        if count > 0 || !offsets.is_empty() {
+            self.in_flight.push(deliveries, bytes, offsets);
+        }
+        Ok(true)
+    }
+
+    /// Handles the batches that the brokers have acknowledged. It waits for more while `must_wait`
+    /// holds, unless the task is overdue.
+    async fn collect(&mut self, must_wait: fn(&InFlight) -> bool) -> Result<()> {
+        loop {
+            let next = match must_wait(&self.in_flight) {
+                true => self.run.control.unless_overdue(timeout(PATIENCE, self.in_flight.next())).await,
+                false => self.in_flight.next().now_or_never().map(Ok),
+            };
+            let acknowledged = match next {
+                Some(Ok(Some(acknowledged))) => acknowledged,
+                Some(Err(_)) => {
+                    self.run.reporter.warn(&format!("the brokers have acknowledged no record for {} seconds", PATIENCE.as_secs()));
+                    continue;
+                }
+                Some(Ok(None)) | None => return Ok(()),
+            };
+            let Acknowledged { written, failures, offsets } = acknowledged;
+            if let Err(error) = failures.iter().try_for_each(|(topic, error)| self.writer.undelivered(topic, error)) {
+                // The offsets of later batches lie after the missing record.
+                (self.in_flight, self.is_covered) = (InFlight::default(), false);
+                return Err(error);
+            }
+            self.unstored.extend(offsets);
+            match &mut self.transaction {
+                _ if written.is_empty() => {}
+                Some(transaction) => transaction.written.push(Runs::new(&written)),
+                None => self.task.written(&written).await?,
+            }
+        }
+    }
+
+    /// Returns whether a commit now would leave no record in a transaction without its offsets.
+    fn may_commit(&self) -> bool {
+        self.transaction.as_ref().is_none_or(|it| !it.is_open || (self.is_covered && (it.boundary != Boundary::Connector || it.is_complete)))
+    }
+
+    fn is_commit_due(&self) -> bool {
+        let is_time = self.last_commit.elapsed() >= self.interval;
+        let is_wanted = self.transaction.as_ref().map_or(is_time, |transaction| match transaction.boundary {
+            Boundary::Poll => true,
+            Boundary::Interval => is_time || transaction.records >= MAX_TRANSACTION_RECORDS,
+            Boundary::Connector => is_time || transaction.is_complete,
+        });
+        is_wanted && !self.unstored.is_empty() && self.may_commit()
+    }
+
+    /// Commits all that can be committed, before the task rests or ends.
+    async fn settle(&mut self) -> Result<()> {
+        self.collect(|in_flight| !in_flight.is_empty()).await?;
+        if !self.unstored.is_empty() && self.may_commit() { self.commit().await } else { Ok(()) }
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        self.last_commit = Instant::now();
+        if self.transaction.is_some() {
+            self.commit_transaction().await?;
+        } else if let Err(error) = self.store.write(&self.unstored).await {
+            if error.kind() != ErrorKind::Retriable {
+                return Err(error);
+            }
+            self.run.reporter.warn(&format!("cannot store offsets for now: {error}"));
+            return Ok(());
+        }
+        let stored = std::mem::take(&mut self.unstored);
+        if let Err(error) = self.store.copy_to_worker(&stored).await {
+            self.run.reporter.warn(&format!("the offsets are stored, but their copy in the worker's topic is not: {error}"));
+        }
+        match self.task.commit(&stored).await {
+            Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&error.to_string()),
+            result => result?,
+        }
+        Ok(())
+    }
+
+    async fn commit_transaction(&mut self) -> Result<()> {
+        let (Some(transaction), Some(topic)) = (&mut self.transaction, self.store.topic()) else { return Ok(()) };
+        let (producer, failed) = (&self.writer.producer, |error| in_transaction("cannot commit a transaction", &error));
+        if !std::mem::replace(&mut transaction.is_open, true) {
+            producer.begin_transaction().map_err(failed)?;
+        }
+        for (key, value) in self.store.records(&self.unstored) {
+            // The commit fails unless the brokers have this record.
+            producer.send(ProducerRecord { topic, key: Some(&key), value: value.as_deref(), ..Default::default() }).await.map_err(failed)?;
+        }
+        producer.commit_transaction().await.map_err(failed)?;
+        (transaction.is_open, transaction.is_complete, transaction.records) = (false, false, 0);
+        self.collect(|in_flight| !in_flight.is_empty()).await?;
+        for runs in self.transaction.as_mut().map(|transaction| std::mem::take(&mut transaction.written)).unwrap_or_default() {
+            self.task.written(&runs.written()).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the offsets of what has arrived, after a failure. Returns whether they cover all that
+    /// was sent.
+    async fn salvage(&mut self) -> bool {
+        if let Some(transaction) = &self.transaction {
+            return !transaction.is_open;
+        }
+        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        let arrivals = async {
+            while let Some(acknowledged) = self.in_flight.next().await {
+                if !acknowledged.failures.is_empty() {
+                    return false;
+                }
+                self.unstored.extend(acknowledged.offsets);
+            }
+            true
+        };
+        let has_arrived = timeout(limit, arrivals).await.unwrap_or(false);
+        let is_stored = self.unstored.is_empty() || self.store.write(&self.unstored).await.is_ok();
+        has_arrived && is_stored && self.is_covered
+    }
+}

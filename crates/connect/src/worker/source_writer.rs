@@ -1,0 +1,186 @@
+//! Converts the batches of a source, and hands them to its producer.
+//!
+//! Source: `AbstractWorkerSourceTask.sendRecords`.
+
+use std::sync::Arc;
+
+use ottla_client::{ClientError, ClientKind, ErrorCode, Producer, ProducerRecord};
+use ottla_connect_api::{ConnectError, ErrorKind, Record, Result};
+use ottla_wire::common::topic_name;
+
+use super::errors::{Errors, StageError, Tries};
+use super::in_flight::Deliveries;
+use super::run::Run;
+use super::stages::{Encoded, Stages};
+use super::topics::NewTopics;
+use crate::config::ConnectorConfig;
+use crate::storage::failure;
+
+const PRODUCER: &str = "org.apache.kafka.clients.producer.KafkaProducer";
+
+pub(super) struct Writer<'a> {
+    run: &'a Run,
+    pub(super) producer: Producer,
+    pub(super) errors: Errors,
+    stages: Stages,
+    new_topics: Option<NewTopics>,
+    max_request_size: usize,
+    is_transactional: bool,
+    /// The last topic whose name was found valid.
+    valid_topic: Option<Arc<str>>,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) async fn connect(run: &'a Run, config: &ConnectorConfig, transactional_id: Option<String>) -> Result<Writer<'a>> {
+        let stages = Stages::new(config)?;
+        let mut properties = config.clients().properties(ClientKind::Producer, &run.client_id("producer"))?;
+        let is_transactional = transactional_id.is_some();
+        if let Some(id) = transactional_id {
+            properties.extend([("transactional.id".to_owned(), id), ("enable.idempotence".to_owned(), "true".to_owned())]);
+        }
+        let client = config.clients().config_with(ClientKind::Producer, &properties)?;
+        Ok(Writer {
+            run,
+            producer: Producer::connect(&client).await.map_err(|error| failure("cannot connect to the brokers", &error))?,
+            errors: Errors::new(&config.values, run.reporter.clone()),
+            stages,
+            new_topics: NewTopics::open(run, config).await?,
+            max_request_size: client.size("max.request.size"),
+            is_transactional,
+            valid_topic: None,
+        })
+    }
+
+    /// Converts a whole batch before any of it is sent. Offsets cover whole batches, so a task that
+    /// fails over a record would otherwise write those before it again at each restart.
+    pub(super) async fn encode(&mut self, records: Vec<Record>) -> Result<Vec<Option<Encoded>>> {
+        let mut batch = Vec::with_capacity(records.len());
+        let is_transformed = self.stages.has_transforms();
+        for record in records {
+            let record = if is_transformed { self.transform(record).await? } else { Some(record) };
+            let (mut encoded, mut tries) = (None, Tries::default());
+            while let Some(record) = &record {
+                match self.stages.encode(record).await.and_then(|encoded| self.check(encoded)) {
+                    Ok(checked) => encoded = Some(checked),
+                    Err(failure) => match self.recover(&mut tries, &record.topic, Some(record), failure).await? {
+                        true => continue,
+                        false => break,
+                    },
+                }
+                break;
+            }
+            batch.push(encoded);
+        }
+        Ok(batch)
+    }
+
+    async fn transform(&mut self, mut record: Record) -> Result<Option<Record>> {
+        let mut tries = Tries::default();
+        loop {
+            let (topic, copy) = (record.topic.clone(), self.errors.needs_record().then(|| record.clone()));
+            let failure = match self.stages.transform(record, None) {
+                Ok(record) => return Ok(record),
+                Err(failure) => failure,
+            };
+            match (self.recover(&mut tries, &topic, copy.as_ref(), failure).await?, copy) {
+                (true, Some(copy)) => record = copy,
+                _ => return Ok(None),
+            }
+        }
+    }
+
+    /// Refuses what no broker takes, while the record can still be skipped without harm.
+    fn check(&mut self, mut encoded: Encoded) -> Result<Encoded, StageError> {
+        let refuse = |reason| Err(StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: ConnectError::data(reason) });
+        if self.valid_topic.as_ref() != Some(&encoded.topic) {
+            if let Err(reason) = topic_name::validate(&encoded.topic) {
+                return refuse(reason);
+            }
+            self.valid_topic = Some(encoded.topic.clone());
+        }
+        encoded.timestamp = encoded.timestamp.filter(|timestamp| *timestamp != -1);
+        match (encoded.size(), encoded.timestamp, encoded.partition) {
+            (size, ..) if size > self.max_request_size => {
+                refuse(format!("it has {size} bytes, and producer.override.max.request.size allows {}", self.max_request_size))
+            }
+            (_, Some(timestamp @ ..0), _) => refuse(format!("its timestamp is {timestamp}")),
+            (_, _, Some(partition @ ..0)) => refuse(format!("its partition is {partition}")),
+            _ => Ok(encoded),
+        }
+    }
+
+    /// Returns true after a pause before another try, and false if the record is skipped.
+    async fn recover(&mut self, tries: &mut Tries, topic: &str, record: Option<&Record>, failure: StageError) -> Result<bool> {
+        if failure.error.kind() != ErrorKind::Data {
+            tokio::time::sleep(self.errors.pause(tries, failure.error)?).await;
+            return Ok(true);
+        }
+        let shown = |record: &Record| format!(", where source record is {{topic='{topic}', key={}, value={}}}", record.key.value, record.value.value);
+        self.errors.reject(&format!("a record for {topic}"), &|| record.map(shown).unwrap_or_default(), &failure).map(|()| false)
+    }
+
+    /// Creates the topics that a batch needs.
+    pub(super) async fn prepare(&mut self, batch: &[Option<Encoded>]) -> Result<()> {
+        let mut last = None;
+        for topic in batch.iter().flatten().map(|record| &record.topic) {
+            if last.replace(topic) == Some(topic) {
+                continue;
+            }
+            if let Some(new_topics) = &mut self.new_topics {
+                new_topics.ensure(topic).await?;
+            }
+        }
+        self.run.uses_topics(&mut batch.iter().flatten().map(|record| &record.topic));
+        Ok(())
+    }
+
+    /// Returns a delivery for each record that was sent, and the number of their bytes.
+    pub(super) async fn send(&mut self, batch: Vec<Option<Encoded>>) -> Result<(Deliveries, usize)> {
+        let (mut deliveries, mut bytes) = (Vec::with_capacity(batch.len()), 0);
+        for record in batch {
+            let mut sent = None;
+            if let Some(record) = record {
+                bytes += record.size();
+                let Encoded { topic, partition, timestamp, key, value, headers } = record;
+                let (key, value) = (key.as_deref(), value.as_deref());
+                match self.producer.send(ProducerRecord { topic: &topic, partition, timestamp, key, value, headers: &headers }).await {
+                    Ok(delivery) => sent = Some((topic, delivery)),
+                    Err(error) => self.undelivered(&topic, &error)?,
+                }
+            }
+            deliveries.push(sent);
+        }
+        Ok((deliveries, bytes))
+    }
+
+    /// Skips a record that the brokers will never take, if the user tolerates that.
+    ///
+    /// Differs: Java then skips after any error, such as a missing right to write.
+    pub(super) fn undelivered(&mut self, topic: &str, error: &ClientError) -> Result<()> {
+        let is_bad = match error.code() {
+            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidTimestamp) => true,
+            // A broker refuses the good records in the batch of a bad one with the same code.
+            Some(ErrorCode::InvalidRecord) => !error.to_string().contains("others in its batch"),
+            _ => false,
+        };
+        if self.is_transactional {
+            return Err(in_transaction(format_args!("cannot write to {topic}"), error));
+        }
+        if !is_bad {
+            return Err(ConnectError::failed(format!("cannot write to {topic}: {error}")));
+        }
+        let failure = StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: ConnectError::data(error) };
+        self.errors.reject(&format!("a record for {topic}"), &String::new, &failure)
+    }
+}
+
+/// Returns the error of a task whose transaction cannot go on.
+pub(super) fn in_transaction(doing: impl std::fmt::Display, error: &ClientError) -> ConnectError {
+    let advice = match error.code() {
+        Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState) => {
+            ". Either a newer task has started, or the transaction took longer than producer.override.transaction.timeout.ms"
+        }
+        _ => "",
+    };
+    ConnectError::failed(format!("{doing}: {}{advice}", error.to_string().trim_end_matches('.')))
+}
