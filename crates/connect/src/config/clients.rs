@@ -94,7 +94,11 @@ impl Clients<'_> {
             }
             Result::<_>::Ok(properties)
         };
-        Ok(LogClients { admin: beside_producer(ClientKind::Admin)?, consumer: beside_producer(ClientKind::Consumer)?, producer: Some(producer) })
+        Ok(LogClients {
+            admin: beside_producer(ClientKind::Admin)?,
+            consumer: beside_producer(ClientKind::Consumer)?,
+            producer: Some(producer),
+        })
     }
 
     /// Returns the group of a sink's consumers.

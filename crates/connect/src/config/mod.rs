@@ -14,7 +14,7 @@ mod worker_keys;
 
 pub(crate) use self::clients::{Clients, client_config};
 pub(crate) use self::connector::{ConnectorConfig, Stage, Transform};
-pub(crate) use self::infos::{ConfigInfos, describe};
+pub(crate) use self::infos::describe;
 pub(crate) use self::references::{Redactor, Resolved};
 pub(crate) use self::secrets::{hide_secrets, restore_secrets};
 pub(crate) use self::topic_creation::TopicCreation;

@@ -130,7 +130,10 @@ mod tests {
         for (url, shown) in [
             ("mongodb://app:p@ss/w@a:27017,b:27017/db", "mongodb://app:[hidden]@a:27017,b:27017/db"),
             ("http://a:one@x:9200,https://b:two@y", "http://a:[hidden]@x:9200,https://b:[hidden]@y"),
-            ("jdbc:postgresql://db:5432/shop?user=a@b&password=x?y&ssl=true", "jdbc:postgresql://db:5432/shop?user=a@b&password=[hidden]&ssl=true"),
+            (
+                "jdbc:postgresql://db:5432/shop?user=a@b&password=x?y&ssl=true",
+                "jdbc:postgresql://db:5432/shop?user=a@b&password=[hidden]&ssl=true",
+            ),
             ("jdbc:mysql://db/shop?Password=x", "jdbc:mysql://db/shop?Password=[hidden]"),
             ("redis://:secret@cache", "redis://:[hidden]@cache"),
             ("http://${env:USER}:${env:PASSWORD}@host", "http://${env:USER}:${env:PASSWORD}@host"),

@@ -67,7 +67,9 @@ fn topic(config: &Properties, group: &str, default: Option<&NewTopic>) -> Result
             (Some((_, Ok(-1))), _) => return Ok(None),
             (Some((_, Ok(count))), _) if (1..=max).contains(&count) => return Ok(Some(count)),
             (None, Some(inherited)) => return Ok(inherited),
-            (Some((text, _)), _) => format!("Invalid value {text} for configuration {key}: it must be positive, or -1 to use the broker's default"),
+            (Some((text, _)), _) => {
+                format!("Invalid value {text} for configuration {key}: it must be positive, or -1 to use the broker's default")
+            }
             (None, None) => format!("Missing required configuration \"{key}\" which has no default value."),
         };
         Err(ConfigProblem::new(key, message))

@@ -41,7 +41,8 @@ pub(crate) async fn validate(worker: &WorkerConfig, plugins: &Plugins, raw: &Pro
     let mut infos = guarded(async { Validation::run(worker, plugins, &resolved) }).await.map_err(redacted)?;
     if infos.errors().is_empty() {
         let asked = guarded(ask_connector(connector(plugins, &resolved.properties)?, &resolved.properties));
-        let failure = |reason: String| vec![ConfigProblem::new("connector.class", format!("The connector cannot check its config: {reason}"))];
+        let failure =
+            |reason: String| vec![ConfigProblem::new("connector.class", format!("The connector cannot check its config: {reason}"))];
         let problems = match tokio::time::timeout(CONNECTOR_LIMIT, asked).await {
             Ok(Ok(problems)) => problems,
             Ok(Err(error)) => failure(error.to_string()),
@@ -156,7 +157,8 @@ impl<'a> Validation<'a> {
             _ => None,
         };
         if let Some(group) = &group {
-            let label = format!("{} type for {}", if part.ty == PluginType::Predicate { "Predicate" } else { "Transformation" }, part.alias);
+            let label =
+                format!("{} type for {}", if part.ty == PluginType::Predicate { "Predicate" } else { "Transformation" }, part.alias);
             let mut info = Info::of(TYPE.facts()).placed(group, 0, "LONG", &label);
             info.recommended = self.classes(part.ty);
             self.infos.infos.entry(part.class_key.clone()).or_insert(info);
@@ -177,7 +179,8 @@ impl<'a> Validation<'a> {
         let mut problems = definition.problems(&settings);
         let is_complete = problems.is_empty();
         // An alias may begin with another alias and a dot.
-        let is_of_another = |key: &str| parts.iter().any(|it| it.prefix.len() > prefix.len() && format!("{prefix}{key}").starts_with(&it.prefix));
+        let is_of_another =
+            |key: &str| parts.iter().any(|it| it.prefix.len() > prefix.len() && format!("{prefix}{key}").starts_with(&it.prefix));
         let is_known = |key: &str| definition.has(key) || if group.is_some() { key == "type" } else { self.is_leftover(key) };
         problems.extend(settings.keys().filter(|key| !is_known(key) && !is_of_another(key)).map(|key| definition.unknown(key)));
         for ConfigProblem { key, message } in problems {
@@ -195,7 +198,8 @@ impl<'a> Validation<'a> {
         let (predicate, negate) = (format!("{prefix}predicate"), format!("{prefix}negate"));
         match self.text(&predicate) {
             "" if settings.get("negate").is_some_and(|negate| negate.trim().eq_ignore_ascii_case("true")) => {
-                let message = format!("Config '{negate}' was provided but there is no config '{predicate}' defining a predicate to be negated.");
+                let message =
+                    format!("Config '{negate}' was provided but there is no config '{predicate}' defining a predicate to be negated.");
                 self.refuse(&negate, message);
             }
             alias if !alias.is_empty() && !items(self.config, "predicates").any(|listed| listed == alias) => {
@@ -214,7 +218,8 @@ impl<'a> Validation<'a> {
     /// Checks a key that no definition has.
     fn check_other(&mut self, key: &str, ty: PluginType, known: &ConfigDef) {
         let of_converter = CONVERTERS.iter().find_map(|(class, ty)| Some((*class, *ty, key.strip_prefix(class)?.strip_prefix('.')?)));
-        let of_alias = ["transforms", "predicates"].into_iter().find(|list| key.strip_prefix(list).is_some_and(|rest| rest.starts_with('.')));
+        let of_alias =
+            ["transforms", "predicates"].into_iter().find(|list| key.strip_prefix(list).is_some_and(|rest| rest.starts_with('.')));
         let is_source = ty == PluginType::Source;
         let message = if is_override(key) || (is_source && TopicCreation::has(self.config, key)) {
             self.infos.infos.entry(key.to_owned()).or_default();

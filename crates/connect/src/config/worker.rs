@@ -29,13 +29,20 @@ pub(crate) struct WorkerConfig {
 impl WorkerConfig {
     /// Resolves references and checks the keys. `is_rest_key` says which other keys have an effect.
     /// `like_kafka` is `KAFKA_CLI_COMPAT=4.3`.
-    pub(crate) fn new(mode: Mode, mut properties: Properties, is_rest_key: &dyn Fn(&str) -> bool, like_kafka: bool) -> Result<WorkerConfig> {
+    pub(crate) fn new(
+        mode: Mode,
+        mut properties: Properties,
+        is_rest_key: &dyn Fn(&str) -> bool,
+        like_kafka: bool,
+    ) -> Result<WorkerConfig> {
         let mut definition = PREFIXES.into_iter().fold(ConfigDef::new(COMMON), ConfigDef::with_prefix);
         definition = match mode {
             Mode::Standalone => definition.with_keys(STANDALONE),
-            Mode::Distributed => {
-                definition.with_keys(DISTRIBUTED).with_prefix("config.storage.").with_prefix("offset.storage.").with_prefix("status.storage.")
-            }
+            Mode::Distributed => definition
+                .with_keys(DISTRIBUTED)
+                .with_prefix("config.storage.")
+                .with_prefix("offset.storage.")
+                .with_prefix("status.storage."),
         };
         let warnings = properties.keys().filter(|key| !is_rest_key(key)).filter_map(|key| warning(&definition, key)).collect();
         properties.retain(|key, _| is_rest_key(key) || why_without_effect(key).is_none());

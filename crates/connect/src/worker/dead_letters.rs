@@ -75,7 +75,9 @@ impl DeadLetters {
                 ("exception.message", message.clone()),
                 ("exception.stacktrace", format!("{exception}: {message}\n")),
             ];
-            headers.extend(facts.map(|(key, value)| RecordHeader { key: format!("__connect.errors.{key}").into(), value: Some(value.into()) }));
+            headers.extend(
+                facts.map(|(key, value)| RecordHeader { key: format!("__connect.errors.{key}").into(), value: Some(value.into()) }),
+            );
         }
         let (key, value, timestamp) = (raw.key.as_deref(), raw.value.as_deref(), Some(raw.timestamp).filter(|timestamp| *timestamp >= 0));
         let record = ProducerRecord { topic: &self.topic, partition: None, timestamp, key, value, headers: &headers };

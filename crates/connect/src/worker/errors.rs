@@ -94,7 +94,8 @@ impl Errors {
         if self.logs_each || self.last_summary.is_some_and(|moment| moment.elapsed() < SUMMARY_INTERVAL) {
             self.reporter.note(&format!("skipped a record: {cause}"));
         } else {
-            let count = if self.unmentioned == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unmentioned) };
+            let count =
+                if self.unmentioned == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unmentioned) };
             self.reporter.warn(&format!("skipped {count}: {cause}"));
             (self.unmentioned, self.last_summary) = (0, Some(Instant::now()));
         }

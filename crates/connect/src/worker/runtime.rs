@@ -87,7 +87,14 @@ impl Worker {
         self.launch(Subject::Task(id.clone()), connector_config, config, target, gate);
     }
 
-    fn launch(&self, subject: Subject, connector_config: Properties, task_config: Properties, target: TargetState, gate: Option<Arc<dyn SourceGate>>) {
+    fn launch(
+        &self,
+        subject: Subject,
+        connector_config: Properties,
+        task_config: Properties,
+        target: TargetState,
+        gate: Option<Arc<dyn SourceGate>>,
+    ) {
         self.running().entry(subject.clone()).or_insert_with(|| {
             let (shared, (orders, control)) = (self.shared.clone(), Control::new(target));
             let reporter = Reporter::new(subject, shared.listener.clone(), shared.config.like_kafka());
@@ -183,10 +190,7 @@ impl Worker {
         let Factory::Source(make) = &config.plugin.factory else {
             return modify_sink_offsets(&connect_admin(config, client_id).await?, &config.clients().group(), changes).await.map(|()| false);
         };
-        let mut fields = changes.iter().flatten().flat_map(|(partition, offset)| partition.iter().chain(offset.iter().flatten()));
-        if let Some((name, _)) = fields.find(|(_, value)| value.is_array() || value.is_object()) {
-            return Err(ConnectError::config(format!("Offsets may only contain primitive types as values, but field {name} does not")));
-        }
+        check_primitive(changes.as_deref().unwrap_or_default())?;
         let mut store = self.shared.offsets.of(config, client_id).await?;
         let changes = store.plan(changes).await?;
         let is_known = match make().alter_offsets(&config.own()?, &changes).await {
@@ -212,4 +216,14 @@ impl Worker {
 
 fn client_id(connector: &str) -> String {
     format!("connector-worker-adminclient-{connector}")
+}
+
+fn check_primitive(changes: &[(JsonMap, Option<JsonMap>)]) -> Result<()> {
+    let mut fields = changes.iter().flat_map(|(partition, offset)| partition.iter().chain(offset.iter().flatten()));
+    match fields.find(|(_, value)| value.is_array() || value.is_object()) {
+        Some((name, _)) => {
+            Err(ConnectError::config(format!("Offsets may only contain primitive types as values, but field {name} does not")))
+        }
+        None => Ok(()),
+    }
 }

@@ -110,7 +110,8 @@ impl<'a> Member<'a> {
             dead_letters.confirm().await?;
         }
         offsets.retain(|partition, offset| {
-            self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset)) && self.committed.get(partition) != Some(offset)
+            self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset))
+                && self.committed.get(partition) != Some(offset)
         });
         self.store(consumer, offsets).await.map(drop)
     }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::ProducerRecord;
+use ottla_client::{Producer, ProducerRecord};
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Result, SourceBatch, SourceConnector, SourceTask};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -61,7 +61,7 @@ pub(super) async fn run(
         let writer = Writer::connect(run, config, exactly_once.then(|| transactional_id(&config.worker, id))).await?;
         let mut store = run.shared.offsets.of(config, &run.client_id("offsets")).await?;
         if exactly_once {
-            take_over(run, &writer, history).await?;
+            take_over(run, &writer.producer, history).await?;
         }
         // Only now has the last transaction of an earlier task ended, one way or the other.
         let offsets = store.read().await?;
@@ -103,7 +103,7 @@ pub(super) async fn run(
 }
 
 /// Fences all earlier tasks, and makes sure that no later one has started.
-async fn take_over(run: &Run, writer: &Writer<'_>, history: &mut History) -> Result<()> {
+async fn take_over(run: &Run, producer: &Producer, history: &mut History) -> Result<()> {
     let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task has been started without its checks")) };
     let has_failed = history.has_failed;
     let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
@@ -112,7 +112,7 @@ async fn take_over(run: &Run, writer: &Writer<'_>, history: &mut History) -> Res
         judge(gate.verify().await)?;
     }
     gate.fence_zombies().await?;
-    writer.producer.init_transactions().await.map_err(|error| in_transaction("cannot begin to use transactions", &error))?;
+    producer.init_transactions().await.map_err(|error| in_transaction("cannot begin to use transactions", &error))?;
     judge(gate.verify().await)
 }
 
@@ -180,7 +180,10 @@ impl Source<'_> {
         }
         if let Some(transaction) = &mut self.transaction {
             if let Some(record) = encoded.iter().flatten().find(|record| Some(&*record.topic) == self.store.topic()) {
-                return Err(ConnectError::config(format!("an exactly-once source cannot write to {}, which has its offsets", record.topic)));
+                return Err(ConnectError::config(format!(
+                    "an exactly-once source cannot write to {}, which has its offsets",
+                    record.topic
+                )));
             }
             transaction.is_complete = ends_transaction || (transaction.is_complete && count == 0);
             transaction.records += count;
@@ -233,7 +236,9 @@ impl Source<'_> {
 
     /// Returns whether a commit now would leave no record in a transaction without its offsets.
     fn may_commit(&self) -> bool {
-        self.transaction.as_ref().is_none_or(|it| !it.is_open || (self.is_covered && (it.boundary != Boundary::Connector || it.is_complete)))
+        self.transaction
+            .as_ref()
+            .is_none_or(|it| !it.is_open || (self.is_covered && (it.boundary != Boundary::Connector || it.is_complete)))
     }
 
     fn is_commit_due(&self) -> bool {
@@ -282,7 +287,10 @@ impl Source<'_> {
         }
         for (key, value) in self.store.records(&self.unstored) {
             // The commit fails unless the brokers have this record.
-            producer.send(ProducerRecord { topic, key: Some(&key), value: value.as_deref(), ..Default::default() }).await.map_err(failed)?;
+            producer
+                .send(ProducerRecord { topic, key: Some(&key), value: value.as_deref(), ..Default::default() })
+                .await
+                .map_err(failed)?;
         }
         producer.commit_transaction().await.map_err(failed)?;
         (transaction.is_open, transaction.is_complete, transaction.records) = (false, false, 0);

@@ -115,7 +115,9 @@ impl<'a> Writer<'a> {
             tokio::time::sleep(self.errors.pause(tries, failure.error)?).await;
             return Ok(true);
         }
-        let shown = |record: &Record| format!(", where source record is {{topic='{topic}', key={}, value={}}}", record.key.value, record.value.value);
+        let shown = |record: &Record| {
+            format!(", where source record is {{topic='{topic}', key={}, value={}}}", record.key.value, record.value.value)
+        };
         self.errors.reject(&format!("a record for {topic}"), &|| record.map(shown).unwrap_or_default(), &failure).map(|()| false)
     }
 

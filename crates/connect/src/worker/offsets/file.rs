@@ -33,7 +33,9 @@ impl OffsetFile {
     async fn blocking<T: Send + 'static>(&self, verb: &str, step: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T> {
         let path = self.0.clone();
         let result = tokio::task::spawn_blocking(move || step(&path)).await.map_err(ConnectError::failed)?;
-        result.map_err(|error| ConnectError::failed(format!("cannot {verb} {}, which offset.storage.file.filename names: {error}", self.0.display())))
+        result.map_err(|error| {
+            ConnectError::failed(format!("cannot {verb} {}, which offset.storage.file.filename names: {error}", self.0.display()))
+        })
     }
 }
 

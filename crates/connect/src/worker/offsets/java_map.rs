@@ -63,9 +63,13 @@ mod tests {
     #[test]
     fn javas_bytes_are_read_and_written() {
         // Java has written these for the map {"k": "v"}, and for one that also has a null value.
-        let [plain, with_null] = ["rO0ABXNyABFqYXZhLnV0aWwuSGFzaE1hcAUH2sHDFmDRAwACRgAKbG9hZEZhY3RvckkACXRocmVzaG9sZHhwP0AAAAAAAAx3CAAAABAAAAABdX\
-             IAAltCrPMX+AYIVOACAAB4cAAAAAFrdXEAfgACAAAAAXZ4", "rO0ABXNyABFqYXZhLnV0aWwuSGFzaE1hcAUH2sHDFmDRAwACRgAKbG9hZEZhY3RvckkACXRocmVzaG9sZHhwP0AAAAAAAAx3CAAAABAAAAACdX\
-             IAAltCrPMX+AYIVOACAAB4cAAAAAFucHVxAH4AAgAAAAFrdXEAfgACAAAAAXZ4"].map(|text| STANDARD.decode(text).expect("Base64"));
+        let [plain, with_null] = [
+            "rO0ABXNyABFqYXZhLnV0aWwuSGFzaE1hcAUH2sHDFmDRAwACRgAKbG9hZEZhY3RvckkACXRocmVzaG9sZHhwP0AAAAAAAAx3CAAAABAAAAABdX\
+             IAAltCrPMX+AYIVOACAAB4cAAAAAFrdXEAfgACAAAAAXZ4",
+            "rO0ABXNyABFqYXZhLnV0aWwuSGFzaE1hcAUH2sHDFmDRAwACRgAKbG9hZEZhY3RvckkACXRocmVzaG9sZHhwP0AAAAAAAAx3CAAAABAAAAACdX\
+             IAAltCrPMX+AYIVOACAAB4cAAAAAFucHVxAH4AAgAAAAFrdXEAfgACAAAAAXZ4",
+        ]
+        .map(|text| STANDARD.decode(text).expect("Base64"));
         let entries = Entries::from([(b"k".to_vec(), b"v".to_vec())]);
         assert_eq!(encode(&entries), plain);
         assert_eq!(decode(&with_null), Some(entries));

@@ -27,7 +27,11 @@ pub(in crate::worker) async fn sink_offsets(admin: &Admin, group: &str) -> Resul
 pub(in crate::worker) async fn modify_sink_offsets(admin: &Admin, group: &str, changes: Option<OffsetChanges>) -> Result<()> {
     let check = |result: Result<(), ClientError>| match result {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => Ok(()),
-        Err(error) if [ErrorCode::UnknownMemberId, ErrorCode::GroupSubscribedToTopic, ErrorCode::NonEmptyGroup].iter().any(|code| error.is(*code)) => {
+        Err(error)
+            if [ErrorCode::UnknownMemberId, ErrorCode::GroupSubscribedToTopic, ErrorCode::NonEmptyGroup]
+                .iter()
+                .any(|code| error.is(*code)) =>
+        {
             Err(ConnectError::failed(format!(
                 "cannot change the offsets of the group {group}, because it has members: tasks have not stopped yet, or the connector was \
                  resumed. Try again while it is stopped"

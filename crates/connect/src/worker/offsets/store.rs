@@ -87,8 +87,11 @@ impl OffsetStore {
             properties.insert("client.id".to_owned(), format!("{}-offsets", config.values().string("group.id")));
             properties
         };
-        let clients =
-            LogClients { admin: client(ClientKind::Admin), consumer: client(ClientKind::Consumer), producer: Some(client(ClientKind::Producer)) };
+        let clients = LogClients {
+            admin: client(ClientKind::Admin),
+            consumer: client(ClientKind::Consumer),
+            producer: Some(client(ClientKind::Producer)),
+        };
         Backing::topic(&config.internal_topic("offset"), &clients).await.map(OffsetStore)
     }
 
