@@ -5,7 +5,7 @@
 //!
 //! Differs: Java keeps a reference that its provider cannot resolve, which then serves as a password.
 
-use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
+use ottla_connect_api::{ConfigProblem, ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::config_providers::{ProviderError, resolve_strictly};
 
 use super::secrets::without_logins;
@@ -34,13 +34,23 @@ impl Redactor {
         other.0.iter().for_each(|(secret, shown)| self.add(secret, shown));
     }
 
+    pub(crate) fn redact_error(&self, error: &ConnectError) -> ConnectError {
+        let message = self.redact(&error.to_string());
+        match error.kind() {
+            ErrorKind::Config => ConnectError::config(message),
+            ErrorKind::Retriable => ConnectError::retriable(message),
+            _ => ConnectError::failed(message),
+        }
+    }
+
     pub(crate) fn redact(&self, message: &str) -> String {
         let mut shown = String::new();
         let (mut rest, mut after_word) = (message, false);
         while let Some(first) = rest.chars().next() {
             let is_whole = |secret: &str| !after_word && !rest[secret.len()..].starts_with(char::is_alphanumeric);
             let found = self.0.iter().find(|(secret, _)| rest.starts_with(secret) && (secret.len() >= DISTINCT_LENGTH || is_whole(secret)));
-            let (length, text) = found.map_or((first.len_utf8(), &rest[..first.len_utf8()]), |(secret, text)| (secret.len(), text.as_str()));
+            let (length, text) =
+                found.map_or((first.len_utf8(), &rest[..first.len_utf8()]), |(secret, text)| (secret.len(), text.as_str()));
             shown.push_str(text);
             (rest, after_word) = (&rest[length..], first.is_alphanumeric());
         }
