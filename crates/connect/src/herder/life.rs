@@ -150,7 +150,7 @@ impl Herder {
                     lease.remove_predecessor().await;
                 }
             };
-            tokio::join!(lease.keep(), removing);
+            tokio::join!(lease.keep(), removing, self.warn_unless_joined(settings));
             pending().await
         };
         let being_member = async {
@@ -169,6 +169,17 @@ impl Herder {
         };
         group.leave("the worker is stopping").await;
         result
+    }
+
+    /// The client retries a join in silence, which would leave a user without a clue.
+    async fn warn_unless_joined(&self, settings: &ClusterSettings) {
+        if timeout(2 * settings.group.session_timeout, self.ready()).await.is_err() {
+            warn!(
+                "this worker is still joining the group {}; check that the topic __consumer_offsets is available, which needs as many \
+                 brokers as offsets.topic.replication.factor says",
+                settings.group.group_id
+            );
+        }
     }
 
     async fn halt(&self, core: &Arc<Core>) {

@@ -63,8 +63,8 @@ impl Reports {
             return self.statuses.put(StatusRecord::Job(job, None));
         }
         // A worker that was thrown out of the group learns so by failures, and then stops its jobs.
-        let is_stale = matches!(state, State::Unassigned | State::Failed) && self.statuses.read().is_outdated(&job, &status);
-        if !is_stale {
+        let may_be_stale = state == State::Unassigned || !self.membership.borrow().is_member();
+        if !(may_be_stale && self.statuses.read().is_outdated(&job, &status)) {
             self.statuses.put(StatusRecord::Job(job, Some(status)));
         }
     }

@@ -120,11 +120,14 @@ impl StatusStore {
     /// Writes what is put, until it is dropped.
     pub(crate) async fn keep_writing(self: Arc<StatusStore>) {
         let Some(log) = &self.log else { return };
-        let mut unwritten = self.unwritten.subscribe();
+        let (mut unwritten, mut last_error) = (self.unwritten.subscribe(), None);
         while unwritten.wait_for(|unwritten| !unwritten.is_empty()).await.is_ok() {
             let records: Vec<_> = unwritten.borrow().clone().into_iter().collect();
-            if let Err(error) = log.write(&records).await {
-                warn!("{error}");
+            let earlier = std::mem::replace(&mut last_error, log.write(&records).await.err());
+            if let Some(error) = &last_error {
+                if earlier.as_ref() != Some(error) {
+                    warn!("{error}");
+                }
                 sleep(RETRY_PAUSE).await;
                 if error.kind() == ErrorKind::Retriable {
                     continue;
