@@ -1,3 +1,6 @@
 //! Kafka Connect on real processes, with the connectors that need no other server.
 
 mod fixture;
+mod scripted;
+mod sink_tasks;
+mod source_tasks;

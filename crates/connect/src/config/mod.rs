@@ -7,6 +7,8 @@ mod infos;
 mod layout;
 mod references;
 mod secrets;
+#[cfg(test)]
+mod tests;
 mod topic_creation;
 mod validation;
 mod worker;

@@ -44,6 +44,9 @@ impl Redactor {
     }
 
     pub(crate) fn redact(&self, message: &str) -> String {
+        if self.0.is_empty() {
+            return message.to_owned();
+        }
         let mut shown = String::new();
         let (mut rest, mut after_word) = (message, false);
         while let Some(first) = rest.chars().next() {

@@ -111,16 +111,6 @@ impl Worker {
         }
     }
 
-    /// Returns the connectors on this worker, also those that have failed.
-    pub(crate) fn connector_names(&self) -> Vec<String> {
-        self.running().keys().filter_map(|subject| if let Subject::Connector(name) = subject { Some(name.clone()) } else { None }).collect()
-    }
-
-    /// Returns the tasks on this worker, also those that have failed.
-    pub(crate) fn task_ids(&self) -> Vec<TaskId> {
-        self.running().keys().filter_map(|subject| if let Subject::Task(id) = subject { Some(id.clone()) } else { None }).collect()
-    }
-
     pub(crate) async fn stop_connectors(&self, names: &[String]) {
         self.stop_all(names.iter().cloned().map(Subject::Connector).collect()).await;
     }

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Origin, Result, SinkConnector, SinkOffsets, SinkRecord, TopicPartition};
 use tokio::time::Instant;
@@ -21,6 +22,7 @@ use super::sink_member::Member;
 use super::stages::Stages;
 use super::status::{RunState, TargetState, TaskId};
 use crate::config::ConnectorConfig;
+use crate::plugins::guarded;
 
 /// How often a task without records gets an empty `put`.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,7 +61,7 @@ pub(super) async fn run(
         starts_at_earliest: client.string("auto.offset.reset").is_some_and(|reset| reset.eq_ignore_ascii_case("earliest")),
         history,
     };
-    let result = match sink.work().await {
+    let result = match guarded(sink.work().map(Ok)).await.unwrap_or_else(Halt::Failed) {
         Halt::Failed(error) => Err(error),
         // The records before the bad one are not written again at each restart.
         Halt::BadRecord(error) => sink.member.hand_over(&consumer, &consumer.assignment()).await.and(Err(error)),

@@ -18,6 +18,7 @@ use super::run::{History, Run};
 use super::source_writer::{Writer, in_transaction};
 use super::status::{RunState, TargetState, TaskId};
 use crate::config::{ConnectorConfig, WorkerConfig};
+use crate::plugins::guarded;
 
 /// The least time between two polls that return nothing, for a task that does not wait itself.
 const SHORTEST_IDLE: Duration = Duration::from_millis(5);
@@ -92,7 +93,7 @@ pub(super) async fn run(
         interval,
         last_commit: Instant::now(),
     };
-    let result = source.work().await;
+    let result = guarded(source.work()).await;
     if result.is_err() {
         history.repeats_records = !source.salvage().await;
     }
@@ -261,6 +262,10 @@ impl Source<'_> {
         self.last_commit = Instant::now();
         if self.transaction.is_some() {
             self.commit_transaction().await?;
+            self.collect(|in_flight| !in_flight.is_empty()).await?;
+            for runs in self.transaction.as_mut().map(|transaction| std::mem::take(&mut transaction.written)).unwrap_or_default() {
+                self.task.written(&runs.written()).await?;
+            }
         } else if let Err(error) = self.store.write(&self.unstored).await {
             if error.kind() != ErrorKind::Retriable {
                 return Err(error);
@@ -294,20 +299,17 @@ impl Source<'_> {
         }
         producer.commit_transaction().await.map_err(failed)?;
         (transaction.is_open, transaction.is_complete, transaction.records) = (false, false, 0);
-        self.collect(|in_flight| !in_flight.is_empty()).await?;
-        for runs in self.transaction.as_mut().map(|transaction| std::mem::take(&mut transaction.written)).unwrap_or_default() {
-            self.task.written(&runs.written()).await?;
-        }
         Ok(())
     }
 
     /// Stores the offsets of what has arrived, after a failure. Returns whether they cover all that
     /// was sent.
     async fn salvage(&mut self) -> bool {
-        if let Some(transaction) = &self.transaction {
-            return !transaction.is_open;
-        }
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        if let Some(transaction) = &self.transaction {
+            // The commit fails if the brokers lack a record, or if the task has been fenced.
+            return !transaction.is_open || (self.may_commit() && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(()))));
+        }
         let arrivals = async {
             while let Some(acknowledged) = self.in_flight.next().await {
                 if !acknowledged.failures.is_empty() {

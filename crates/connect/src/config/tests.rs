@@ -1,0 +1,186 @@
+use std::sync::Arc;
+
+use ottla_client::ClientKind;
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, Offsets, Plugin, Properties, Result,
+    SinkConnector, SinkTask, SourceConnector, SourceTask, async_trait,
+};
+
+use super::{ConnectorConfig, Mode, Resolved, WorkerConfig, hide_secrets, restore_secrets, validate};
+use crate::plugins::Plugins;
+
+const SINK: &str = "name=n connector.class=DemoSink topics=t";
+const SOURCE: &str = "name=n connector.class=DemoSource";
+
+struct Demo;
+
+#[async_trait]
+impl Connector for Demo {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        assert_ne!(config.string("url"), "panic");
+        config.optional("url").map(|url| ConfigProblem::new("url", format!("{url} does not answer"))).into_iter().collect()
+    }
+}
+
+#[async_trait]
+impl SinkConnector for Demo {
+    async fn start_task(&self, _: &Config, _: Context) -> Result<Box<dyn SinkTask>> {
+        Err(ConnectError::failed("it only validates"))
+    }
+}
+
+#[async_trait]
+impl SourceConnector for Demo {
+    async fn start_task(&self, _: &Config, _: Context, _: Offsets) -> Result<Box<dyn SourceTask>> {
+        Err(ConnectError::failed("it only validates"))
+    }
+}
+
+fn plugins() -> Plugins {
+    let keys = || {
+        let types = [("url", ConfigType::String), ("pin", ConfigType::Password), ("port", ConfigType::Int)];
+        ConfigDef::new(&types.map(|(name, ty)| ConfigKey::new(name, ty, "")))
+    };
+    Plugins::new(vec![
+        Plugin::sink("demo.DemoSinkConnector", keys, || Box::new(Demo)),
+        Plugin::source("demo.DemoSourceConnector", keys, || Box::new(Demo)).with_aliases(&["old.OldSourceConnector"]),
+    ])
+}
+
+fn properties(text: &str) -> Properties {
+    text.split_whitespace().filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+fn worker(more: &str) -> WorkerConfig {
+    let usual = "bootstrap.servers=127.0.0.1:1 key.converter=JsonConverter value.converter=JsonConverter offset.storage.file.filename=x";
+    WorkerConfig::new(Mode::Standalone, properties(&format!("{usual} {more}")), &|_| false, false).expect("a worker")
+}
+
+async fn errors(worker: &WorkerConfig, base: &str, more: &str) -> String {
+    match validate(worker, &plugins(), &properties(&format!("{base} {more}"))).await {
+        Ok(infos) => infos.errors().join("\n"),
+        Err(error) => error.to_string(),
+    }
+}
+
+#[tokio::test]
+async fn what_people_write_passes() {
+    for (base, more) in [
+        (SINK, "key.converter=org.apache.kafka.connect.storage.StringConverter key.converter.schemas.enable=false"),
+        (SINK, "value.converter=Json value.converter.schema.registry.url=http://r key.converter.schemas.enable=TRUE"),
+        (SINK, "consumer.override.max.poll.records=5 errors.deadletterqueue.topic.name=dead errors.tolerance=ALL"),
+        (SINK, "transforms=a,a.b transforms.a.type=Filter transforms.a.b.type=Filter transforms.a.predicate=p predicates=p \
+                predicates.p.type=RecordIsTombstone"),
+        (SOURCE, "connector.class=OldSource topic.creation.enable=true pin=pa${ss}word"),
+        (SOURCE, "topic.creation.default.partitions=-1 topic.creation.default.replication.factor=1 topic.creation.default.retention.ms=5"),
+    ] {
+        assert_eq!(errors(&worker(""), base, more).await, "", "{more}");
+    }
+}
+
+#[tokio::test]
+async fn what_would_have_no_effect_is_refused_by_name() {
+    let filter = "transforms=a transforms.a.type=Filter";
+    for (base, more, error) in [
+        (SINK, "task.max=2", "Did you mean tasks.max?"),
+        (SINK, "value.converter=Json value.converter.schema.enable=false", "value.converter.schema.enable. Did you mean schemas.enable?"),
+        (SINK, "value.converter.schemas.enable=false", "unless the connector also sets value.converter"),
+        (SINK, "transforms.a.type=Filter", "transforms does not list its alias"),
+        (SINK, "transforms=a", "\"transforms.a.type\""),
+        (SINK, &format!("{filter} transforms.a.field=x"), "Unknown configuration transforms.a.field"),
+        (SINK, &format!("{filter} transforms.a.predicate=p"), "which predicates does not list"),
+        (SINK, &format!("{filter} transforms.a.negate=true"), "no config 'transforms.a.predicate'"),
+        (SINK, "topics.regex=t.*", "mutually exclusive"),
+        (SINK, "topics=t.*", "belongs in topics.regex"),
+        (SINK, "topics= topics.regex=d.* errors.deadletterqueue.topic.name=dead", "may not be matched"),
+        (SINK, "consumer.override.max.pol.records=5", "did you mean max.poll.records"),
+        (SINK, "consumer.override.max.poll.records=many", "Not a number"),
+        (SINK, "consumer.override.enable.auto.commit=true", "commits only what it has written"),
+        (SINK, "consumer.override.sasl.password.command=true", "may name a program"),
+        (SINK, "connector.plugin.version=3.6.1", "only the version"),
+        (SINK, "pin=${vault:db:pin}", "names no provider 'vault'"),
+        (SINK, "pin=[hidden]", "in place of a secret"),
+        (SINK, "url=panic", "has panicked"),
+        (SINK, "connector.class=com.example.Sink", "Java plug-ins do not run in ottla. The classes are: demo.DemoSinkConnector, demo."),
+        (SINK, "connector.class=io.debezium.connector.postgresql.PostgresConnector", "--features postgres"),
+        (SOURCE, "errors.deadletterqueue.topic.name=dead", "only a sink has"),
+        (SOURCE, "exactly.once.support=required", "does not have exactly-once source support enabled"),
+        (SOURCE, "transaction.boundary=connector", "does not support connector-defined"),
+        (SOURCE, "offsets.storage.topic=own", "keeps offsets in a file"),
+        (SOURCE, "topic.creation.default.partitions=1", "\"topic.creation.default.replication.factor\""),
+        (SOURCE, "topic.creation.big.partitions=9", "topic.creation.groups does not list"),
+    ] {
+        let errors = errors(&worker(""), base, more).await;
+        assert!(errors.contains(error), "{more}: {errors}");
+    }
+}
+
+#[tokio::test]
+async fn the_policy_limits_overrides() {
+    let worker = worker("connector.client.config.override.policy=Allowlist connector.client.config.override.allowlist=linger.ms");
+    assert_eq!(errors(&worker, SOURCE, "producer.override.linger.ms=1").await, "");
+    assert!(errors(&worker, SOURCE, "producer.override.acks=1").await.starts_with("The 'Allowlist' policy does not allow 'acks'"));
+}
+
+#[tokio::test]
+async fn a_result_shows_references_and_no_secret() {
+    let (allowed, other) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let [inside, outside] = [&allowed, &other].map(|folder| {
+        std::fs::write(folder.path().join("secret"), "hunter2").expect("written");
+        format!("${{d:{}:secret}}", folder.path().display())
+    });
+    let provider = "config.providers=d config.providers.d.class=DirectoryConfigProvider config.providers.d.param.allowed.paths";
+    let worker = worker(&format!("{provider}={}", allowed.path().display()));
+    for (more, shown) in [
+        (format!("port={inside}"), format!("Invalid value {inside} for")),
+        (format!("url=http://u:{inside}@h pin=hunter2"), format!("http://u:{inside}@h does not answer")),
+        ("url=http://u:hunter2@h".to_owned(), "http://u:[hidden]@h does not answer".to_owned()),
+        ("pim=hunter2 admin.override.ssl.key.password=hunter2".to_owned(), "Did you mean pin?".to_owned()),
+        (format!("pin={outside}"), "has no such value".to_owned()),
+    ] {
+        let result = validate(&worker, &plugins(), &properties(&format!("{SINK} {more}"))).await.expect("a result").to_json().to_string();
+        assert!(result.contains(&shown) && !result.contains("hunter2"), "{more}: {result}");
+    }
+}
+
+#[test]
+fn a_config_that_was_read_can_be_sent_back() {
+    let stored = properties(&format!("{SINK} pin=1 url=redis://:2@h consumer.override.sasl.jaas.config=3 key.converter.basic.auth.user.info=4"));
+    let mut shown = hide_secrets(&plugins(), &stored);
+    assert_eq!(shown.values().filter(|value| value.contains("[hidden]")).count(), 4);
+    restore_secrets(&plugins(), &mut shown, &stored);
+    assert_eq!(shown, stored);
+}
+
+async fn connector(worker: WorkerConfig, text: &str) -> ConnectorConfig {
+    let resolved = Resolved::new(&worker, &properties(text)).await.expect("resolved");
+    ConnectorConfig::new(&Arc::new(worker), &Arc::new(plugins()), &resolved).expect("a config")
+}
+
+#[tokio::test]
+async fn a_client_gets_the_workers_login_only_if_it_has_nothing_of_its_own() {
+    for (of_worker, of_connector, inherits) in
+        [("", "", true), ("producer.security.protocol=SSL", "", false), ("", "producer.override.bootstrap.servers=127.0.0.1:2", false)]
+    {
+        let config = connector(worker(&format!("sasl.password=p {of_worker}")), &format!("{SOURCE} {of_connector}")).await;
+        assert_eq!(config.clients().properties(ClientKind::Producer, "id").expect("allowed").contains_key("sasl.password"), inherits);
+    }
+}
+
+#[tokio::test]
+async fn a_new_topic_gets_the_settings_of_its_first_group() {
+    let groups = "groups=a,b default.partitions=2 default.replication.factor=-1 a.include=x.* a.exclude=xb a.cleanup.policy=compact \
+                  b.include=x.*,y b.partitions=5";
+    let groups: Vec<String> = groups.split_whitespace().map(|pair| format!("topic.creation.{pair}")).collect();
+    let creation = connector(worker(""), &format!("{SOURCE} {}", groups.join(" "))).await.topic_creation().expect("valid").expect("groups");
+    let topics = ["xa", "xb", "y", "z"].map(|name| creation.new_topic(name)).map(|topic| (topic.num_partitions, topic.configs.len()));
+    assert_eq!(topics, [(Some(2), 1), (Some(5), 0), (Some(5), 0), (Some(2), 0)]);
+}
+
+#[test]
+fn a_worker_starts_with_the_keys_of_a_real_file_and_names_the_idle_ones() {
+    let worker = worker("plugin.path=${HOME}/plugins group.id=g linger.ms=1 offset.flush.intervall.ms=1 producer.linger.ms=1");
+    let advice = ["standalone", "producer.linger.ms?", "offset.flush.interval.ms?", "built in"];
+    assert_eq!(worker.warnings().len(), advice.len());
+    assert!(worker.warnings().iter().zip(advice).all(|(warning, advice)| warning.ends_with(advice)), "{:?}", worker.warnings());
+}

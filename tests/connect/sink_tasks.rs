@@ -1,0 +1,140 @@
+//! What a worker does for a sink on bad days.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ottla::connect::{ConnectError, Rejection};
+use serde_json::json;
+
+use crate::fixture::eventually;
+use crate::scripted::{Judge, Stage};
+
+fn refuses_batches_with_bad() -> Judge {
+    Box::new(|values| if values.iter().any(|value| value.starts_with("bad")) { Err(ConnectError::data("no room")) } else { Ok(Vec::new()) })
+}
+
+fn rejects_bad() -> Judge {
+    Box::new(|values| {
+        let bad = values.iter().enumerate().filter(|(_, value)| value.starts_with("bad"));
+        Ok(bad.map(|(index, _)| Rejection { index, error: ConnectError::data("no room") }).collect())
+    })
+}
+
+fn wait_for_commit(stage: &Stage, offset: i64) {
+    eventually("the commit", || (stage.offset()["kafka_offset"] == offset).then_some(()));
+}
+
+#[test]
+fn only_the_bad_records_of_a_batch_become_dead_letters() {
+    let stage = Stage::new(&[]);
+    stage.script().judge = Some(refuses_batches_with_bad());
+    stage.broker.produce("in", &[r#""a""#, r#""bad 1""#, r#""b""#, "{no json", r#""c""#, r#""bad 2""#]);
+    stage.create(json!({
+        "topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all",
+        "errors.deadletterqueue.topic.name": "dead", "errors.deadletterqueue.context.headers.enable": "true",
+    }));
+    wait_for_commit(&stage, 6);
+    assert_eq!(stage.script().written, ["a", "b", "c"]);
+    let read = ["console-consumer", "--topic", "dead", "--from-beginning", "--max-messages", "3", "--formatter-property", "print.headers=true"];
+    let letters = stage.broker.tool(&read).replace("__connect.errors.", "");
+    let origins: Vec<&str> = letters.lines().filter_map(|line| line.split_once(",class.name:")).map(|(origin, _)| origin).collect();
+    let origin = |offset, stage| format!("topic:in,partition:0,offset:{offset},connector.name:c,task.id:0,stage:{stage}");
+    assert_eq!(origins, [origin(1, "TASK_PUT"), origin(3, "VALUE_CONVERTER"), origin(5, "TASK_PUT")]);
+    assert!(letters.contains("exception.message:no room") && letters.contains("\t{no json\n"), "{letters}");
+    assert!(stage.task("RUNNING").to_string().contains("skipped"));
+}
+
+#[test]
+fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
+    let stage = Stage::new(&[]);
+    stage.script().judge = Some(rejects_bad());
+    stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=10"]);
+    stage.broker.produce("in", &["bad", "a"]);
+    stage.create(json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.restart.enable": "false"}));
+    assert!(stage.trace().contains("cannot write a bad record to the dead letter queue dead"));
+    assert!(stage.offset().is_null());
+}
+
+#[test]
+fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
+    for (judge, before, after) in [(refuses_batches_with_bad(), "a", "a bad b"), (rejects_bad(), "a b", "a b bad b")] {
+        let stage = Stage::new(&[("offset.flush.interval.ms", "600000"), ("producer.linger.ms", "0")]);
+        stage.script().judge = Some(judge);
+        stage.broker.produce("in", &["a", "bad", "b"]);
+        stage.create(json!({"topics": "in"}));
+        assert!(stage.trace().contains("the record at offset 1 of in-0 fails at the stage TASK_PUT: no room"));
+        stage.wait_until("it has restarted", |script| script.starts > 3);
+        assert_eq!(stage.script().written.join(" "), before);
+        stage.script().judge = None;
+        wait_for_commit(&stage, 3);
+        assert_eq!(stage.script().written.join(" "), after);
+        assert!(stage.task("RUNNING").to_string().contains("no room"), "the status keeps the last error");
+    }
+}
+
+#[test]
+fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
+    let stage = Stage::new(&[]);
+    let mut has_failed = false;
+    let once = move |_: &[String]| if std::mem::replace(&mut has_failed, true) { Ok(Vec::new()) } else { Err(ConnectError::failed("down")) };
+    stage.script().judge = Some(Box::new(once));
+    stage.broker.produce("in", &["old"]);
+    stage.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
+    eventually("the task gets a record", || {
+        stage.broker.produce("in", &["new"]);
+        (stage.script().starts > 1).then_some(())
+    });
+    stage.wait_until("the record comes again", |script| !script.written.is_empty());
+}
+
+#[test]
+fn a_task_stays_in_its_group_while_it_retries() {
+    let stage = Stage::new(&[]);
+    let tries = Arc::new(AtomicUsize::new(0));
+    let counted = tries.clone();
+    let away = move |_: &[String]| if counted.fetch_add(1, Ordering::SeqCst) < 3 { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) };
+    stage.script().judge = Some(Box::new(away));
+    stage.broker.produce("in", &["a", "b", "c"]);
+    stage.create(json!({"topics": "in", "errors.retry.timeout": "-1", "consumer.override.max.poll.records": "2"}));
+    eventually("a failure", || (tries.load(Ordering::SeqCst) > 0).then_some(()));
+    // A second member makes the group rebalance, which needs a poll of the waiting task.
+    stage.broker.tool(&["topics", "--create", "--topic", "other"]);
+    stage.broker.produce("other", &["x"]);
+    assert_eq!(stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]), "x\n");
+    wait_for_commit(&stage, 3);
+    let script = stage.script();
+    assert_eq!((script.written.join(" ").as_str(), script.starts), ("a b c", 1));
+}
+
+#[test]
+fn a_pause_commits_and_a_stopped_sink_takes_new_offsets() {
+    let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);
+    stage.broker.produce("in", &["a", "b"]);
+    stage.create(json!({"topics": "in"}));
+    stage.wait_until("both are put", |script| script.written.len() == 2);
+    assert!(stage.offset().is_null());
+    stage.ask("PUT", "/pause", None);
+    stage.task("PAUSED");
+    assert_eq!((stage.offset(), stage.script().durable), (json!({"kafka_offset": 2}), 2));
+    stage.broker.produce("in", &["c"]);
+    stage.ask("PUT", "/stop", None);
+    eventually("the task is gone", || (stage.ask("GET", "/status", None)["tasks"] == json!([])).then_some(()));
+    let offsets = json!({"offsets": [{"partition": {"kafka_topic": "in", "kafka_partition": "0"}, "offset": {"kafka_offset": 1}}]});
+    stage.ask("PATCH", "/offsets", Some(&offsets));
+    stage.ask("PUT", "/resume", None);
+    stage.wait_until("it reads again", |script| script.written.len() >= 4);
+    assert_eq!(stage.script().written, ["a", "b", "b", "c"]);
+}
+
+#[test]
+fn a_secret_appears_in_neither_a_trace_nor_a_tasks_config() {
+    let stage = Stage::new(&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")]);
+    std::fs::write(stage.dir.path().join("pin"), "hunter2").expect("written");
+    let reference = format!("${{d:{}:pin}}", stage.dir.path().display());
+    stage.script().judge = Some(Box::new(|_| Err(ConnectError::failed("hunter2 is wrong"))));
+    stage.broker.produce("in", &["a"]);
+    stage.create(json!({"topics": "in", "pin": reference, "errors.restart.enable": "false"}));
+    assert_eq!(stage.trace(), format!("org.apache.kafka.connect.errors.ConnectException: {reference} is wrong"));
+    let config = &stage.ask("GET", "/tasks", None)[0]["config"];
+    assert_eq!((&config["pin"], &config["task.class"]), (&json!(reference), &json!("test.SinkTask")));
+}
