@@ -11,6 +11,7 @@ mod changes;
 mod core;
 mod error;
 mod fencing;
+mod fuzz;
 mod group;
 mod leader;
 mod leader_client;
@@ -34,6 +35,7 @@ use tokio::sync::watch;
 pub(crate) use self::answers::{ConnectorInfo, ConnectorStateInfo, Health};
 use self::core::Core;
 pub(crate) use self::error::HerderError;
+pub use self::fuzz::fuzz;
 pub(crate) use self::leader_client::{LeaderCall, LeaderClient, LeaderRequest, Signature};
 use self::membership::Leader;
 use self::settings::ClusterSettings;
@@ -71,7 +73,12 @@ impl Herder {
         Ok(Herder::new(config, plugins, surroundings, Some(cluster)))
     }
 
-    fn new(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings, cluster: Option<Arc<ClusterSettings>>) -> Arc<Herder> {
+    fn new(
+        config: Arc<WorkerConfig>,
+        plugins: Arc<Plugins>,
+        surroundings: Surroundings,
+        cluster: Option<Arc<ClusterSettings>>,
+    ) -> Arc<Herder> {
         let phase = watch::Sender::new(Phase::Starting("this worker is reading its configs and offsets".to_owned()));
         Arc::new(Herder { config, plugins, surroundings: Arc::new(surroundings), cluster, phase })
     }
