@@ -2,3 +2,6 @@
 
 mod distributed;
 mod fixture;
+mod scripted;
+mod sink_tasks;
+mod source_tasks;
