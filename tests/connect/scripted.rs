@@ -197,7 +197,8 @@ impl Stage {
 
     /// Sends a request about the connector until it is no longer refused for a rebalance.
     pub(crate) fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Value {
-        let call = || http(&self.url, method, &format!("/connectors/c{path}"), &[], body).filter(|(status, _)| ![404, 409].contains(status));
+        let call =
+            || http(&self.url, method, &format!("/connectors/c{path}"), &[], body).filter(|(status, _)| ![404, 409].contains(status));
         let (status, body) = eventually(path, call);
         assert!(status < 300, "{method} {path}: {status} {body}");
         body

@@ -35,7 +35,8 @@ fn only_the_bad_records_of_a_batch_become_dead_letters() {
     }));
     wait_for_commit(&stage, 6);
     assert_eq!(stage.script().written, ["a", "b", "c"]);
-    let read = ["console-consumer", "--topic", "dead", "--from-beginning", "--max-messages", "3", "--formatter-property", "print.headers=true"];
+    let read =
+        ["console-consumer", "--topic", "dead", "--from-beginning", "--max-messages", "3", "--formatter-property", "print.headers=true"];
     let letters = stage.broker.tool(&read).replace("__connect.errors.", "");
     let origins: Vec<&str> = letters.lines().filter_map(|line| line.split_once(",class.name:")).map(|(origin, _)| origin).collect();
     let origin = |offset, stage| format!("topic:in,partition:0,offset:{offset},connector.name:c,task.id:0,stage:{stage}");
@@ -50,7 +51,9 @@ fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
     stage.script().judge = Some(rejects_bad());
     stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=10"]);
     stage.broker.produce("in", &["bad", "a"]);
-    stage.create(json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.restart.enable": "false"}));
+    stage.create(
+        json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.restart.enable": "false"}),
+    );
     assert!(stage.trace().contains("cannot write a bad record to the dead letter queue dead"));
     assert!(stage.offset().is_null());
 }
@@ -76,7 +79,8 @@ fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
 fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
     let stage = Stage::new(&[]);
     let mut has_failed = false;
-    let once = move |_: &[String]| if std::mem::replace(&mut has_failed, true) { Ok(Vec::new()) } else { Err(ConnectError::failed("down")) };
+    let once =
+        move |_: &[String]| if std::mem::replace(&mut has_failed, true) { Ok(Vec::new()) } else { Err(ConnectError::failed("down")) };
     stage.script().judge = Some(Box::new(once));
     stage.broker.produce("in", &["old"]);
     stage.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
@@ -92,7 +96,8 @@ fn a_task_stays_in_its_group_while_it_retries() {
     let stage = Stage::new(&[]);
     let tries = Arc::new(AtomicUsize::new(0));
     let counted = tries.clone();
-    let away = move |_: &[String]| if counted.fetch_add(1, Ordering::SeqCst) < 3 { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) };
+    let away =
+        move |_: &[String]| if counted.fetch_add(1, Ordering::SeqCst) < 3 { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) };
     stage.script().judge = Some(Box::new(away));
     stage.broker.produce("in", &["a", "b", "c"]);
     stage.create(json!({"topics": "in", "errors.retry.timeout": "-1", "consumer.override.max.poll.records": "2"}));
@@ -100,7 +105,10 @@ fn a_task_stays_in_its_group_while_it_retries() {
     // A second member makes the group rebalance, which needs a poll of the waiting task.
     stage.broker.tool(&["topics", "--create", "--topic", "other"]);
     stage.broker.produce("other", &["x"]);
-    assert_eq!(stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]), "x\n");
+    assert_eq!(
+        stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]),
+        "x\n"
+    );
     wait_for_commit(&stage, 3);
     let script = stage.script();
     assert_eq!((script.written.join(" ").as_str(), script.starts), ("a b c", 1));

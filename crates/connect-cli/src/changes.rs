@@ -39,7 +39,13 @@ pub(crate) async fn show(session: &mut Session, client: &Client, name: &str) -> 
 }
 
 /// Creates the connectors of files. With `may_replace`, one that exists gets the file's config.
-pub(crate) async fn store(session: &mut Session, options: &Options, client: &Client, paths: &[String], may_replace: bool) -> anyhow::Result<Exit> {
+pub(crate) async fn store(
+    session: &mut Session,
+    options: &Options,
+    client: &Client,
+    paths: &[String],
+    may_replace: bool,
+) -> anyhow::Result<Exit> {
     let (connectors, is_dry) = (connectors_of(session, paths)?, options.has("dry-run"));
     let mut plan = Vec::new();
     for (path, connector) in paths.iter().zip(&connectors) {
@@ -105,7 +111,13 @@ async fn validate(session: &mut Session, client: &Client, path: &str, config: &V
 }
 
 /// Pauses, stops, resumes, restarts or deletes connectors.
-pub(crate) async fn control(session: &mut Session, options: &Options, client: &Client, action: &str, names: &[String]) -> anyhow::Result<Exit> {
+pub(crate) async fn control(
+    session: &mut Session,
+    options: &Options,
+    client: &Client,
+    action: &str,
+    names: &[String],
+) -> anyhow::Result<Exit> {
     for name in names {
         client.connector(name).await?;
     }
@@ -114,7 +126,9 @@ pub(crate) async fn control(session: &mut Session, options: &Options, client: &C
         "pause" => (Method::PUT, "/pause", "Pausing"),
         "stop" => (Method::PUT, "/stop", "Stopping"),
         "resume" => (Method::PUT, "/resume", "Resuming"),
-        "restart" => (Method::POST, restart.as_str(), if options.has("only-failed") { "Restarting the failed parts of" } else { "Restarting" }),
+        "restart" => {
+            (Method::POST, restart.as_str(), if options.has("only-failed") { "Restarting the failed parts of" } else { "Restarting" })
+        }
         _ => (Method::DELETE, "", "Deleted"),
     };
     let question = format!("Delete {}? The config is lost; the offsets stay.", listed(names, "and"));

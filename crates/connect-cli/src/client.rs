@@ -64,7 +64,9 @@ impl Client {
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let url = match &given {
             Some(url) if url.is_empty() => return Err(Usage::new("the URL of the worker is empty").into()),
-            Some(url) if url.contains('@') => return Err(Usage::new("give the login with --user and --password-file, not in the URL").into()),
+            Some(url) if url.contains('@') => {
+                return Err(Usage::new("give the login with --user and --password-file, not in the URL").into());
+            }
             Some(url) if url.contains("://") => url.clone(),
             Some(address) => format!("{scheme}://{address}"),
             None => format!("{scheme}://localhost:{DEFAULT_PORT}"),
@@ -79,8 +81,11 @@ impl Client {
         };
         let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose()?.map(Arc::new);
         let (limit, usual) = (session.wait_limit(), Limits::default());
-        let limits =
-            Limits { connect_timeout: limit.unwrap_or(usual.connect_timeout), response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT), ..usual };
+        let limits = Limits {
+            connect_timeout: limit.unwrap_or(usual.connect_timeout),
+            response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),
+            ..usual
+        };
         session.set_cluster(Some(&url));
         let patience = limit.unwrap_or(REBALANCE_PATIENCE);
         Ok(Client { http: HttpClient::new(tls, limits), url, is_default: given.is_none(), authorization, patience })
@@ -146,7 +151,9 @@ impl Client {
                 let failure = Failure::new(format!("{}: {error}", self.url));
                 match error.kind {
                     HttpErrorKind::Unreachable if self.is_default => failure.advise("name a worker with --url, or run 'ottla connect'"),
-                    HttpErrorKind::TimedOut | HttpErrorKind::Lost if !method.is_safe() => failure.advise("the change may still take effect"),
+                    HttpErrorKind::TimedOut | HttpErrorKind::Lost if !method.is_safe() => {
+                        failure.advise("the change may still take effect")
+                    }
                     _ => failure,
                 }
             })?;

@@ -7,7 +7,8 @@ const CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 /// Java's workers, and take tasks whose plug-ins it lacks.
 const GROUP: &str = "ottla-connect";
 /// Each key of a topic, and what follows the group in its default.
-const TOPICS: [(&str, &str); 3] = [("config.storage.topic", "configs"), ("offset.storage.topic", "offsets"), ("status.storage.topic", "status")];
+const TOPICS: [(&str, &str); 3] =
+    [("config.storage.topic", "configs"), ("offset.storage.topic", "offsets"), ("status.storage.topic", "status")];
 
 /// Returns whether properties are those of a standalone worker.
 pub(crate) fn is_standalone(properties: &Properties) -> bool {
@@ -52,7 +53,9 @@ pub(crate) fn for_all_clients(client: &Properties) -> Properties {
 pub(crate) fn of_environment() -> Properties {
     // The first are for Java. Kubernetes sets the others if a service is called connect.
     let is_foreign = |name: &str, value: &str| {
-        name.ends_with("OPTS") || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it)) || value.starts_with("tcp://")
+        name.ends_with("OPTS")
+            || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it))
+            || value.starts_with("tcp://")
     };
     let property = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
         let value = value.into_string().ok()?;

@@ -45,7 +45,8 @@ async fn of_group(admin: &Admin, group: &str, topics: &[&str]) -> Result<i64, Cl
     for topic in topics {
         partitions.extend(partitions_of(admin, topic).await?);
     }
-    let (starts, mut committed) = (offsets(admin, &partitions, OffsetSpec::Earliest).await?, admin.list_group_offsets(group, None, false).await?);
+    let (starts, mut committed) =
+        (offsets(admin, &partitions, OffsetSpec::Earliest).await?, admin.list_group_offsets(group, None, false).await?);
     let mut lag = 0;
     for (partition, end) in offsets(admin, &partitions, OffsetSpec::Latest).await? {
         let committed = committed.remove(&partition).transpose()?.flatten().map(|committed| committed.offset);
@@ -60,7 +61,11 @@ pub(crate) async fn partitions_of(admin: &Admin, topic: &str) -> Result<Vec<Topi
 }
 
 /// Looks up an offset in each partition. Open transactions do not count.
-pub(crate) async fn offsets(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+pub(crate) async fn offsets(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
     let (mut specs, mut offsets) = (BTreeMap::new(), BTreeMap::new());
     specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
     for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadCommitted).await {

@@ -15,5 +15,7 @@ mod server;
 mod storage;
 mod worker;
 
+#[doc(hidden)]
+pub use herder::fuzz;
 pub use rest::{DEFAULT_PORT, NewConnector, PortInUse, encoded};
 pub use server::{Server, Settings};

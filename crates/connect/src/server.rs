@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use crate::config::{Mode, WorkerConfig};
+use crate::config::{Mode, WorkerConfig, client_config};
 use crate::herder::{Herder, SetLogLevel, Surroundings};
 use crate::plugins::Plugins;
 use crate::rest::{self, Backend, NewConnector, Ports, Scope, Serving};
@@ -62,7 +62,8 @@ impl Server {
             let (plugins, url) = (Arc::new(Plugins::new(settings.plugins)), ports.advertised_url().to_owned());
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
             let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
-            let surroundings = Surroundings { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level };
+            let surroundings =
+                Surroundings { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level };
             let herder = match mode {
                 Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), surroundings),
                 Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings)?,
@@ -156,7 +157,7 @@ async fn run(
     mut stopped: oneshot::Receiver<()>,
 ) -> anyhow::Result<()> {
     tokio::select! {
-        id = cluster_id(&backend.config, broker_timeout) => _ = found.send_replace(Some(id?)),
+        id = cluster_id(&backend.config, broker_timeout) => drop(found.send_replace(Some(id?))),
         _ = &mut stopped => return Ok(()),
     }
     backend.herder.run(Box::pin(async { _ = stopped.await })).await
@@ -164,7 +165,7 @@ async fn run(
 
 /// Waits for the brokers, which often start at the same time. A refused login ends the wait.
 async fn cluster_id(config: &WorkerConfig, patience: Duration) -> anyhow::Result<String> {
-    let client = config.client(ClientKind::Admin, "connect", &[])?;
+    let client = client_config(ClientKind::Admin, &config.client_properties(ClientKind::Admin))?;
     let (began, mut has_warned) = (Instant::now(), false);
     loop {
         match Cluster::connect(&client, "connect").await {

@@ -44,7 +44,8 @@ pub(crate) async fn list(session: &mut Session, options: &Options, client: &Clie
     let mut causes: BTreeMap<(String, String), Cause> = BTreeMap::new();
     while let Some(records) = queue.next().await? {
         for record in &records {
-            let (mut stage, mut message) = (header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)), message(record));
+            let (mut stage, mut message) =
+                (header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)), message(record));
             let mut key = (stage.clone(), shape(&message));
             if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
                 (key, stage, message) = (Default::default(), MISSING.to_owned(), format!("other causes, such as: {message}"));
@@ -74,7 +75,12 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
     let mut table =
         Table::new([output::number("COUNT"), output::text("STAGE"), output::text("LAST AT").optional(), output::text("CAUSE").whole()]);
     for it in causes {
-        table.row([it.count.into(), it.stage.as_str().into(), format!("{}:{}", it.partition, it.offset).into(), it.message.as_str().into()]);
+        table.row([
+            it.count.into(),
+            it.stage.as_str().into(),
+            format!("{}:{}", it.partition, it.offset).into(),
+            it.message.as_str().into(),
+        ]);
     }
     table.print(session)?;
     if session.format() == Format::Table && !session.quiet() {

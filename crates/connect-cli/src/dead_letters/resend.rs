@@ -128,7 +128,8 @@ async fn inspect(queue: &Queue, plan: &mut Plan) -> anyhow::Result<()> {
     }
     let readers = listing.groups.into_iter().filter(|group| ["", "consumer", "streams"].contains(&group.protocol.as_str()));
     for group in readers.map(|group| group.group_id).filter(|group| *group != queue.subscription.group) {
-        let offsets = queue.admin.list_group_offsets(&group, None, false).await.with_context(|| format!("cannot check what {group} reads"))?;
+        let offsets =
+            queue.admin.list_group_offsets(&group, None, false).await.with_context(|| format!("cannot check what {group} reads"))?;
         for (_, target) in plan.iter_mut().filter(|(topic, _)| offsets.keys().any(|partition| partition.topic == **topic)) {
             target.other_groups.push(group.clone());
         }
@@ -157,7 +158,13 @@ async fn send(queue: &mut Queue, producer: &Producer, to_topic: Option<&str>, pl
     Ok(())
 }
 
-async fn write(queue: &Queue, producer: &Producer, records: &[ConsumerRecord], to_topic: Option<&str>, plan: &mut Plan) -> anyhow::Result<()> {
+async fn write(
+    queue: &Queue,
+    producer: &Producer,
+    records: &[ConsumerRecord],
+    to_topic: Option<&str>,
+    plan: &mut Plan,
+) -> anyhow::Result<()> {
     for record in records {
         let topic = target_of(queue, record, to_topic)?;
         let target = plan.get_mut(&topic).with_context(|| format!("the queue has changed, and now has a dead letter of {topic}"))?;

@@ -69,8 +69,11 @@ async fn what_people_write_passes() {
         (SINK, "key.converter=org.apache.kafka.connect.storage.StringConverter key.converter.schemas.enable=false"),
         (SINK, "value.converter=Json value.converter.schema.registry.url=http://r key.converter.schemas.enable=TRUE"),
         (SINK, "consumer.override.max.poll.records=5 errors.deadletterqueue.topic.name=dead errors.tolerance=ALL"),
-        (SINK, "transforms=a,a.b transforms.a.type=Filter transforms.a.b.type=Filter transforms.a.predicate=p predicates=p \
-                predicates.p.type=RecordIsTombstone"),
+        (
+            SINK,
+            "transforms=a,a.b transforms.a.type=Filter transforms.a.b.type=Filter transforms.a.predicate=p predicates=p \
+                predicates.p.type=RecordIsTombstone",
+        ),
         (SOURCE, "connector.class=OldSource topic.creation.enable=true pin=pa${ss}word"),
         (SOURCE, "topic.creation.default.partitions=-1 topic.creation.default.replication.factor=1 topic.creation.default.retention.ms=5"),
     ] {
@@ -145,7 +148,8 @@ async fn a_result_shows_references_and_no_secret() {
 
 #[test]
 fn a_config_that_was_read_can_be_sent_back() {
-    let stored = properties(&format!("{SINK} pin=1 url=redis://:2@h consumer.override.sasl.jaas.config=3 key.converter.basic.auth.user.info=4"));
+    let stored =
+        properties(&format!("{SINK} pin=1 url=redis://:2@h consumer.override.sasl.jaas.config=3 key.converter.basic.auth.user.info=4"));
     let mut shown = hide_secrets(&plugins(), &stored);
     assert_eq!(shown.values().filter(|value| value.contains("[hidden]")).count(), 4);
     restore_secrets(&plugins(), &mut shown, &stored);

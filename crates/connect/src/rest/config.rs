@@ -133,7 +133,8 @@ impl RestConfig<'_> {
                 let scheme = ["http", "https"].into_iter().find(|known| known.eq_ignore_ascii_case(scheme))?;
                 Some((scheme, host.to_owned(), port.parse::<u16>().ok()?))
             });
-            let (scheme, host, port) = parts.with_context(|| format!("{key} has {given:?}; expected a URL such as http://localhost:8083"))?;
+            let (scheme, host, port) =
+                parts.with_context(|| format!("{key} has {given:?}; expected a URL such as http://localhost:8083"))?;
             let tls = (scheme == "https").then(|| ServerTls::new(&self.tls_settings(tls_prefix), SecurityProtocol::Ssl));
             let tls = tls.transpose().with_context(|| format!("the listener {given}"))?.map(Arc::new);
             tls.iter().flat_map(|tls| tls.warnings()).for_each(|warning| warn!("{warning}"));
@@ -148,7 +149,12 @@ impl RestConfig<'_> {
                 bound => bound.with_context(|| format!("cannot listen on {given}"))?,
             };
             let bound = socket.local_addr()?;
-            endpoints.push(Endpoint { host, port: bound.port(), is_loopback: bound.ip().is_loopback(), listener: Listener { socket, tls } });
+            endpoints.push(Endpoint {
+                host,
+                port: bound.port(),
+                is_loopback: bound.ip().is_loopback(),
+                listener: Listener { socket, tls },
+            });
         }
         Ok(endpoints)
     }

@@ -48,7 +48,8 @@ impl Peers {
                 builder = builder.header(name, value);
             }
         }
-        let failed = |cause| Refusal::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("IO Error trying to forward REST request: {cause}"));
+        let failed =
+            |cause| Refusal::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("IO Error trying to forward REST request: {cause}"));
         let (head, body) = self.exchange(url, builder, call.request.body().clone()).await.map_err(failed)?.into_parts();
         let mut response = empty(head.status).map(|_| body);
         for name in [CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE] {
