@@ -1,7 +1,6 @@
 //! What a worker does for a sink on bad days.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ottla::connect::{ConnectError, Rejection};
 use serde_json::json;
@@ -58,7 +57,7 @@ fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
 #[test]
 fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
     for (judge, before, after) in [(refuses_batches_with_bad(), "a", "a bad b"), (rejects_bad(), "a b", "a b bad b")] {
-        let stage = Stage::new(&[("offset.flush.interval.ms", "600000"), ("producer.linger.ms", "0")]);
+        let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);
         stage.script().judge = Some(judge);
         stage.broker.produce("in", &["a", "bad", "b"]);
         stage.create(json!({"topics": "in"}));
@@ -75,32 +74,35 @@ fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
 #[test]
 fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
     let stage = Stage::new(&[]);
-    let mut has_failed = false;
-    let once = move |_: &[String]| if std::mem::replace(&mut has_failed, true) { Ok(Vec::new()) } else { Err(ConnectError::failed("down")) };
+    let refused = Arc::new(OnceLock::new());
+    let first = refused.clone();
+    let once = move |values: &[String]| if first.set(values[0].clone()).is_ok() { Err(ConnectError::failed("down")) } else { Ok(Vec::new()) };
     stage.script().judge = Some(Box::new(once));
     stage.broker.produce("in", &["old"]);
     stage.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
-    eventually("the task gets a record", || {
-        stage.broker.produce("in", &["new"]);
-        (stage.script().starts > 1).then_some(())
+    let mut number = 0;
+    let refused = eventually("the task gets a record", || {
+        number += 1;
+        stage.broker.produce("in", &[&number.to_string()]);
+        refused.get()
     });
-    stage.wait_until("the record comes again", |script| !script.written.is_empty());
+    stage.wait_until("the record comes again", |script| script.written.first() == Some(refused));
 }
 
 #[test]
 fn a_task_stays_in_its_group_while_it_retries() {
-    let stage = Stage::new(&[]);
-    let tries = Arc::new(AtomicUsize::new(0));
-    let counted = tries.clone();
-    let away = move |_: &[String]| if counted.fetch_add(1, Ordering::SeqCst) < 3 { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) };
-    stage.script().judge = Some(Box::new(away));
+    let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50")]);
+    stage.script().judge = Some(Box::new(|values| if values[0] == "c" { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) }));
     stage.broker.produce("in", &["a", "b", "c"]);
-    stage.create(json!({"topics": "in", "errors.retry.timeout": "-1", "consumer.override.max.poll.records": "2"}));
-    eventually("a failure", || (tries.load(Ordering::SeqCst) > 0).then_some(()));
+    stage.create(json!({
+        "topics": "in", "errors.retry.timeout": "-1", "errors.retry.delay.max.ms": "50", "consumer.override.max.poll.records": "2",
+    }));
+    eventually("a warning", || stage.task("RUNNING").to_string().contains("away; it tries again").then_some(()));
     // A second member makes the group rebalance, which needs a poll of the waiting task.
-    stage.broker.tool(&["topics", "--create", "--topic", "other"]);
     stage.broker.produce("other", &["x"]);
     assert_eq!(stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]), "x\n");
+    assert_eq!(stage.offset()["kafka_offset"], 2);
+    stage.script().judge = None;
     wait_for_commit(&stage, 3);
     let script = stage.script();
     assert_eq!((script.written.join(" ").as_str(), script.starts), ("a b c", 1));

@@ -10,6 +10,7 @@ use ottla_wire::common::suggest::closest;
 use super::worker_keys::{COMMON, DISTRIBUTED, KAFKAS_DEFAULTS, STANDALONE, WITHOUT_EFFECT};
 use crate::storage::InternalTopic;
 
+const OFFSET_FILE: &str = "offset.storage.file.filename";
 const PREFIXES: [&str; 7] =
     ["key.converter.", "value.converter.", "header.converter.", "producer.", "consumer.", "admin.", "config.providers."];
 
@@ -46,7 +47,11 @@ impl WorkerConfig {
         };
         let warnings = properties.keys().filter(|key| !is_rest_key(key)).filter_map(|key| warning(&definition, key)).collect();
         properties.retain(|key, _| is_rest_key(key) || why_without_effect(key).is_none());
-        // A shell reads a command, and a serializer reads a subject's name.
+        if mode == Mode::Distributed {
+            // It would count as a config of the topic of offsets.
+            properties.remove(OFFSET_FILE);
+        }
+        // In a command and in the name of a subject, `${…}` is for another reader.
         resolve_strictly(&mut properties, |key| !key.ends_with(".command") && !key.contains(".subject.")).map_err(ConnectError::config)?;
         for (key, default) in KAFKAS_DEFAULTS.into_iter().filter(|_| like_kafka) {
             properties.entry(key.to_owned()).or_insert_with(|| default.to_owned());
@@ -147,10 +152,11 @@ fn warning(definition: &ConfigDef, key: &str) -> Option<String> {
         return Some(format!("{key} has no effect: {reason}"));
     }
     let is_of = |kind| ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == key);
-    if definition.has(key) || is_of_security(key) || is_of(ClientKind::Admin) {
+    let is_defined = if key == OFFSET_FILE { definition.keys().iter().any(|it| it.facts().name == key) } else { definition.has(key) };
+    if is_defined || is_of_security(key) || is_of(ClientKind::Admin) {
         return None;
     }
-    let advice = if ConfigDef::new(STANDALONE).has(key) {
+    let advice = if key == OFFSET_FILE {
         ", because the worker is distributed".to_owned()
     } else if ConfigDef::new(DISTRIBUTED).has(key) {
         ", because the worker is standalone".to_owned()

@@ -40,8 +40,16 @@ fn usual_key(connector: &str, partition: &JsonMap) -> Vec<u8> {
 /// The stored offsets of one connector.
 #[derive(Default)]
 pub(super) struct Stored {
-    /// For each usual key: the partition, its value, and the keys that it has in the store.
-    partitions: BTreeMap<Vec<u8>, (JsonMap, Vec<u8>, Vec<Vec<u8>>)>,
+    /// The partitions by their usual keys.
+    partitions: BTreeMap<Vec<u8>, Row>,
+}
+
+#[derive(Default)]
+struct Row {
+    partition: JsonMap,
+    value: Vec<u8>,
+    /// The keys that the partition has in the stores.
+    keys: Vec<Vec<u8>>,
 }
 
 impl Stored {
@@ -49,21 +57,21 @@ impl Stored {
     pub(super) fn add(&mut self, connector: &str, entries: Entries) {
         for (key, value) in entries {
             let Some((_, partition)) = parse_key(&key).filter(|(name, _)| name == connector) else { continue };
-            let (_, latest, keys) = self.partitions.entry(usual_key(connector, &partition)).or_insert((partition, Vec::new(), Vec::new()));
-            *latest = value;
-            if !keys.contains(&key) {
-                keys.push(key);
+            let row = self.partitions.entry(usual_key(connector, &partition)).or_default();
+(row.partition, row.value) = (partition, value);
+if !row.keys.contains(&key) {
+row.keys.push(key);
             }
         }
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &JsonMap> {
-        self.partitions.values().map(|(partition, ..)| partition)
+        self.partitions.values().map(|row| &row.partition)
     }
 
     pub(super) fn offsets(&self) -> Result<Offsets> {
         let mut offsets = Offsets::default();
-        for (partition, value, _) in self.partitions.values() {
+        for Row { partition, value, .. } in self.partitions.values() {
             match serde_json::from_slice(value) {
                 Ok(Some(offset)) => offsets.insert(partition.clone(), offset),
                 Ok(None) => {}
@@ -80,7 +88,7 @@ impl Stored {
     pub(super) fn change(&self, connector: &str, partition: &JsonMap, offset: Option<&JsonMap>, changes: &mut Vec<Change>) {
         let (key, value) = (usual_key(connector, partition), offset.map(|offset| as_hash_map(offset).to_string().into_bytes()));
         match self.partitions.get(&key) {
-            Some((_, _, keys)) => changes.extend(keys.iter().map(|key| (key.clone(), value.clone()))),
+            Some(row) => changes.extend(row.keys.iter().map(|key| (key.clone(), value.clone()))),
             None => changes.push((key, value)),
         }
     }

@@ -27,7 +27,7 @@ type Table = Arc<Mutex<HashMap<String, Entries>>>;
 
 enum Backing {
     File(OffsetFile),
-    Topic { name: String, log: TopicLog, table: Table },
+    Topic { name: String, log: Box<TopicLog>, table: Table },
 }
 
 impl Backing {
@@ -45,7 +45,7 @@ impl Backing {
                 };
             }
         };
-        Ok(Backing::Topic { name: topic.name.clone(), log: TopicLog::open(topic, clients, Box::new(apply)).await?, table })
+        Ok(Backing::Topic { name: topic.name.clone(), log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?), table })
     }
 
     /// Returns at least the entries of this connector.
