@@ -1,14 +1,15 @@
 //! Workers in a group: how they share connectors, and what happens when one of them goes.
 
 use std::collections::BTreeSet;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::fixture::{Broker, Worker, eventually, ottla};
+use crate::fixture::{Broker, Worker, eventually, ottla, output_of};
 
 /// Two files, each followed by a source that has its name and writes to a topic of that name.
 struct Sources {
@@ -175,4 +176,27 @@ fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(1) && errors.contains(reason), "{errors}");
     }
+}
+
+#[test]
+fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
+    let broker = Broker::start();
+    let worker = Worker::distributed(&broker, &["task.shutdown.graceful.timeout.ms=600000"]);
+    let mut sources = Sources::create(&worker);
+    wait_for_tasks_on(&[&worker]);
+    // The sink fills a pipe that is open, but that nobody reads.
+    let pipe = sources.path("pipe");
+    output_of(Command::new("mkfifo").arg(&pipe));
+    let mut reader = std::fs::File::options().read(true).write(true).open(&pipe).expect("opened");
+    broker.produce("large", &[&"x".repeat(500_000)]);
+    worker.put("stuck", &json!({"connector.class": "FileStreamSink", "file": pipe, "topics": "large"}));
+    reader.read_exact(&mut [0]).expect("the sink writes");
+    worker.ask("PATCH", "/connectors/stuck/config", Some(&json!({"topics": "a"})));
+    eventually("the task is replaced", || (worker.get("/connectors/stuck/tasks")[0]["config"]["topics"] == "a").then_some(()));
+    worker.ask("POST", "/connectors/a/tasks/0/restart", None);
+    worker.ask("PUT", "/connectors/b/pause", None);
+    worker.wait_for_state("b", "PAUSED", 1);
+    worker.ask("PUT", "/connectors/b/resume", None);
+    sources.assert_each_line_arrives_once(&broker);
+    assert_eq!(worker.call("GET", "/health", None).0, 200);
 }
