@@ -3,7 +3,7 @@
 //!
 //! Source: `FileOffsetBackingStore`, and the grammar of Java's object streams.
 
-use super::records::Entries;
+use super::records::{Entries, Stored};
 
 /// The stream's magic, the class of the map, and its load factor.
 const MAP: &[u8] = b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
@@ -49,6 +49,15 @@ fn array<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let (array, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
     *rest = after;
     Some(Some(array))
+}
+
+/// Reads any bytes as a file of offsets.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    let Some(entries) = decode(bytes) else { return };
+    assert_eq!(decode(&encode(&entries)).as_ref(), Some(&entries));
+    let mut stored = Stored::default();
+    stored.add("c", entries);
+    drop(stored.offsets());
 }
 
 #[cfg(test)]
