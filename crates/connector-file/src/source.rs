@@ -106,7 +106,7 @@ enum Found {
     Replaced,
 }
 
-fn look(path: &str, open: Option<Arc<File>>, at: u64) -> io::Result<Found> {
+fn look(path: &str, open: Option<Arc<File>>, at: u64, mut bytes: Vec<u8>) -> io::Result<Found> {
     let named = match std::fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         other => Some(other?),
@@ -124,7 +124,7 @@ fn look(path: &str, open: Option<Arc<File>>, at: u64) -> io::Result<Found> {
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(Found::Replaced);
     }
-    let mut bytes = vec![0; usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES))];
+    bytes.resize(usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
     let length = file.read_at(&mut bytes, at)?;
     bytes.truncate(length);
     Ok(Found::Bytes(file, bytes))
@@ -161,7 +161,9 @@ impl Task {
             return Ok(());
         };
         let (open, at) = (self.file.take(), self.lines.end());
-        match blocking(move || look(&path, open, at)).await?.map_err(ConnectError::failed)? {
+        // The allocator would keep a hundred chunks that a blocking thread makes and this one frees.
+        let bytes = Vec::with_capacity(CHUNK_BYTES);
+        match blocking(move || look(&path, open, at, bytes)).await?.map_err(ConnectError::failed)? {
             Found::Bytes(file, bytes) => {
                 (self.file, self.is_missing) = (Some(file), false);
                 if !bytes.is_empty() {
