@@ -21,7 +21,7 @@ mod status;
 mod supervisor;
 mod topics;
 
-pub(crate) use self::offsets::OffsetChanges;
+pub(crate) use self::offsets::{OffsetChanges, fuzz};
 pub(crate) use self::run::SourceGate;
 pub(crate) use self::runtime::Worker;
 pub(crate) use self::status::{LastError, Report, RunState, StatusListener, TargetState, TaskId};
