@@ -146,8 +146,12 @@ impl DateFormat {
                 'X' if take(&mut rest, "Z") => 0,
                 'X' => offset(&mut rest, count)?,
                 _ => {
-                    // Only its width can end a number that another field follows directly.
-                    let is_adjacent = matches!(self.0.get(index + 1), Some(Part::Field(..)));
+                    // Only its width can end a number that another number follows directly.
+                    let is_adjacent = match self.0.get(index + 1) {
+                        Some(Part::Field('M' | 'L', count)) => *count <= 2,
+                        Some(Part::Field(next, _)) => !"GEazZX".contains(*next),
+                        _ => false,
+                    };
                     let room = if is_adjacent { rest.get(..count.checked_sub(before - rest.len())?)? } else { rest };
                     let sign = usize::from(room.starts_with('-'));
                     let end = sign + room[sign..].bytes().take_while(u8::is_ascii_digit).count();
