@@ -29,7 +29,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("connect-api", &["client", "security", "wire"]),
     ("connect-cli", &["cli", "client", "connect", "connect-api", "security", "service", "wire"]),
     ("connect-converters", &["connect-api", "schema", "serdes", "wire"]),
-    ("connect-transforms", &["connect-api", "wire"]),
+    ("connect-transforms", &["connect-api", "connect-converters", "wire"]),
     ("connector-aws", &["connect-api", "connect-converters", "connector-http", "security", "service", "wire"]),
     ("connector-capture", &["connect-api", "security", "wire"]),
     ("connector-file", &["connect-api", "wire"]),

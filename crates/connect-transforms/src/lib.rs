@@ -1,9 +1,72 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
-//! The transforms and predicates of ottla's Kafka Connect.
+//! The transforms and predicates of ottla's Kafka Connect, which [`plugins`] lists.
+//!
+//! Source: `org.apache.kafka.connect.transforms`.
 
-use ottla_connect_api::Plugin;
+mod cast;
+mod common;
+mod extract_field;
+mod flatten;
+mod headers;
+mod insert_field;
+mod mask_field;
+mod predicates;
+mod regex;
+mod reshape;
+mod routers;
+#[cfg(test)]
+mod tests;
+mod timestamp_converter;
 
+use ottla_connect_api::{ConfigDef, Plugin};
+
+use crate::common::{OnSide, Side};
+
+/// Returns the transforms and predicates. Making an instance is cheap, and finds what is wrong with
+/// a config beyond what its definition checks.
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    let mut plugins = Vec::new();
+    macro_rules! add {
+        ($kind:ident, $name:expr, $keys:expr, |$config:pat_param| $make:expr) => {
+            let class = concat!("org.apache.kafka.connect.transforms.", $name);
+            plugins.push(Plugin::$kind(class, || ConfigDef::new($keys), |$config| Ok(Box::new($make))));
+        };
+    }
+    macro_rules! whole {
+        ($module:ident::$name:ident, $keys:ident) => {
+            add!(transformation, stringify!($name), $module::$keys, |config| $module::$name::new(config)?);
+        };
+    }
+    macro_rules! sided {
+        ($module:ident::$name:ident, $keys:ident) => {
+            sided!($module::$name, $keys, Key);
+            sided!($module::$name, $keys, Value);
+        };
+        ($module:ident::$name:ident, $keys:ident, $side:ident) => {
+            add!(transformation, concat!(stringify!($name), "$", stringify!($side)), $module::$keys, |config| {
+                OnSide(Side::$side, Box::new($module::$name::new(config)?))
+            });
+        };
+    }
+    sided!(cast::Cast, KEYS);
+    sided!(extract_field::ExtractField, KEYS);
+    sided!(flatten::Flatten, KEYS);
+    sided!(headers::HeaderFrom, FROM_KEYS);
+    sided!(insert_field::InsertField, KEYS);
+    sided!(mask_field::MaskField, KEYS);
+    sided!(reshape::HoistField, HOIST_KEYS);
+    sided!(reshape::ReplaceField, REPLACE_KEYS);
+    sided!(reshape::SetSchemaMetadata, METADATA_KEYS);
+    sided!(timestamp_converter::TimestampConverter, KEYS);
+    whole!(headers::DropHeaders, DROP_KEYS);
+    whole!(headers::InsertHeader, INSERT_KEYS);
+    whole!(reshape::ValueToKey, TO_KEY_KEYS);
+    whole!(routers::RegexRouter, REGEX_KEYS);
+    whole!(routers::TimestampRouter, TIMESTAMP_KEYS);
+    add!(transformation, "Filter", &[], |_| routers::Filter);
+    add!(predicate, "predicates.TopicNameMatches", predicates::TOPIC_KEYS, |config| predicates::TopicNameMatches::new(config)?);
+    add!(predicate, "predicates.HasHeaderKey", predicates::HEADER_KEYS, |config| predicates::HasHeaderKey(config.string("name").into()));
+    add!(predicate, "predicates.RecordIsTombstone", &[], |_| predicates::RecordIsTombstone);
+    plugins
 }

@@ -1,0 +1,156 @@
+//! What the transforms share: their keys, their demands on a value, and the rebuilding of structs
+//! and maps.
+//!
+//! Source: `Requirements`, `SchemaUtil`.
+
+use std::collections::HashSet;
+
+use ottla_connect_api::internal::{check_fit, java_class};
+use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
+use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Value};
+use ottla_connect_converters::maps::{self, Entries};
+
+pub(crate) const REPLACE_NULL: ConfigKey =
+    ConfigKey::new("replace.null.with.default", ConfigType::Boolean, "Whether a null becomes the default of its field.").default("true");
+
+/// What a transform makes of a null whose field has a default.
+#[derive(Clone, Copy)]
+pub(crate) enum Nulls {
+    Kept,
+    Replaced,
+}
+
+impl Nulls {
+    pub(crate) fn of(config: &Config) -> Nulls {
+        if config.boolean("replace.null.with.default") { Nulls::Replaced } else { Nulls::Kept }
+    }
+
+    pub(crate) fn value(self, field: &Field, value: Value) -> Value {
+        match (self, &field.schema.default) {
+            (Nulls::Replaced, Some(default)) if value.is_null() => default.clone(),
+            _ => value,
+        }
+    }
+
+    /// Takes a struct apart.
+    pub(crate) fn values(self, fields: Struct) -> Vec<Value> {
+        let schema = fields.schema().clone();
+        fields.into_values().into_iter().zip(schema.fields()).map(|(value, field)| self.value(field, value)).collect()
+    }
+}
+
+/// The `$Key` or `$Value` of a class's name.
+#[derive(Clone, Copy)]
+pub(crate) enum Side {
+    Key,
+    Value,
+}
+
+/// A transform of the key or of the value.
+pub(crate) trait OneSided: Send {
+    /// `record` is the rest of the record, from which `data` has been taken.
+    fn apply(&mut self, data: Data, record: &mut Record, origin: Option<&Origin>) -> Result<Data>;
+}
+
+pub(crate) struct OnSide(pub(crate) Side, pub(crate) Box<dyn OneSided>);
+
+impl Transformation for OnSide {
+    fn apply(&mut self, mut record: Record, origin: Option<&Origin>) -> Result<Option<Record>> {
+        match self.0 {
+            Side::Key => record.key = self.1.apply(std::mem::take(&mut record.key), &mut record, origin)?,
+            Side::Value => record.value = self.1.apply(std::mem::take(&mut record.value), &mut record, origin)?,
+        }
+        Ok(Some(record))
+    }
+}
+
+pub(crate) fn require_map(value: Value, purpose: &str) -> Result<Entries> {
+    if let Value::Map(entries) = value { Ok(entries) } else { Err(not_a_map(&value, purpose)) }
+}
+
+pub(crate) fn not_a_map(value: &Value, purpose: &str) -> ConnectError {
+    ConnectError::data(format!("Only Map objects supported in absence of schema for [{purpose}], found: {}", java_class(value)))
+}
+
+pub(crate) fn require_struct(value: Value, purpose: &str) -> Result<Struct> {
+    if let Value::Struct(fields) = value { Ok(fields) } else { Err(not_a_struct(&value, purpose)) }
+}
+
+pub(crate) fn not_a_struct(value: &Value, purpose: &str) -> ConnectError {
+    ConnectError::data(format!("Only Struct objects supported for [{purpose}], found: {}", java_class(value)))
+}
+
+/// Changes the entries of a map without a schema, in the order that Java's copy of the map has.
+pub(crate) fn change_map(value: Value, purpose: &str, change: &mut dyn FnMut(&mut Entries) -> Result<()>) -> Result<Data> {
+    let mut entries = require_map(value, purpose)?;
+    let capacity = maps::capacity_of_copy(entries.len());
+    change(&mut entries)?;
+    maps::sort_as_hash_map(&mut entries, capacity);
+    Ok(Data::schemaless(Value::Map(entries)))
+}
+
+/// Returns the value of a key. A key that is absent is added with null, as Java's transforms do.
+pub(crate) fn entry<'a>(entries: &'a mut Entries, name: &str) -> &'a mut Value {
+    let index = entries.iter().position(|(key, _)| key.as_str() == Some(name)).unwrap_or_else(|| {
+        entries.push((name.into(), Value::Null));
+        entries.len() - 1
+    });
+    &mut entries[index].1
+}
+
+/// Returns a schema of this type with the name, version, doc and parameters of another.
+pub(crate) fn with_basics_of(source: &Schema, mut schema: Schema) -> Schema {
+    (schema.name, schema.version, schema.doc) = (source.name.clone(), source.version, source.doc.clone());
+    schema.parameters = source.parameters.clone();
+    schema
+}
+
+/// Returns a required struct, unless a name is empty or occurs twice.
+pub(crate) fn struct_schema(fields: Vec<Field>) -> Result<Schema> {
+    let mut names = HashSet::new();
+    match fields.iter().map(|field| field.name.as_str()).find(|name| name.is_empty() || !names.insert(*name)) {
+        Some("") => Err(ConnectError::data("fieldName cannot be null.")),
+        Some(name) => Err(ConnectError::data(format!("Cannot create field because of field name duplication {}", name.escape_debug()))),
+        None => Ok(Schema::structure(fields)),
+    }
+}
+
+/// Returns a struct with its schema. Only nulls are checked, because every other value either had
+/// its field's schema before or has been made for it.
+pub(crate) fn struct_data(schema: &SchemaRef, values: Vec<Value>) -> Result<Data> {
+    for (field, value) in schema.fields().iter().zip(&values).filter(|(_, value)| value.is_null()) {
+        check_fit(&field.schema, value, Some(&field.name))?;
+    }
+    Ok(Data::new(schema.clone(), Struct::new(schema.clone(), values)))
+}
+
+pub(crate) fn invalid(config: &Config, key: &str, reason: &str) -> ConnectError {
+    ConnectError::config(format!("Invalid value [{}] for configuration {key}: {reason}", config.list(key).join(", ")))
+}
+
+/// Returns a list of names without repeats. As in Java, a name may not be empty.
+pub(crate) fn names(config: &Config, key: &str, may_be_empty: bool) -> Result<Vec<String>> {
+    let list = config.list(key);
+    if list.is_empty() && !may_be_empty {
+        return Err(ConnectError::config(format!("Configuration '{key}' must not be empty. Valid values include: any non-empty value")));
+    }
+    if list.iter().any(String::is_empty) {
+        return Err(ConnectError::config(format!("Configuration '{key}' values must not be empty.")));
+    }
+    let mut seen = HashSet::new();
+    Ok(list.iter().filter(|name| seen.insert(*name)).cloned().collect())
+}
+
+/// Returns a string that may be empty, unless its key is absent.
+pub(crate) fn given<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
+    config.is_set(key).then(|| config.string(key))
+}
+
+pub(crate) fn non_empty(text: &str) -> Result<(), String> {
+    if text.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) }
+}
+
+/// Splits at colons as Java's `split` does, which drops empty parts at the end.
+pub(crate) fn split_pair(text: &str) -> Vec<&str> {
+    text.trim_end_matches(':').split(':').collect()
+}

@@ -1,0 +1,186 @@
+//! The transforms that arrange fields and leave their values alone: `HoistField`, `ReplaceField`,
+//! `SetSchemaMetadata` and `ValueToKey`.
+
+use std::collections::{HashMap, HashSet};
+
+use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Importance, Origin, Record, Result};
+use ottla_connect_api::{Schema, SchemaRef, Transformation, Value};
+use ottla_connect_converters::maps;
+use ottla_connect_converters::schema_cache::SchemaCache;
+
+use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+
+pub(crate) const HOIST_KEYS: &[ConfigKey] =
+    &[ConfigKey::new("field", ConfigType::String, "The one field of the new struct or map.").required().importance(Importance::Medium)];
+
+pub(crate) struct HoistField {
+    field: String,
+    schemas: SchemaCache<SchemaRef>,
+}
+
+impl HoistField {
+    pub(crate) fn new(config: &Config) -> Result<HoistField> {
+        Ok(HoistField { field: config.string("field").to_owned(), schemas: SchemaCache::default() })
+    }
+}
+
+impl OneSided for HoistField {
+    fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
+        let Some(inner) = data.schema else { return Ok(Data::schemaless(Value::Map(vec![(self.field.as_str().into(), data.value)]))) };
+        let schema = self.schemas.get(&inner, || Ok(common::struct_schema(vec![Field::new(&self.field, inner.clone())])?.into()))?;
+        common::struct_data(schema, vec![data.value])
+    }
+}
+
+pub(crate) const REPLACE_KEYS: &[ConfigKey] = &[
+    ConfigKey::new("exclude", ConfigType::List, "The fields to drop, even if they are included.").default(""),
+    ConfigKey::new("include", ConfigType::List, "The fields to keep. If it is empty, all are kept.").default(""),
+    ConfigKey::new("renames", ConfigType::List, "Pairs of the form old:new.").default(""),
+    REPLACE_NULL,
+];
+
+struct Choice {
+    exclude: HashSet<String>,
+    include: HashSet<String>,
+    renames: HashMap<String, String>,
+}
+
+impl Choice {
+    /// Returns the new name of a field, unless it is dropped.
+    fn name<'a>(&'a self, field: &'a str) -> Option<&'a str> {
+        let is_kept = !self.exclude.contains(field) && (self.include.is_empty() || self.include.contains(field));
+        is_kept.then(|| self.renames.get(field).map_or(field, String::as_str))
+    }
+}
+
+pub(crate) struct ReplaceField {
+    choice: Choice,
+    nulls: Nulls,
+    /// The new schema, and for each of its fields the old index.
+    schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
+}
+
+impl ReplaceField {
+    pub(crate) fn new(config: &Config) -> Result<ReplaceField> {
+        let rename = |mapping: &String| match common::split_pair(mapping)[..] {
+            [old, new] => Ok((old.to_owned(), new.to_owned())),
+            _ => Err(common::invalid(config, "renames", &format!("Invalid rename mapping: {mapping}"))),
+        };
+        let set = |key| common::names(config, key, true).map(HashSet::from_iter);
+        let renames = config.list("renames").iter().map(rename).collect::<Result<_>>()?;
+        let choice = Choice { exclude: set("exclude")?, include: set("include")?, renames };
+        Ok(ReplaceField { choice, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+    }
+}
+
+impl OneSided for ReplaceField {
+    fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
+        const PURPOSE: &str = "field replacement";
+        if data.value.is_null() {
+            return Ok(data);
+        }
+        if data.schema.is_none() {
+            let entries = common::require_map(data.value, PURPOSE)?;
+            let capacity = entries.len();
+            let kept = entries.into_iter().filter_map(|(key, value)| Some((self.choice.name(&key.to_string())?.into(), value)));
+            let mut entries = maps::unique(kept.collect());
+            maps::sort_as_hash_map(&mut entries, capacity);
+            return Ok(Data::schemaless(Value::Map(entries)));
+        }
+        let fields = common::require_struct(data.value, PURPOSE)?;
+        let (schema, indexes) = self.schemas.get(fields.schema(), || {
+            let kept = |(index, field): (usize, &Field)| Some((Field::new(self.choice.name(&field.name)?, field.schema.clone()), index));
+            let (kept, indexes) = fields.schema().fields().iter().enumerate().filter_map(kept).unzip();
+            Ok((common::with_basics_of(fields.schema(), common::struct_schema(kept)?).into(), indexes))
+        })?;
+        let mut values = self.nulls.values(fields);
+        common::struct_data(schema, indexes.iter().map(|index| std::mem::take(&mut values[*index])).collect())
+    }
+}
+
+pub(crate) const METADATA_KEYS: &[ConfigKey] = &[
+    ConfigKey::new("schema.name", ConfigType::String, "The new name of the schema.").importance(Importance::High),
+    ConfigKey::new("schema.version", ConfigType::Int, "The new version of the schema.").importance(Importance::High),
+    REPLACE_NULL,
+];
+
+/// Differs: Java fails on a schema that is not a struct.
+pub(crate) struct SetSchemaMetadata {
+    name: Option<String>,
+    version: Option<i32>,
+    nulls: Nulls,
+    schemas: SchemaCache<SchemaRef>,
+}
+
+impl SetSchemaMetadata {
+    pub(crate) fn new(config: &Config) -> Result<SetSchemaMetadata> {
+        let name = common::given(config, "schema.name").map(str::to_owned);
+        let version = config.optional_integer("schema.version").map(|version| version as i32);
+        if name.is_none() && version.is_none() {
+            return Err(ConnectError::config("Neither schema name nor version configured"));
+        }
+        Ok(SetSchemaMetadata { name, version, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+    }
+}
+
+impl OneSided for SetSchemaMetadata {
+    fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
+        let source = match &data.value {
+            Value::Struct(fields) if data.schema.is_some() => fields.schema(),
+            Value::Null if data.schema.is_none() => return Ok(data),
+            _ => data.schema.as_ref().ok_or_else(|| ConnectError::data("Schema required for [updating schema metadata]"))?,
+        };
+        let schema = self.schemas.get(source, || {
+            let mut schema = Schema::clone(source);
+            (schema.name, schema.version) = (self.name.clone().or(schema.name), self.version.or(schema.version));
+            Ok(schema.into())
+        })?;
+        match data.value {
+            Value::Struct(fields) => common::struct_data(schema, self.nulls.values(fields)),
+            value => Ok(Data::new(schema.clone(), value)),
+        }
+    }
+}
+
+pub(crate) const TO_KEY_KEYS: &[ConfigKey] =
+    &[ConfigKey::new("fields", ConfigType::List, "The fields of the value that make the key.").required(), REPLACE_NULL];
+
+pub(crate) struct ValueToKey {
+    fields: Vec<String>,
+    nulls: Nulls,
+    /// The key's schema, and for each of its fields the index in the value.
+    schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
+}
+
+impl ValueToKey {
+    pub(crate) fn new(config: &Config) -> Result<ValueToKey> {
+        Ok(ValueToKey { fields: common::names(config, "fields", false)?, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+    }
+}
+
+impl Transformation for ValueToKey {
+    fn apply(&mut self, mut record: Record, _: Option<&Origin>) -> Result<Option<Record>> {
+        const PURPOSE: &str = "copying fields from value to key";
+        record.key = match (&record.value.schema, &record.value.value) {
+            (None, map @ Value::Map(_)) => {
+                let mut entries = self.fields.iter().map(|name| (name.as_str().into(), map.get(name).cloned().into())).collect();
+                maps::sort_as_hash_map(&mut entries, self.fields.len());
+                Data::schemaless(Value::Map(entries))
+            }
+            (None, other) => return Err(common::not_a_map(other, PURPOSE)),
+            (Some(_), Value::Struct(fields)) => {
+                let source = fields.schema();
+                let (schema, indexes) = self.schemas.get(source, || {
+                    let index =
+                        |name: &String| source.index_of(name).ok_or_else(|| ConnectError::data(format!("Field does not exist: {name}")));
+                    let indexes = self.fields.iter().map(index).collect::<Result<Vec<_>>>()?;
+                    Ok((Schema::structure(indexes.iter().map(|index| source.fields()[*index].clone()).collect()).into(), indexes))
+                })?;
+                let value = |index: &usize| self.nulls.value(&source.fields()[*index], fields.values()[*index].clone());
+                common::struct_data(schema, indexes.iter().map(value).collect())?
+            }
+            (Some(_), other) => return Err(common::not_a_struct(other, PURPOSE)),
+        };
+        Ok(Some(record))
+    }
+}

@@ -1,0 +1,86 @@
+//! The transforms that decide where a record goes: `RegexRouter`, `TimestampRouter` and `Filter`.
+
+use std::sync::Arc;
+
+use ottla_connect_api::internal::DateFormat;
+use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Importance, Origin, Record, Result, Transformation};
+
+use crate::regex::{self, Pattern, Replacement};
+
+pub(crate) const REGEX_KEYS: &[ConfigKey] = &[
+    ConfigKey::new("regex", ConfigType::String, "The expression that the whole topic must match.").required().check(regex::check),
+    ConfigKey::new("replacement", ConfigType::String, "The new topic, in which $1 and ${name} stand for groups.").required(),
+];
+
+pub(crate) struct RegexRouter {
+    pattern: Pattern,
+    replacement: Replacement,
+    /// The last topic and what it became. Records come in runs of one topic.
+    last: Option<(Arc<str>, Arc<str>)>,
+}
+
+impl RegexRouter {
+    /// Differs: Java accepts a wrong replacement, and fails on the first record that matches.
+    pub(crate) fn new(config: &Config) -> Result<RegexRouter> {
+        let (pattern, text) = (Pattern::new(config.string("regex")).map_err(ConnectError::config)?, config.string("replacement"));
+        let invalid = "A $ must name a group of the regex, and a \\ must escape a character";
+        let invalid = || ConnectError::config(format!("Invalid value {text} for configuration replacement: {invalid}"));
+        Ok(RegexRouter { replacement: pattern.replacement(text).ok_or_else(invalid)?, pattern, last: None })
+    }
+}
+
+impl Transformation for RegexRouter {
+    fn apply(&mut self, mut record: Record, _: Option<&Origin>) -> Result<Option<Record>> {
+        let topic = &record.topic;
+        let routed = match &self.last {
+            Some((last, routed)) if last == topic => routed.clone(),
+            _ => {
+                let routed =
+                    if self.pattern.matches(topic)? { self.pattern.replace_first(topic, &self.replacement)?.into() } else { topic.clone() };
+                self.last.insert((topic.clone(), routed)).1.clone()
+            }
+        };
+        record.topic = routed;
+        Ok(Some(record))
+    }
+}
+
+pub(crate) const TIMESTAMP_KEYS: &[ConfigKey] = &[
+    ConfigKey::new("topic.format", ConfigType::String, "The new topic, which may hold ${topic} and ${timestamp}.")
+        .default("${topic}-${timestamp}")
+        .importance(Importance::High),
+    ConfigKey::new("timestamp.format", ConfigType::String, "The SimpleDateFormat pattern of ${timestamp}, in UTC.")
+        .default("yyyyMMdd")
+        .check(|pattern| DateFormat::new(pattern).map(drop))
+        .importance(Importance::High),
+];
+
+pub(crate) struct TimestampRouter {
+    topic: String,
+    format: DateFormat,
+}
+
+impl TimestampRouter {
+    pub(crate) fn new(config: &Config) -> Result<TimestampRouter> {
+        let format = DateFormat::new(config.string("timestamp.format")).map_err(ConnectError::config)?;
+        Ok(TimestampRouter { topic: config.string("topic.format").to_owned(), format })
+    }
+}
+
+impl Transformation for TimestampRouter {
+    fn apply(&mut self, mut record: Record, _: Option<&Origin>) -> Result<Option<Record>> {
+        let ms =
+            record.timestamp.ok_or_else(|| ConnectError::data(format!("Timestamp missing on record of the topic {}", record.topic)))?;
+        record.topic = self.topic.replace("${topic}", &record.topic).replace("${timestamp}", &self.format.format(ms)).into();
+        Ok(Some(record))
+    }
+}
+
+/// Drops every record. A predicate chooses those that reach it.
+pub(crate) struct Filter;
+
+impl Transformation for Filter {
+    fn apply(&mut self, _: Record, _: Option<&Origin>) -> Result<Option<Record>> {
+        Ok(None)
+    }
+}
