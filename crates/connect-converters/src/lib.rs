@@ -2,8 +2,10 @@
 //!
 //! The converters of ottla's Kafka Connect.
 
+mod registry;
+
 use ottla_connect_api::Plugin;
 
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    registry::plugins()
 }

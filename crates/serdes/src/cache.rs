@@ -12,7 +12,7 @@ const MAX_ENTRIES: usize = 10_000;
 const MAX_WEIGHT: usize = 64 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Cache<K, V> {
+pub struct Cache<K, V> {
     entries: HashMap<K, Entry<V>>,
     weight: usize,
 }
@@ -32,7 +32,7 @@ impl<K, V> Default for Cache<K, V> {
 
 impl<K: Clone + Eq + Hash, V> Cache<K, V> {
     /// Reads the clock only for an entry that expires.
-    pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: std::borrow::Borrow<Q>,
     {
@@ -41,7 +41,7 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
 
     /// Makes room by dropping arbitrary entries. Dropping the oldest ones would miss every time when
     /// records cycle through a few more schemas than fit.
-    pub(crate) fn insert(&mut self, key: K, value: V, weight: usize, lifetime: Option<Duration>) {
+    pub fn insert(&mut self, key: K, value: V, weight: usize, lifetime: Option<Duration>) {
         self.remove(&key);
         while self.entries.len() >= MAX_ENTRIES || self.weight + weight > MAX_WEIGHT {
             let Some(victim) = self.entries.keys().next().cloned() else { break };

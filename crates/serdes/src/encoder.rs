@@ -49,7 +49,7 @@ impl Encoder {
     }
 }
 
-pub(crate) fn frame(registered: &RegisteredSchema, place: IdPlace, path: &[i32]) -> Result<Frame> {
+pub fn frame(registered: &RegisteredSchema, place: IdPlace, path: &[i32]) -> Result<Frame> {
     match (place, registered.id) {
         (IdPlace::Header(part), _) => Frame::in_header(part, registered.guid, path),
         (IdPlace::Prefix, Some(id)) => Ok(Frame::in_front(id, path)),

@@ -115,7 +115,7 @@ impl ResolvedSchema {
     }
 
     /// Returns the bytes of all texts.
-    pub(crate) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         self.registered.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
     }
 }

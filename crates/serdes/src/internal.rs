@@ -2,9 +2,10 @@
 //! release.
 
 pub use crate::avro::resolve_avro;
+pub use crate::cache::Cache;
 pub use crate::config::{RegistryConfig, URL, USER_INFO, is_credential, is_login_property, is_registry_property, registry_properties};
 pub use crate::decoder::{Decoded, Decoder};
-pub use crate::encoder::{Encoder, IdPlace};
+pub use crate::encoder::{Encoder, IdPlace, frame};
 pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version};
 pub use crate::error::Boxed;
 pub use crate::files::load_schema;
@@ -12,4 +13,5 @@ pub use crate::local::{LocalSchema, Publication};
 pub use crate::registry::{ChangeGuard, Registry};
 pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
-pub use crate::wire::{Part, SchemaId};
+pub use crate::wire::{Frame, Framed, Part, SchemaId, read_long, write_long};
+pub use crate::writers::{Writers, fetch as fetch_writer};

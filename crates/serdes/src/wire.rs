@@ -58,8 +58,8 @@ impl fmt::Display for SchemaId {
 
 /// A key or a value that names its schema.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Framed<'a> {
-    pub(crate) id: SchemaId,
+pub struct Framed<'a> {
+    pub id: SchemaId,
     after_id: &'a [u8],
     /// The whole key or value, if the id is in a header.
     apart: Option<&'a [u8]>,
@@ -70,7 +70,7 @@ pub(crate) type PathBuffer = [i32; limits::DEPTH];
 
 impl<'a> Framed<'a> {
     /// Returns `None` if neither a header nor the bytes have the form of an id.
-    pub(crate) fn read(part: Part, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
+    pub fn read(part: Part, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
         let header = headers.iter().rfind(|header| header.key == part.header().as_bytes()).and_then(|header| header.value.as_deref());
         let (id, after_id) = match header.unwrap_or(bytes) {
             [0, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (SchemaId::Id(i32::from_be_bytes(*id)), rest))?,
@@ -87,12 +87,12 @@ impl<'a> Framed<'a> {
     }
 
     /// Returns the data of an Avro or JSON record.
-    pub(crate) fn data(&self) -> &'a [u8] {
+    pub fn data(&self) -> &'a [u8] {
         self.apart.unwrap_or(self.after_id)
     }
 
     /// Returns the path and the data of a Protobuf message.
-    pub(crate) fn message<'b>(&self, buffer: &'b mut PathBuffer) -> Result<(&'b [i32], &'a [u8])> {
+    pub fn message<'b>(&self, buffer: &'b mut PathBuffer) -> Result<(&'b [i32], &'a [u8])> {
         let invalid = || invalid_record("the schema id is not followed by the path of a Protobuf message");
         let mut rest = self.after_id;
         let mut next = || read_long(&mut rest).and_then(|number| i32::try_from(number).ok()).filter(|number| *number >= 0);
@@ -107,14 +107,14 @@ impl<'a> Framed<'a> {
 }
 
 /// Takes a zigzag varint from the front of `bytes`.
-pub(crate) fn read_long(bytes: &mut &[u8]) -> Option<i64> {
+pub fn read_long(bytes: &mut &[u8]) -> Option<i64> {
     let length = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)? + 1;
     let zigzag = bytes[..length].iter().rev().fold(0, |number: u64, byte| (number << 7) | u64::from(byte & 0x7f));
     *bytes = &bytes[length..];
     Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
-pub(crate) fn write_long(number: i64, out: &mut Vec<u8>) {
+pub fn write_long(number: i64, out: &mut Vec<u8>) {
     let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
     while zigzag >= 0x80 {
         out.push(zigzag as u8 | 0x80);
@@ -125,9 +125,9 @@ pub(crate) fn write_long(number: i64, out: &mut Vec<u8>) {
 
 /// What a writer adds to each record.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Frame {
-    pub(crate) prefix: Vec<u8>,
-    pub(crate) header: Option<RecordHeader>,
+pub struct Frame {
+    pub prefix: Vec<u8>,
+    pub header: Option<RecordHeader>,
 }
 
 impl Frame {

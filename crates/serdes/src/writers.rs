@@ -21,7 +21,7 @@ const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(5);
 type Key = (u64, SchemaId);
 
 /// What a reader has made of each schema.
-pub(crate) struct Writers<T> {
+pub struct Writers<T> {
     hasher: RandomState,
     found: Cache<Key, T>,
     /// Failures have their own cache, so that they never displace a schema.
@@ -37,7 +37,7 @@ impl<T> Default for Writers<T> {
 
 impl<T> Writers<T> {
     /// Returns `None` if the registry has to be asked.
-    pub(crate) fn get(&self, topic: &str, id: SchemaId) -> Option<Result<&T>> {
+    pub fn get(&self, topic: &str, id: SchemaId) -> Option<Result<&T>> {
         let key = self.key(topic, id);
         if let Some(found) = self.found.get(&key) {
             return Some(Ok(found));
@@ -47,7 +47,7 @@ impl<T> Writers<T> {
     }
 
     /// Stores what was made of the result of [`fetch`], and the size of its schema.
-    pub(crate) fn put(&mut self, topic: &str, id: SchemaId, result: Result<(T, usize)>) {
+    pub fn put(&mut self, topic: &str, id: SchemaId, result: Result<(T, usize)>) {
         let key = self.key(topic, id);
         match result {
             Ok((found, size)) => self.found.insert(key, found, size, None),
@@ -65,7 +65,7 @@ impl<T> Writers<T> {
 }
 
 /// Fetches the schema that a record of `topic` names.
-pub(crate) fn fetch<'a>(registry: &'a Registry, topic: &'a str, part: Part, id: SchemaId) -> Boxed<'a, Result<ResolvedSchema>> {
+pub fn fetch<'a>(registry: &'a Registry, topic: &'a str, part: Part, id: SchemaId) -> Boxed<'a, Result<ResolvedSchema>> {
     Box::pin(async move {
         let registered = registry.schema(id, Some(&format!("{topic}-{}", part.name()))).await.map_err(|mut error| {
             if let SerdesError::Registry { status: 404, message, .. } = &mut error {

@@ -10,6 +10,7 @@ mod descriptor;
 mod names;
 mod normalize;
 mod number;
+pub mod outline;
 mod parser;
 mod printer;
 mod scanner;

@@ -1,0 +1,28 @@
+//! Avro. `text` makes a schema from Connect's, `types` reads one, and `binary` converts the records.
+//!
+//! Source: `AvroData`, for the names and properties that others expect in a schema.
+
+mod binary;
+mod text;
+mod types;
+
+use ottla_schema::SchemaType;
+
+use super::model::Format;
+
+pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Avro, text: text::text, plan: binary::plan };
+
+const NAMESPACE: &str = "io.confluent.connect.avro";
+const ANYTHING: &str = "io.confluent.connect.avro.Anything";
+const DEFAULT_NAME: &str = "io.confluent.connect.avro.ConnectDefault";
+const UNION: &str = "io.confluent.connect.avro.Union";
+const ENUM: &str = "io.confluent.connect.avro.Enum";
+const RECORD_DOC: &str = "io.confluent.connect.avro.record.doc";
+const FIELD_DOC: &str = "io.confluent.connect.avro.field.doc.";
+/// Marks a default that belongs to the field, and not to its type.
+const FIELD_DEFAULT: &str = "io.confluent.connect.avro.field.default";
+const FIXED_SIZE: &str = "connect.fixed.size";
+const PRECISION: &str = "connect.decimal.precision";
+const DEFAULT_PRECISION: i64 = 64;
+/// The fields of the record that holds a value without a schema.
+const ANYTHING_FIELDS: [&str; 9] = ["boolean", "bytes", "double", "float", "int", "long", "string", "array", "map"];

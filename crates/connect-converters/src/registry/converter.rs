@@ -1,0 +1,209 @@
+//! Finds each record's schema in the registry, and remembers the plans.
+//!
+//! Only what is wrong with a record itself is an error of the kind `Data`. A registry that is down,
+//! or that refuses the login or a new version, must not make a worker skip records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ottla_connect_api::{Bytes, Config, ConnectError, Converter, Data, RecordHeader, Result, SchemaRef};
+use ottla_schema::protobuf::outline::has_message;
+use ottla_schema::{CodecOptions, SchemaType, Strictness, limits};
+use ottla_serdes::internal::{
+    Cache, Frame, Framed, IdPlace, Part, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText, Version, Writers, fetch_writer,
+    frame, is_registry_property, strategy_of_class, subject_name,
+};
+use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
+
+use super::model::{Format, Plan, Registered};
+use super::options::Options;
+
+const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
+
+pub(super) fn new(format: &'static Format, config: &Config, is_key: bool) -> Result<Box<dyn Converter>> {
+    let part = if is_key { Part::Key } else { Part::Value };
+    let mut properties = config.originals().clone();
+    properties.retain(|key, _| is_registry_property(key));
+    let in_header = config.string(&format!("{}.schema.id.serializer", part.name())).ends_with("HeaderSchemaIdSerializer");
+    Ok(Box::new(RegistryConverter {
+        format,
+        options: Options::read(config),
+        registry: Registry::new(RegistryConfig::new(&properties).map_err(ConnectError::config)?, None),
+        part,
+        place: if in_header { IdPlace::Header(part) } else { IdPlace::Prefix },
+        strategy: strategy_of_class(config.string(&format!("{}.subject.name.strategy", part.name()))).unwrap_or_default(),
+        choice: match (config.boolean("auto.register.schemas"), config.boolean("use.latest.version")) {
+            (true, _) => SchemaChoice::Register,
+            (false, false) => SchemaChoice::LookUp,
+            (false, true) => SchemaChoice::Latest,
+        },
+        normalize: config.boolean("normalize.schemas"),
+        by_address: Cache::default(),
+        by_text: Cache::default(),
+        writers: Writers::default(),
+    }))
+}
+
+struct RegistryConverter {
+    format: &'static Format,
+    options: Options,
+    registry: Registry,
+    part: Part,
+    place: IdPlace,
+    strategy: SubjectNameStrategy,
+    choice: SchemaChoice,
+    normalize: bool,
+    /// By a topic and the address of a schema, which the entry keeps from being used again.
+    by_address: Cache<(String, usize), (Option<SchemaRef>, Arc<Target>)>,
+    /// By a topic and the text of a schema, for connectors that make equal schemas again and again.
+    by_text: Cache<(String, String), Arc<Target>>,
+    writers: Writers<Arc<Writer>>,
+}
+
+/// How records are written.
+struct Target {
+    frame: Frame,
+    plan: Box<dyn Plan>,
+}
+
+/// A schema with which records were written.
+struct Writer {
+    schema: ResolvedSchema,
+    /// One for each Protobuf message that records have had, and one in all for the other formats.
+    plans: std::sync::Mutex<Cache<Vec<i32>, Result<Arc<dyn Plan>>>>,
+}
+
+fn of_registry(error: &SerdesError) -> ConnectError {
+    if error.is_retriable() { ConnectError::retriable(error) } else { ConnectError::failed(error) }
+}
+
+impl RegistryConverter {
+    fn lifetime(&self) -> Option<Duration> {
+        (self.choice == SchemaChoice::Latest).then_some(KEEP_LATEST_FOR)
+    }
+
+    async fn target(&mut self, topic: &str, schema: Option<&SchemaRef>) -> Result<Arc<Target>> {
+        let address = (topic.to_owned(), schema.map_or(0, |schema| Arc::as_ptr(schema).addr()));
+        if let Some((_, target)) = self.by_address.get(&address) {
+            return Ok(target.clone());
+        }
+        let text = match (self.choice, self.strategy) {
+            (SchemaChoice::Latest, SubjectNameStrategy::TopicName) => String::new(),
+            _ => (self.format.text)(schema.map(Arc::as_ref), self.options)?,
+        };
+        let (weight, key) = (text.len(), (topic.to_owned(), text));
+        let target = match self.by_text.get(&key) {
+            Some(target) => target.clone(),
+            None => {
+                let target = Arc::new(self.fetch_target(topic, &key.1, schema.and_then(|schema| schema.name.as_deref())).await?);
+                self.by_text.insert(key, target.clone(), weight, self.lifetime());
+                target
+            }
+        };
+        self.by_address.insert(address, (schema.cloned(), target.clone()), weight, self.lifetime());
+        Ok(target)
+    }
+
+    async fn fetch_target(&self, topic: &str, text: &str, own_name: Option<&str>) -> Result<Target> {
+        let schema_type = self.format.schema_type;
+        let invalid = |error| ConnectError::failed(format!("the record's schema has no valid form in {schema_type}: {error}"));
+        let own = (!text.is_empty()).then(|| ottla_schema::parse(schema_type, text, &[], Strictness::New)).transpose().map_err(invalid)?;
+        let name = own.as_ref().and_then(|own| own.name());
+        let subject = subject_name(self.strategy, topic, self.part, name.as_deref().or(own_name)).map_err(ConnectError::config)?;
+        let about = |error: SerdesError| of_registry(&error).context(format_args!("the subject {subject}"));
+        let (registered, parsed, dependencies) = match own.filter(|_| self.choice != SchemaChoice::Latest) {
+            Some(own) => {
+                let text = SchemaText { schema_type, text: own.canonical().into(), references: Vec::new() };
+                let registered = match self.choice {
+                    SchemaChoice::Register => self.registry.register(&subject, &text, self.normalize).await,
+                    _ => self.registry.look_up(&subject, &text, self.normalize).await,
+                };
+                (registered.map_err(about)?, own, Vec::new())
+            }
+            None => {
+                let latest = self.registry.own_version(&subject, Version::Latest, false).await.map_err(about)?;
+                let latest = self.registry.resolve(latest).await.map_err(about)?;
+                let parsed = latest.parse().map_err(about)?;
+                (latest.registered, parsed, latest.dependencies)
+            }
+        };
+        let path = match parsed.schema_type() {
+            SchemaType::Protobuf => {
+                let named = CodecOptions { message: own_name.map(str::to_owned), ..CodecOptions::default() };
+                parsed.codec(&named).map_or_else(|_| vec![0], |codec| codec.message_path().to_vec())
+            }
+            _ => Vec::new(),
+        };
+        let plan = self.plan(&Registered { parsed: &*parsed, dependencies: &dependencies, path: &path });
+        let plan = plan.map_err(|error| ConnectError::failed(format!("the subject {subject}: {error}")))?;
+        Ok(Target { frame: frame(&registered, self.place, &path).map_err(about)?, plan })
+    }
+
+    fn plan(&self, schema: &Registered<'_>) -> Result<Box<dyn Plan>> {
+        match (schema.parsed.schema_type(), self.format.schema_type) {
+            // The records of a schema that this converter cannot map are good, so none may be skipped.
+            (found, own) if found == own => (self.format.plan)(schema, self.options).map_err(ConnectError::failed),
+            (found, own) => Err(ConnectError::data(format!("it is of the type {found}, and the converter is for {own}"))),
+        }
+    }
+
+    async fn writer(&mut self, topic: &str, id: SchemaId) -> Result<Arc<Writer>> {
+        let found = match self.writers.get(topic, id) {
+            Some(found) => found.cloned(),
+            None => {
+                let fetched = fetch_writer(&self.registry, topic, self.part, id).await;
+                let found = fetched.map(|schema| Arc::new(Writer { schema, plans: Default::default() }));
+                self.writers.put(topic, id, found.clone().map(|writer| (writer.clone(), writer.schema.size())));
+                found
+            }
+        };
+        found.map_err(|error| if error.is_not_found() { ConnectError::data(error) } else { of_registry(&error) })
+    }
+
+    fn reader(&self, writer: &Writer, path: &[i32]) -> Result<Arc<dyn Plan>> {
+        let mut plans = writer.plans.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if let Some(plan) = plans.get(path) {
+            return plan.clone();
+        }
+        let plan = writer.schema.parse().map_err(ConnectError::failed).and_then(|parsed| {
+            if !path.is_empty() && !has_message(&*parsed, path) {
+                return Err(ConnectError::data("it has no message at the record's indexes"));
+            }
+            self.plan(&Registered { parsed: &*parsed, dependencies: &writer.schema.dependencies, path }).map(Arc::from)
+        });
+        plans.insert(path.to_vec(), plan.clone(), writer.schema.size(), None);
+        plan
+    }
+}
+
+#[async_trait]
+impl Converter for RegistryConverter {
+    async fn encode(&mut self, topic: &str, data: &Data, headers: &mut Vec<RecordHeader>) -> Result<Option<Bytes>> {
+        // A header that came with the record would name another schema than these bytes have.
+        headers.retain(|header| header.key != self.part.header().as_bytes());
+        if data.value.is_null() {
+            return Ok(None);
+        }
+        let target = self.target(topic, data.schema.as_ref()).await?;
+        let mut bytes = Vec::with_capacity(128);
+        bytes.extend_from_slice(&target.frame.prefix);
+        target.plan.write(&data.value, &mut bytes)?;
+        headers.extend(target.frame.header.clone());
+        Ok(Some(bytes.into()))
+    }
+
+    async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, headers: &[RecordHeader]) -> Result<Data> {
+        let Some(bytes) = bytes else { return Ok(Data::default()) };
+        let unknown = || ConnectError::data(format!("Unknown magic byte! The {} names no schema of a registry", self.part.name()));
+        let framed = Framed::read(self.part, headers, bytes).ok_or_else(unknown)?;
+        let writer = self.writer(topic, framed.id).await?;
+        let mut buffer = [0; limits::DEPTH];
+        let (path, data) = match writer.schema.registered.schema.schema_type {
+            SchemaType::Protobuf => framed.message(&mut buffer).map_err(ConnectError::data)?,
+            _ => (&[][..], framed.data()),
+        };
+        let read = self.reader(&writer, path).and_then(|plan| plan.read(bytes.slice_ref(data)));
+        read.map_err(|error| error.context(format_args!("schema {}", framed.id)))
+    }
+}

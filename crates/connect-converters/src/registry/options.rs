@@ -1,0 +1,137 @@
+//! The keys of the three converters.
+
+use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigType};
+use ottla_serdes::internal::{URL, USER_INFO, strategy_of_class};
+
+const fn text(name: &'static str, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::String, doc)
+}
+
+const fn flag(name: &'static str, default: &'static str, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::Boolean, doc).default(default)
+}
+
+const fn fixed(name: &'static str, default: &'static str) -> ConfigKey {
+    flag(name, default, "Only the default is supported.").fixed("only the default is supported")
+}
+
+const fn number(name: &'static str, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::Int, doc).at_least(0)
+}
+
+const fn strategy(name: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::Class, "How the subject is named.").default("TopicNameStrategy").check(|class| {
+        strategy_of_class(class).map(drop).ok_or_else(|| "use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy".to_owned())
+    })
+}
+
+const fn serializer(name: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::Class, "Whether the schema is named in front of the data or in a header.")
+        .default("PrefixSchemaIdSerializer")
+        .check(|class| match class.trim_start_matches("io.confluent.kafka.serializers.schema.id.") {
+            "PrefixSchemaIdSerializer" | "HeaderSchemaIdSerializer" => Ok(()),
+            _ => Err("use PrefixSchemaIdSerializer or HeaderSchemaIdSerializer".to_owned()),
+        })
+}
+
+const SCRUB: ConfigKey = flag("scrub.invalid.names", "false", "Whether characters that the format forbids in a name are replaced.");
+
+fn common() -> ConfigDef {
+    ConfigDef::new(&[
+        text(URL, "The URLs of the registry.").required(),
+        text("basic.auth.credentials.source", "USER_INFO or URL."),
+        ConfigKey::new(USER_INFO, ConfigType::Password, "USER:PASSWORD for the registry."),
+        ConfigKey::new("schema.registry.basic.auth.user.info", ConfigType::Password, "The older name of basic.auth.user.info."),
+        text("bearer.auth.credentials.source", "STATIC_TOKEN."),
+        ConfigKey::new("bearer.auth.token", ConfigType::Password, "A token for the registry."),
+        text("bearer.auth.logical.cluster", "The registry's id in Confluent Cloud."),
+        text("bearer.auth.identity.pool.id", "The identity pool in Confluent Cloud."),
+        number("http.connect.timeout.ms", "How long connecting may take."),
+        number("http.read.timeout.ms", "How long an answer may take."),
+        number("max.retries", "How often a request is repeated."),
+        number("retries.wait.ms", "The first pause between two attempts."),
+        number("retries.max.wait.ms", "The longest pause between two attempts."),
+        flag("auto.register.schemas", "true", "Whether a new schema is registered."),
+        flag("use.latest.version", "false", "Whether records are written with the latest version. It needs auto.register.schemas=false."),
+        flag("latest.compatibility.strict", "true", "Either way, each record must fit the latest version."),
+        flag("normalize.schemas", "false", "Whether the registry normalizes a schema."),
+        flag("ignore.default.for.nullables", "false", "Whether a null stays null although its field has a default."),
+        strategy("key.subject.name.strategy"),
+        strategy("value.subject.name.strategy"),
+        serializer("key.schema.id.serializer"),
+        serializer("value.schema.id.serializer"),
+        fixed("generalized.sum.type.support", "false"),
+    ])
+    .with_prefix("schema.registry.ssl.")
+}
+
+pub(super) fn avro() -> ConfigDef {
+    common().with_keys(&[
+        flag("enhanced.avro.schema.support", "false", "Whether enums stay enums, and the members of a union keep their namespaces."),
+        flag("connect.meta.data", "true", "Whether the Avro schema keeps Connect's names, versions and parameters."),
+        SCRUB,
+        fixed("allow.optional.map.keys", "false"),
+        fixed("flatten.singleton.unions", "true"),
+        fixed("discard.type.doc.default", "false"),
+    ])
+}
+
+pub(super) fn protobuf() -> ConfigDef {
+    common().with_keys(&[
+        flag("enhanced.protobuf.schema.support", "false", "Whether Connect's schemas have the packages in their names."),
+        flag("optional.for.nullables", "false", "Whether an optional field gets the label optional, so that a null survives."),
+        flag("wrapper.for.nullables", "false", "Whether an optional field gets a wrapper type, so that a null survives."),
+        SCRUB,
+        fixed("optional.for.proto2", "true"),
+        fixed("wrapper.for.raw.primitives", "true"),
+        fixed("int.for.enums", "false"),
+        fixed("generate.struct.for.nulls", "false"),
+        fixed("generate.index.for.unions", "true"),
+        fixed("flatten.unions", "false"),
+    ])
+}
+
+pub(super) fn json_schema() -> ConfigDef {
+    common().with_keys(&[
+        flag("object.additional.properties", "true", "Whether the schema allows properties that it does not name."),
+        flag("use.optional.for.nonrequired", "false", "Whether a property that is not required becomes an optional field."),
+        flag("json.fail.invalid.schema", "false", "Whether each record is validated against its JSON Schema."),
+        text("decimal.format", "How decimals are written.").default("BASE64").one_of(&["BASE64", "NUMERIC"]),
+        fixed("flatten.singleton.unions", "true"),
+        fixed("preserve.additional.properties", "false"),
+    ])
+}
+
+/// How Connect's data maps to a format. Each format reads what concerns it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Options {
+    pub(super) keeps_nulls: bool,
+    pub(super) scrubs_names: bool,
+    pub(super) is_enhanced: bool,
+    pub(super) drops_meta_data: bool,
+    pub(super) optional_for_nullables: bool,
+    pub(super) wrapper_for_nullables: bool,
+    pub(super) closes_objects: bool,
+    pub(super) optional_for_nonrequired: bool,
+    pub(super) validates: bool,
+    pub(super) numeric_decimals: bool,
+}
+
+impl Options {
+    pub(super) fn read(config: &Config) -> Options {
+        // Each converter defines only its own keys.
+        let is = |key: &str, word: &str| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
+        Options {
+            keeps_nulls: is("ignore.default.for.nullables", "true"),
+            scrubs_names: is("scrub.invalid.names", "true"),
+            is_enhanced: is("enhanced.avro.schema.support", "true") || is("enhanced.protobuf.schema.support", "true"),
+            drops_meta_data: is("connect.meta.data", "false"),
+            optional_for_nullables: is("optional.for.nullables", "true"),
+            wrapper_for_nullables: is("wrapper.for.nullables", "true"),
+            closes_objects: is("object.additional.properties", "false"),
+            optional_for_nonrequired: is("use.optional.for.nonrequired", "true"),
+            validates: is("json.fail.invalid.schema", "true"),
+            numeric_decimals: is("decimal.format", "NUMERIC"),
+        }
+    }
+}

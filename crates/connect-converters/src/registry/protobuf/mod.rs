@@ -1,0 +1,36 @@
+//! Protobuf. `text` makes a schema from Connect's, `types` reads one, and `binary` converts the
+//! records.
+
+mod binary;
+mod text;
+mod types;
+
+use ottla_schema::SchemaType;
+
+use super::model::Format;
+
+pub(super) static FORMAT: Format = Format { schema_type: SchemaType::Protobuf, text: text::text, plan: binary::plan };
+
+// The parameters in which Connect's schemas keep what Protobuf had.
+const ENUM: &str = "io.confluent.connect.protobuf.Enum";
+const TAG: &str = "io.confluent.connect.protobuf.Tag";
+const TYPE: &str = "io.confluent.connect.protobuf.Type";
+const UNION: &str = "io.confluent.connect.protobuf.Union.";
+const PRECISION: &str = "connect.decimal.precision";
+
+const DECIMAL: &str = "confluent.type.Decimal";
+const DATE: &str = "google.type.Date";
+const TIME: &str = "google.type.TimeOfDay";
+const TIMESTAMP: &str = "google.protobuf.Timestamp";
+/// The scalars, and the messages in `google.protobuf` that wrap them.
+const WRAPPERS: [(&str, &str); 9] = [
+    ("double", "DoubleValue"),
+    ("float", "FloatValue"),
+    ("int64", "Int64Value"),
+    ("uint64", "UInt64Value"),
+    ("int32", "Int32Value"),
+    ("uint32", "UInt32Value"),
+    ("bool", "BoolValue"),
+    ("string", "StringValue"),
+    ("bytes", "BytesValue"),
+];

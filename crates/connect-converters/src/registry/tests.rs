@@ -1,0 +1,189 @@
+//! Tests of the three formats without a registry.
+
+use ottla_connect_api::{BigDecimal, Bytes, Data, ErrorKind, Field, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_schema::{CodecOptions, Strictness};
+use proptest::prelude::*;
+
+use super::model::{Format, Plan, Registered};
+use super::options::Options;
+use super::{avro, json_schema, protobuf};
+
+static FORMATS: [&Format; 3] = [&avro::FORMAT, &protobuf::FORMAT, &json_schema::FORMAT];
+
+fn plan(format: &Format, text: &str, options: Options) -> Result<Box<dyn Plan>> {
+    let parsed = ottla_schema::parse(format.schema_type, text, &[], Strictness::New).unwrap_or_else(|error| panic!("{error}: {text}"));
+    (format.plan)(&Registered { parsed: &*parsed, dependencies: &[], path: &[0] }, options)
+}
+
+fn written(format: &Format, data: &Data, options: Options) -> (String, Vec<u8>) {
+    let (text, mut bytes) = ((format.text)(data.schema.as_deref(), options).expect("a text"), Vec::new());
+    plan(format, &text, options).expect("a plan").write(&data.value, &mut bytes).expect("written");
+    (text, bytes)
+}
+
+fn structure(name: &str, fields: Vec<(&str, Schema, Value)>) -> Data {
+    let schema = SchemaRef::new(Schema::structure(fields.iter().map(|it| Field::new(it.0, it.1.clone())).collect()).with_name(name));
+    Data::new(schema.clone(), Struct::new(schema, fields.into_iter().map(|it| it.2).collect()))
+}
+
+fn order() -> Data {
+    let of = Schema::new;
+    let line = structure("shop.Line", vec![("sku", of(Type::String), "ä".into())]);
+    let line_schema = line.schema.clone().expect("a schema");
+    structure(
+        "shop.Order",
+        vec![
+            ("tiny", of(Type::Int8), Value::Int8(-8)),
+            ("id", of(Type::Int64), i64::MIN.into()),
+            ("ratio", of(Type::Float32), Value::Float32(0.1)),
+            ("paid", of(Type::Boolean).with_default(true.into()), false.into()),
+            ("note", of(Type::String).with_optional(true), Value::Null),
+            ("empty", of(Type::String).with_optional(true), "".into()),
+            ("blob", of(Type::Bytes), Bytes::from_static(b"\0\xff").into()),
+            ("price", Schema::decimal(2), "-12345678901234567890.10".parse::<BigDecimal>().expect("a decimal").into()),
+            ("day", Schema::date(), Value::Date(-1)),
+            ("time", Schema::time(), Value::Time(86_399_999)),
+            ("at", Schema::timestamp(), Value::Timestamp(-1)),
+            ("first", Schema::clone(&line_schema).with_optional(true), line.value.clone()),
+            ("lines", of(Type::Array(line_schema)), Value::Array(vec![line.value])),
+            ("sizes", of(Type::Array(of(Type::Int32).into())), Value::Array(vec![Value::Int32(0), Value::Int32(-1)])),
+            ("tags", of(Type::Map(of(Type::String).into(), of(Type::Int16).into())), Value::Map(vec![("a".into(), Value::Int16(1))])),
+            ("ranks", of(Type::Map(of(Type::Int32).into(), of(Type::String).into())), Value::Map(vec![(Value::Int32(1), "x".into())])),
+        ],
+    )
+}
+
+fn with_nulls() -> Options {
+    Options { optional_for_nullables: true, ..Options::default() }
+}
+
+#[test]
+fn a_record_comes_back_from_each_format() {
+    let wrappers = Options { wrapper_for_nullables: true, numeric_decimals: true, validates: true, ..Options::default() };
+    for (format, options) in FORMATS.into_iter().flat_map(|format| [(format, with_nulls()), (format, wrappers)]) {
+        for data in [order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))] {
+            let (text, bytes) = written(format, &data, options);
+            let read = plan(format, &text, options).expect("a plan").read(bytes.clone().into()).expect("read");
+            assert_eq!(read.value.to_string(), data.value.to_string(), "{text}");
+            assert_eq!(written(format, &read, options).1, bytes, "what was read is written alike: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_decoders_of_the_tools_read_the_records() {
+    for (format, part) in
+        FORMATS.into_iter().zip([r#""price":"-12345678901234567890.10""#, r#""at":"1969-12-31T23:59:59.999Z""#, r#""day":-1"#])
+    {
+        let (text, bytes) = written(format, &order(), with_nulls());
+        let parsed = ottla_schema::parse(format.schema_type, &text, &[], Strictness::New).expect("valid");
+        let (codec, mut json) = (parsed.codec(&CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() }), Vec::new());
+        codec.expect("a codec").decode(&[], &bytes, &mut json).expect("decoded");
+        let json = String::from_utf8(json).expect("text");
+        assert!(json.replace('"', "").contains(&part.replace('"', "")) && json.contains(r#""sku":"ä""#), "{json}");
+    }
+}
+
+#[test]
+fn an_avro_schema_has_the_properties_that_confluents_converter_reads() {
+    let amount = Schema::decimal(2).with_optional(true);
+    let data =
+        structure("a.B", vec![("n", Schema::new(Type::Int16).with_default(Value::Int16(1)), Value::Null), ("d", amount, Value::Null)]);
+    let expected = concat!(
+        r#"{"type":"record","name":"B","namespace":"a","fields":["#,
+        r#"{"name":"n","type":{"type":"int","connect.default":1,"connect.type":"int16"},"default":1},"#,
+        r#"{"name":"d","type":["null",{"type":"bytes","scale":2,"precision":64,"connect.version":1,"connect.parameters":{"scale":"2"},"#,
+        r#""connect.name":"org.apache.kafka.connect.data.Decimal","logicalType":"decimal"}],"default":null}],"connect.name":"a.B"}"#
+    );
+    assert_eq!(written(&avro::FORMAT, &data, Options::default()), (expected.to_owned(), vec![2, 0]));
+}
+
+#[test]
+fn a_value_without_a_schema_comes_back() {
+    let data = Data::schemaless(Value::Map(vec![("a".into(), Value::Array(vec![Value::Int64(1), Value::Null, Value::Float64(0.5)]))]));
+    for format in [&avro::FORMAT, &json_schema::FORMAT] {
+        let (text, bytes) = written(format, &data, Options::default());
+        assert_eq!(plan(format, &text, Options::default()).expect("a plan").read(bytes.into()), Ok(data.clone()));
+    }
+}
+
+#[test]
+fn unions_and_enums_of_other_writers_are_read_and_written_again() {
+    let cases: [(&Format, &str, &[u8], &str); 3] = [
+        (
+            &avro::FORMAT,
+            r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","long"]},
+                {"name":"e","type":{"type":"enum","name":"E","symbols":["A","B"]}}]}"#,
+            &[4, 2, 2],
+            "Struct{u=Struct{long=1},e=B}",
+        ),
+        (
+            &protobuf::FORMAT,
+            r#"syntax = "proto3"; message R { enum E { A = 0; B = 1; } E e = 1; oneof u { sint32 i = 2; string s = 3; } map<string, E> m = 4; }"#,
+            &[8, 1, 16, 3, 34, 5, 10, 1, b'k', 16, 7],
+            "Struct{u_0=Struct{i=-2},e=B,m={k=UNKNOWN_ENUM_VALUE_E_7}}",
+        ),
+        (
+            &json_schema::FORMAT,
+            r##"{"properties":{"u":{"type":["integer","string"]},"e":{"$ref":"#/definitions/e"}},"definitions":{"e":{"enum":["A","B"]}}}"##,
+            br#"{"u":"x","e":"B"}"#,
+            "Struct{u=Struct{io.confluent.connect.json.OneOf.field.1=x},e=B}",
+        ),
+    ];
+    for (format, text, bytes, expected) in cases {
+        let options = Options { is_enhanced: true, ..Options::default() };
+        let read = plan(format, text, options).expect("a plan").read(Bytes::from_static(bytes)).expect("read");
+        assert_eq!((read.value.to_string().as_str(), &written(format, &read, options).1[..]), (expected, bytes));
+    }
+}
+
+#[test]
+fn what_the_latest_version_cannot_hold_is_refused() {
+    let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
+    let write = |entries: &[(&str, i64)]| {
+        let (value, mut out) = (Value::Map(entries.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()), Vec::new());
+        plan(&avro::FORMAT, latest, Options::default())?.write(&value, &mut out).map(|()| out)
+    };
+    assert_eq!(write(&[("a", 1)]), Ok(vec![2, 2, b'x']));
+    for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
+        assert_eq!(write(entries).map_err(|error| error.kind()), Err(ErrorKind::Data), "{entries:?}");
+    }
+}
+
+#[test]
+fn a_name_is_refused_or_scrubbed_and_never_spliced() {
+    let data = structure("R", vec![("1 a;}", Schema::new(Type::Int32), Value::Int32(1))]);
+    for format in [&avro::FORMAT, &protobuf::FORMAT] {
+        assert!(
+            (format.text)(data.schema.as_deref(), Options::default()).expect_err("refused").to_string().contains("scrub.invalid.names")
+        );
+        assert!(written(format, &data, Options { scrubs_names: true, ..Options::default() }).0.contains("x1_a_3B_7D"));
+    }
+}
+
+#[test]
+fn a_recursive_type_and_an_endless_array_are_refused() {
+    let texts = [
+        r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]}]}"#,
+        r#"syntax = "proto3"; message R { R next = 1; }"#,
+        r##"{"properties":{"next":{"$ref":"#"}}}"##,
+    ];
+    for (format, text) in FORMATS.into_iter().zip(texts) {
+        assert!(plan(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")), "{text}");
+    }
+    let empty = plan(&avro::FORMAT, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
+    assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f])).is_err());
+}
+
+#[test]
+fn no_damage_makes_a_reader_panic() {
+    for format in FORMATS {
+        let (text, bytes) = written(format, &order(), with_nulls());
+        let plan = plan(format, &text, with_nulls()).expect("a plan");
+        proptest!(|(changes in prop::collection::vec((0..bytes.len(), any::<u8>()), 1..4))| {
+            let mut damaged = bytes.clone();
+            changes.into_iter().for_each(|(at, byte)| damaged[at] = byte);
+            prop_assert!(plan.read(damaged.into()).err().is_none_or(|error| error.kind() == ErrorKind::Data));
+        });
+    }
+}

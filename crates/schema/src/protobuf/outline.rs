@@ -1,0 +1,155 @@
+//! A message with all its types resolved, for code that maps records to another data model.
+
+use std::any::Any;
+
+use super::ProtobufSchema;
+use super::names::{Definition, Names, Scope};
+use super::tree::{Budget, Field, Label, Message, SCALARS, Type, Value, flag};
+use crate::limits::DEPTH;
+use crate::model::{Schema, SchemaError};
+
+pub struct MessageOutline {
+    pub full_name: String,
+    /// The fields that are in no oneof come first.
+    pub fields: Vec<FieldOutline>,
+}
+
+pub struct FieldOutline {
+    pub name: String,
+    pub number: u32,
+    pub kind: KindOutline,
+    pub is_repeated: bool,
+    pub is_packed: bool,
+    /// Whether it has the label `optional`.
+    pub is_optional: bool,
+    pub is_proto3: bool,
+    pub oneof: Option<String>,
+    pub default: Option<String>,
+    /// The `params` of its option `confluent.field_meta`.
+    pub params: Vec<(String, String)>,
+}
+
+pub enum KindOutline {
+    Scalar(&'static str),
+    /// The full name, and the constants.
+    Enum(String, Vec<(String, i32)>),
+    /// A map is a repeated message, as on the wire.
+    Message(MessageOutline),
+}
+
+/// Returns the full name of the message at these indexes.
+fn name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
+    let file = schema.record_file();
+    let (mut names, mut messages) = (Vec::new(), &file.messages);
+    for &index in path {
+        let message = messages.get(usize::try_from(index).ok()?)?;
+        names.push(message.name.as_str());
+        messages = &message.messages;
+    }
+    Some(file.qualify(&names.join(".")))
+}
+
+pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
+    (schema as &dyn Any).downcast_ref().and_then(|schema| name_at(schema, path)).is_some()
+}
+
+/// Resolves the message at these indexes. A message that contains itself has no outline.
+pub fn outline(schema: &dyn Schema, path: &[i32]) -> Result<MessageOutline, SchemaError> {
+    let schema: &ProtobufSchema = (schema as &dyn Any).downcast_ref().ok_or_else(|| invalid("it is not a Protobuf schema"))?;
+    let names = schema.names();
+    let scope = name_at(schema, path).and_then(|name| names.below(Scope::ROOT, &name)).ok_or_else(|| invalid("it has no such message"))?;
+    match (Resolver { names: &names, open: Vec::new(), budget: Budget::default() }).named(scope)? {
+        KindOutline::Message(message) => Ok(message),
+        _ => Err(invalid("it has no such message")),
+    }
+}
+
+fn invalid(reason: &str) -> SchemaError {
+    SchemaError::Invalid(reason.to_owned())
+}
+
+struct Resolver<'a> {
+    names: &'a Names<'a>,
+    /// The messages around the one that is being resolved.
+    open: Vec<Scope>,
+    budget: Budget,
+}
+
+impl Resolver<'_> {
+    fn named(&mut self, scope: Scope) -> Result<KindOutline, SchemaError> {
+        let full_name = self.names.full_name(scope);
+        self.budget.spend(1 + full_name.len() / 64)?;
+        match self.names.node(scope).definition {
+            Some((Definition::Enum(definition), _)) => {
+                self.budget.spend(definition.constants.iter().map(|it| 1 + it.name.len() / 64).sum())?;
+                Ok(KindOutline::Enum(full_name, definition.constants.iter().map(|it| (it.name.clone(), it.number)).collect()))
+            }
+            Some(_) if self.open.contains(&scope) => Err(SchemaError::Invalid(format!("the message {full_name} contains itself"))),
+            Some(_) if self.open.len() >= DEPTH / 2 => Err(SchemaError::TooLarge(format!("messages nest deeper than {}", DEPTH / 2))),
+            Some((Definition::Message(message), file)) => {
+                self.open.push(scope);
+                let fields = self.fields(scope, message, file.is_proto3());
+                self.open.pop();
+                Ok(KindOutline::Message(MessageOutline { full_name, fields: fields? }))
+            }
+            None => Err(SchemaError::Invalid(format!("{full_name} is not a type"))),
+        }
+    }
+
+    fn fields(&mut self, scope: Scope, message: &Message, is_proto3: bool) -> Result<Vec<FieldOutline>, SchemaError> {
+        if !message.groups.is_empty() || message.oneofs.iter().any(|oneof| !oneof.groups.is_empty()) {
+            return Err(SchemaError::Invalid(format!("the message {} has a group", message.name)));
+        }
+        let mut fields = Vec::new();
+        for (field, oneof) in message.all_fields() {
+            fields.push(FieldOutline { oneof: oneof.map(|oneof| oneof.name.clone()), ..self.field(scope, field, is_proto3)? });
+        }
+        Ok(fields)
+    }
+
+    fn field(&mut self, scope: Scope, field: &Field, is_proto3: bool) -> Result<FieldOutline, SchemaError> {
+        let kind = match &field.kind {
+            Type::Map(key, value) => {
+                let mut fields = Vec::new();
+                for (number, name, kind) in [(1, "key", key), (2, "value", value)] {
+                    fields.push(self.field(scope, &Field::new(None, (**kind).clone(), name.to_owned(), number), is_proto3)?);
+                }
+                KindOutline::Message(MessageOutline { full_name: format!("{}.{}Entry", self.names.full_name(scope), field.name), fields })
+            }
+            Type::Named(name) => match SCALARS.iter().find(|scalar| scalar.0 == name) {
+                Some(scalar) => KindOutline::Scalar(scalar.0),
+                None => self.named(self.names.find_type(scope, name).ok_or_else(|| invalid(&format!("the type {name:?} is unknown")))?)?,
+            },
+        };
+        let mut params = Vec::new();
+        for option in field.options.iter().filter(|option| option.name.contains("confluent.field_meta")) {
+            collect_params(&option.value, &mut params);
+        }
+        let texts = params.iter().flat_map(|(key, value)| [key, value]).chain([&field.name]).chain(&field.default);
+        self.budget.spend(texts.map(|text| 1 + text.len() / 64).sum())?;
+        Ok(FieldOutline {
+            name: field.name.clone(),
+            number: field.number.unsigned_abs(),
+            kind,
+            is_repeated: field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..)),
+            is_packed: flag(&field.options, "packed").unwrap_or(is_proto3),
+            is_optional: field.label == Some(Label::Optional),
+            is_proto3,
+            oneof: None,
+            default: field.default.clone(),
+            params,
+        })
+    }
+}
+
+fn collect_params(value: &Value, params: &mut Vec<(String, String)>) {
+    match value {
+        Value::Map(members) => match (members.get("key"), members.get("value")) {
+            (Some(Value::Text(key)), Some(Value::Text(value))) => params.push((key.clone(), value.clone())),
+            _ => members.values().for_each(|member| collect_params(member, params)),
+        },
+        Value::List(items) => items.iter().for_each(|item| collect_params(item, params)),
+        Value::Member(member) => collect_params(&member.value, params),
+        _ => {}
+    }
+}
