@@ -3,7 +3,9 @@
 //! The converters of ottla's Kafka Connect, which [`plugins`] lists. Connectors that handle JSON
 //! themselves use [`json`]. The other public modules hold what the transforms need too.
 
-pub mod decimal;
+pubmod registry;
+
+ mod decimal;
 pub mod json;
 pub mod maps;
 pub mod schema_cache;
@@ -29,7 +31,7 @@ const TYPE: ConfigKey =
 
 /// Returns the converters. One that also converts headers is listed once for each use.
 pub fn plugins() -> Vec<Plugin> {
-    let mut plugins = Vec::new();
+    let mut plugins = registry::plugins();
     macro_rules! add {
         ($class:expr, $keys:expr, $make:expr) => {{
             fn config_def() -> ConfigDef {
