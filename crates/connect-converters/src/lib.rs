@@ -3,11 +3,10 @@
 //! The converters of ottla's Kafka Connect, which [`plugins`] lists. Connectors that handle JSON
 //! themselves use [`json`]. The other public modules hold what the transforms need too.
 
-pubmod registry;
-
- mod decimal;
+pub mod decimal;
 pub mod json;
 pub mod maps;
+mod registry;
 pub mod schema_cache;
 mod simple;
 #[cfg(test)]
