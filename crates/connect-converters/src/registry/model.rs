@@ -4,19 +4,17 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use bigdecimal::num_bigint::BigInt;
 use indexmap::IndexMap;
-use ottla_connect_api::{BigDecimal, Bytes, ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
+use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
 use ottla_schema::{Dependency, SchemaType};
 
 use super::options::Options;
+use crate::decimal;
 
 /// How deep a schema or a value may nest.
 pub(super) const MAX_DEPTH: usize = 64;
 /// The types of a schema, where a named one counts at each use.
 const MAX_TYPES: usize = 200_000;
-/// The digits of a decimal before its point, and those after it. PostgreSQL declares at most 1,000.
-const MAX_DIGITS: u64 = 20_000;
 
 pub(super) struct Format {
     pub(super) schema_type: SchemaType,
@@ -115,20 +113,10 @@ pub(super) fn to_real(value: &Value, schema: &Schema) -> Result<f64> {
     number.filter(fits).ok_or_else(|| misfit(value, schema))
 }
 
-pub(super) fn checked_decimal(number: BigDecimal) -> Result<Value> {
-    let (unscaled, scale) = number.as_bigint_and_scale();
-    if scale.unsigned_abs() > MAX_DIGITS || unscaled.bits() > MAX_DIGITS * 7 {
-        return Err(ConnectError::data(format!("a decimal has more than {MAX_DIGITS} digits")));
-    }
-    Ok(number.into())
-}
-
 /// Returns the value that bytes stand for under a schema.
 pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
     match schema.logical() {
-        Some(Logical::Decimal) => {
-            checked_decimal(BigDecimal::new(BigInt::from_signed_bytes_be(&bytes), schema.scale().unwrap_or(0).into()))
-        }
+        Some(Logical::Decimal) => decimal::from_bytes(schema, &bytes).map(Value::from),
         _ => Ok(Value::Bytes(bytes)),
     }
 }
@@ -137,12 +125,7 @@ pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
 pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, [u8]>> {
     match (value, schema.logical()) {
         (Value::Bytes(bytes), None) => Ok(Cow::Borrowed(bytes)),
-        (Value::Decimal(number), Some(Logical::Decimal)) => {
-            let scale = i64::from(schema.scale().unwrap_or(0));
-            let scaled = (scale.abs_diff(number.fractional_digit_count()) <= MAX_DIGITS).then(|| number.with_scale(scale));
-            let exact = scaled.filter(|scaled| scaled == &**number).ok_or_else(|| misfit(value, schema))?;
-            Ok(exact.as_bigint_and_scale().0.to_signed_bytes_be().into())
-        }
+        (Value::Decimal(number), Some(Logical::Decimal)) => decimal::to_bytes(schema, number).map(Cow::Owned),
         _ => Err(misfit(value, schema)),
     }
 }

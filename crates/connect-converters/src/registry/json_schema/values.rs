@@ -7,12 +7,12 @@ use std::io::Write;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use indexmap::IndexMap;
-use ottla_connect_api::{BigDecimal, ConnectError, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{ConnectError, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
 use serde_json::value::RawValue;
 
+use crate::decimal;
 use crate::registry::model::{
-    Budget, checked_decimal, deeper, from_bytes, from_integer, is_plain_key, is_union, map_of, members, misfit, to_bytes, to_integer,
-    to_real, union_member,
+    Budget, deeper, from_bytes, from_integer, is_plain_key, is_union, map_of, members, misfit, to_bytes, to_integer, to_real, union_member,
 };
 use crate::registry::options::Options;
 
@@ -63,7 +63,9 @@ impl Reader {
             Type::String => parse(json, "a string").map(Value::String),
             Type::Float32 => real(json).map(|number| Value::Float32(number as f32)),
             Type::Float64 => real(json).map(Value::Float64),
-            Type::Bytes if schema.logical() == Some(Logical::Decimal) && !json.get().starts_with('"') => decimal(json),
+            Type::Bytes if schema.logical() == Some(Logical::Decimal) && !json.get().starts_with('"') => {
+                decimal::parse(json.get()).map(Value::from).ok_or_else(|| ConnectError::data("expected a decimal"))
+            }
             Type::Bytes => from_bytes(STANDARD.decode(parse::<String>(json, "Base64")?).map_err(ConnectError::data)?.into(), schema),
             Type::Array(items) => self.items(Some(items), json, depth),
             Type::Map(key, values) if is_plain_key(key) => self.members(Some(values), json, depth),
@@ -142,11 +144,6 @@ fn real(json: &RawValue) -> Result<f64> {
         "\"-Infinity\"" => Ok(f64::NEG_INFINITY),
         text => text.parse().map_err(|_| ConnectError::data("expected a number")),
     }
-}
-
-fn decimal(json: &RawValue) -> Result<Value> {
-    let number = Some(json.get()).filter(|text| text.len() < 50_000).and_then(|text| text.parse::<BigDecimal>().ok());
-    checked_decimal(number.ok_or_else(|| ConnectError::data("expected a decimal"))?)
 }
 
 fn write_list<T>(

@@ -1,17 +1,14 @@
 //! Converts between Connect's values and Protobuf's binary encoding.
 
-use bigdecimal::num_bigint::BigInt;
 use bytes::Buf;
 use jiff::ToSpan;
 use jiff::civil::{Date, date};
-use ottla_connect_api::{BigDecimal, Bytes, ConnectError, Data, Logical, Result, Schema, Struct, Value};
+use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, Struct, Value};
 use ottla_schema::protobuf::outline::outline;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
 use super::types::{self, Count, Member, Message, Node, Shape, Slot};
-use crate::registry::model::{
-    Budget, Plan, Registered, aligned, checked_decimal, from_integer, map_of, misfit, to_bytes, to_integer, to_real,
-};
+use crate::registry::model::{Budget, Plan, Registered, aligned, from_bytes, from_integer, map_of, misfit, to_bytes, to_integer, to_real};
 use crate::registry::options::Options;
 
 const EPOCH: Date = date(1970, 1, 1);
@@ -145,8 +142,8 @@ fn read_logical(schema: &Schema, fields: [Option<Raw>; 4]) -> Result<Value> {
     let int = |index: usize| i64::from(long(index) as i32);
     let number = match schema.logical() {
         Some(Logical::Decimal) => {
-            let unscaled = if let Some(Raw::Sized(bytes)) = &fields[0] { BigInt::from_signed_bytes_be(bytes) } else { 0.into() };
-            return checked_decimal(BigDecimal::new(unscaled, int(2)));
+            let unscaled = if let Some(Raw::Sized(bytes)) = &fields[0] { bytes.clone() } else { Bytes::from_static(&[0]) };
+            return from_bytes(unscaled, &Schema::decimal(long(2) as i32));
         }
         Some(Logical::Date) => {
             let day = || Date::new(int(0).try_into().ok()?, int(1).try_into().ok()?, int(2).try_into().ok()?).ok();

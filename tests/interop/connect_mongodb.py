@@ -1,0 +1,128 @@
+"""The source and the sink for MongoDB, on a real server. The program needs the feature mongodb."""
+
+import json
+import signal
+from functools import partial
+
+from harness import Ottla, Skip, sh, wait_for
+from harness.connect import Worker
+from harness.mongodb import PASSWORD, MongoDb
+from harness.suite import made_once
+
+SOURCE, SINK = (f"com.mongodb.kafka.connect.Mongo{kind}Connector" for kind in ("Source", "Sink"))
+
+
+class Rig:
+    def __init__(self, suite):
+        self.suite, self.broker = suite, Ottla(suite, "mongodb-broker")
+        properties = ["exactly.once.source.support=enabled", "errors.restart.delay.max.ms=1000"]
+        self.worker = Worker(suite, "mongodb-worker", self.broker, *properties, group="mongodb")
+        if SINK not in str(self.worker.ask("GET", "/connector-plugins")):
+            raise Skip("needs a build with --features mongodb")
+        self.mongo = MongoDb(suite, "mongodb")
+        self.common = {"connection.uri": self.mongo.uri, "database": "shop"}
+
+    def source(self, collection, more):
+        return self.common | {"connector.class": SOURCE, "collection": collection} | more
+
+    def sink(self, topic, collection, more):
+        keys = {"connector.class": SINK, "topics": topic, "collection": collection}
+        ids = {"document.id.strategy": "ProvidedInKeyStrategy", "delete.on.null.values": "true"}
+        return self.common | keys | ids | more
+
+    def tool(self, *words, lines=""):
+        server = ["--bootstrap-server", self.broker.bootstrap]
+        return sh(self.suite.tool("ottla"), *words, *server, input=lines.encode())
+
+    def values(self, topic, count):
+        how = ["--from-beginning", "--isolation-level", "read_committed", "--timeout-ms", "60000"]
+        return self.tool("console-consumer", "--topic", topic, "--max-messages", str(count), *how)
+
+    def insert(self, collection, ids):
+        self.mongo.run({"insert": collection, "documents": [{"_id": it, "n": 0} for it in ids]})
+
+    def expect_equal(self, first, second):
+        documents = self.mongo.documents
+        wait_for(lambda: documents(first) == documents(second), f"{second} to equal {first}")
+
+
+@made_once
+def rig_of(suite):
+    return Rig(suite)
+
+
+def copy_and_follow(rig):
+    """A collection reaches another one through a topic, while worker and server have a bad day."""
+    types = {
+        "_id": {"$oid": "5f15aab12435743f9bd126a4"},
+        "long": {"$numberLong": "9007199254740993"},
+        "decimal": {"$numberDecimal": "1.10"},
+        "date": {"$date": "2020-01-02T03:04:05.678Z"},
+        "binary": {"$binary": {"base64": "AP8=", "subType": "80"}},
+        "nested": [{"a": None, "b": 1.5}, "ä\n"],
+    }
+    rig.mongo.run({"insert": "a", "documents": [types]})
+    rig.insert("a", range(3000))
+    whole = {"publish.full.document.only": "true", "startup.mode": "copy_existing"}
+    whole |= {"publish.full.document.only.tombstone.on.delete": "true"}
+    rig.worker.run("from-a", rig.source("a", whole | {"connection.timeout.ms": "3000"}))
+    rig.worker.run("to-b", rig.sink("shop.a", "b", {}))
+    rig.expect_equal("a", "b")
+
+    rig.mongo.run({"update": "a", "updates": [{"q": {}, "u": {"$inc": {"n": 1}}, "multi": True}]})
+    rig.worker.kill()
+    rig.mongo.run({"delete": "a", "deletes": [{"q": {"_id": {"$lt": 100}}, "limit": 0}]})
+    rig.worker.start()
+    rig.expect_equal("a", "b")
+
+    rig.mongo.process.send_signal(signal.SIGSTOP)
+    assert "has not answered" in rig.worker.wait_for_failure("from-a")
+    rig.mongo.process.kill()
+    rig.mongo.process.wait()
+    rig.mongo.start()
+    rig.mongo.wait_until_primary()
+    rig.insert("a", range(3000, 3010))
+    rig.expect_equal("a", "b")
+
+
+def exactly_once(rig):
+    rig.insert("c", [-1])
+    rig.worker.run("from-c", rig.source("c", {"exactly.once.support": "required"}))
+    wait_for(lambda: rig.worker.offsets("from-c"), "the first offset")
+    for first in range(0, 6000, 2000):
+        rig.insert("c", range(first, first + 2000))
+        rig.worker.kill()
+        rig.worker.start()
+    # The stream ends with its collection, and the next one continues after that.
+    rig.mongo.run({"drop": "c"})
+    rig.insert("c", [6000])
+    events = [json.loads(line) for line in rig.values("shop.c", 6002).splitlines()]
+    found = [event.get("documentKey", {"_id": event["operationType"]})["_id"] for event in events]
+    assert found == [*range(6000), "drop", 6000]
+
+
+def bad_records(rig):
+    rig.mongo.run({"create": "d", "validator": {"n": {"$type": "int"}}})
+    records = [(1, '{"n": 1}'), (2, '{"n": "x"}'), (3, "no JSON"), (4, '{"$set": {"n": 4}}')]
+    lines = [f'{{"_id": {key}}}\t{value}\n' for key, value in records]
+    lines += ['{"_id": {"$ne": null}}\t{"n": 9}\n', '{"_id": 5}\t{"n": 5}\n']
+    keyed = ["--reader-property", "parse.key=true"]
+    rig.tool("console-producer", "--topic", "d", *keyed, lines="".join(lines))
+    tolerant = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
+    rig.worker.run("to-d", rig.sink("d", "d", tolerant))
+    dead = sorted(rig.values("dead", 4).splitlines())
+    assert dead == ["no JSON", '{"$set": {"n": 4}}', '{"n": "x"}', '{"n": 9}'], dead
+    assert rig.mongo.documents("d") == [{"_id": 1, "n": 1}, {"_id": 5, "n": 5}]
+
+
+def wrong_password(rig):
+    uri = rig.mongo.uri.replace(PASSWORD, "wrong-secret")
+    refusal = rig.worker.refusal("wrong", rig.sink("d", "d", {"connection.uri": uri}))
+    assert "refused the login" in refusal, refusal
+    assert "-secret" not in refusal + rig.worker.said()
+
+
+def connect_mongodb(suite):
+    for test in (bad_records, wrong_password, exactly_once, copy_and_follow):
+        name = f"connect-mongodb-{test.__name__.replace('_', '-')}"
+        suite.test(name, partial(lambda test: test(rig_of(suite)), test))
