@@ -34,7 +34,8 @@ fn only_the_bad_records_of_a_batch_become_dead_letters() {
     }));
     wait_for_commit(&stage, 6);
     assert_eq!(stage.script().written, ["a", "b", "c"]);
-    let read = ["console-consumer", "--topic", "dead", "--from-beginning", "--max-messages", "3", "--formatter-property", "print.headers=true"];
+    let read =
+        ["console-consumer", "--topic", "dead", "--from-beginning", "--max-messages", "3", "--formatter-property", "print.headers=true"];
     let letters = stage.broker.tool(&read).replace("__connect.errors.", "");
     let origins: Vec<&str> = letters.lines().filter_map(|line| line.split_once(",class.name:")).map(|(origin, _)| origin).collect();
     let origin = |offset, stage| format!("topic:in,partition:0,offset:{offset},connector.name:c,task.id:0,stage:{stage}");
@@ -49,7 +50,9 @@ fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
     stage.script().judge = Some(rejects_bad());
     stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=10"]);
     stage.broker.produce("in", &["bad", "a"]);
-    stage.create(json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.restart.enable": "false"}));
+    stage.create(
+        json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.restart.enable": "false"}),
+    );
     assert!(stage.trace().contains("cannot write a bad record to the dead letter queue dead"));
     assert!(stage.offset().is_null());
 }
@@ -74,9 +77,15 @@ fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
 #[test]
 fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
     let stage = Stage::new(&[]);
+<<<<<<< HEAD
     let refused = Arc::new(OnceLock::new());
     let first = refused.clone();
     let once = move |values: &[String]| if first.set(values[0].clone()).is_ok() { Err(ConnectError::failed("down")) } else { Ok(Vec::new()) };
+=======
+    let mut has_failed = false;
+    let once =
+        move |_: &[String]| if std::mem::replace(&mut has_failed, true) { Ok(Vec::new()) } else { Err(ConnectError::failed("down")) };
+>>>>>>> rest
     stage.script().judge = Some(Box::new(once));
     stage.broker.produce("in", &["old"]);
     stage.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
@@ -91,8 +100,17 @@ fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
 
 #[test]
 fn a_task_stays_in_its_group_while_it_retries() {
+<<<<<<< HEAD
     let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50")]);
     stage.script().judge = Some(Box::new(|values| if values[0] == "c" { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) }));
+=======
+    let stage = Stage::new(&[]);
+    let tries = Arc::new(AtomicUsize::new(0));
+    let counted = tries.clone();
+    let away =
+        move |_: &[String]| if counted.fetch_add(1, Ordering::SeqCst) < 3 { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) };
+    stage.script().judge = Some(Box::new(away));
+>>>>>>> rest
     stage.broker.produce("in", &["a", "b", "c"]);
     stage.create(json!({
         "topics": "in", "errors.retry.timeout": "-1", "errors.retry.delay.max.ms": "50", "consumer.override.max.poll.records": "2",
@@ -100,9 +118,16 @@ fn a_task_stays_in_its_group_while_it_retries() {
     eventually("a warning", || stage.task("RUNNING").to_string().contains("away; it tries again").then_some(()));
     // A second member makes the group rebalance, which needs a poll of the waiting task.
     stage.broker.produce("other", &["x"]);
+<<<<<<< HEAD
     assert_eq!(stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]), "x\n");
     assert_eq!(stage.offset()["kafka_offset"], 2);
     stage.script().judge = None;
+=======
+    assert_eq!(
+        stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]),
+        "x\n"
+    );
+>>>>>>> rest
     wait_for_commit(&stage, 3);
     let script = stage.script();
     assert_eq!((script.written.join(" ").as_str(), script.starts), ("a b c", 1));

@@ -6,6 +6,7 @@ mod of_sinks;
 mod records;
 mod store;
 
+pub(crate) use self::java_map::fuzz;
 pub(super) use self::of_sinks::{modify_sink_offsets, sink_offsets};
 pub(crate) use self::records::OffsetChanges;
 pub(super) use self::store::{ConnectorOffsets, OffsetStore};

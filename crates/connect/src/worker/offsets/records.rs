@@ -58,9 +58,9 @@ impl Stored {
         for (key, value) in entries {
             let Some((_, partition)) = parse_key(&key).filter(|(name, _)| name == connector) else { continue };
             let row = self.partitions.entry(usual_key(connector, &partition)).or_default();
-(row.partition, row.value) = (partition, value);
-if !row.keys.contains(&key) {
-row.keys.push(key);
+            (row.partition, row.value) = (partition, value);
+            if !row.keys.contains(&key) {
+                row.keys.push(key);
             }
         }
     }
