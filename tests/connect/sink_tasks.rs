@@ -77,15 +77,10 @@ fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
 #[test]
 fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
     let stage = Stage::new(&[]);
-<<<<<<< HEAD
     let refused = Arc::new(OnceLock::new());
     let first = refused.clone();
-    let once = move |values: &[String]| if first.set(values[0].clone()).is_ok() { Err(ConnectError::failed("down")) } else { Ok(Vec::new()) };
-=======
-    let mut has_failed = false;
     let once =
-        move |_: &[String]| if std::mem::replace(&mut has_failed, true) { Ok(Vec::new()) } else { Err(ConnectError::failed("down")) };
->>>>>>> rest
+        move |values: &[String]| if first.set(values[0].clone()).is_ok() { Err(ConnectError::failed("down")) } else { Ok(Vec::new()) };
     stage.script().judge = Some(Box::new(once));
     stage.broker.produce("in", &["old"]);
     stage.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
@@ -100,17 +95,8 @@ fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
 
 #[test]
 fn a_task_stays_in_its_group_while_it_retries() {
-<<<<<<< HEAD
     let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50")]);
     stage.script().judge = Some(Box::new(|values| if values[0] == "c" { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) }));
-=======
-    let stage = Stage::new(&[]);
-    let tries = Arc::new(AtomicUsize::new(0));
-    let counted = tries.clone();
-    let away =
-        move |_: &[String]| if counted.fetch_add(1, Ordering::SeqCst) < 3 { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) };
-    stage.script().judge = Some(Box::new(away));
->>>>>>> rest
     stage.broker.produce("in", &["a", "b", "c"]);
     stage.create(json!({
         "topics": "in", "errors.retry.timeout": "-1", "errors.retry.delay.max.ms": "50", "consumer.override.max.poll.records": "2",
@@ -118,16 +104,12 @@ fn a_task_stays_in_its_group_while_it_retries() {
     eventually("a warning", || stage.task("RUNNING").to_string().contains("away; it tries again").then_some(()));
     // A second member makes the group rebalance, which needs a poll of the waiting task.
     stage.broker.produce("other", &["x"]);
-<<<<<<< HEAD
-    assert_eq!(stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]), "x\n");
-    assert_eq!(stage.offset()["kafka_offset"], 2);
-    stage.script().judge = None;
-=======
     assert_eq!(
         stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]),
         "x\n"
     );
->>>>>>> rest
+    assert_eq!(stage.offset()["kafka_offset"], 2);
+    stage.script().judge = None;
     wait_for_commit(&stage, 3);
     let script = stage.script();
     assert_eq!((script.written.join(" ").as_str(), script.starts), ("a b c", 1));
