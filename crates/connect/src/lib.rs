@@ -17,5 +17,5 @@ mod worker;
 
 #[doc(hidden)]
 pub use herder::fuzz;
-pub use rest::{DEFAULT_PORT, NewConnector, PortInUse};
+pub use rest::{DEFAULT_PORT, NewConnector, PortInUse, encoded};
 pub use server::{Server, Settings};
