@@ -90,6 +90,11 @@ impl Herder {
         }
     }
 
+    /// Returns the core without waiting for it.
+    fn started(&self) -> Option<Arc<Core>> {
+        if let Phase::Running(core) = &*self.phase.borrow() { Some(Arc::clone(core)) } else { None }
+    }
+
     /// Waits until the herder has started. A distributed one has then joined its group. It waits for
     /// ever if [`Herder::run`] ends before.
     pub(crate) async fn ready(&self) {

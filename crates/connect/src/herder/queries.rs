@@ -3,6 +3,7 @@
 //!
 //! Source: `AbstractHerder`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use super::core::Core;
 use super::error::{HerderError, Result};
 use crate::plugins::PluginType;
 use crate::storage::{ConfigState, Job, Status, StoredConnector};
+use crate::worker::{Counts, TaskId};
 
 const CATCH_UP: Duration = Duration::from_secs(1);
 
@@ -69,6 +71,18 @@ impl Herder {
         let core = self.core().await?;
         let configs = core.configs_with(name).await;
         core.connector_status(&configs, name).ok_or_else(|| HerderError::NotFound(format!("No status found for connector {name}")))
+    }
+
+    /// Returns the statuses of all connectors at once, and none while the herder starts.
+    pub(crate) fn known_statuses(&self) -> Vec<ConnectorStateInfo> {
+        let Some(core) = self.started() else { return Vec::new() };
+        let configs = core.configs.snapshot();
+        configs.connectors.keys().filter_map(|name| core.connector_status(&configs, name)).collect()
+    }
+
+    /// Returns what each task on this worker has done.
+    pub(crate) fn task_counts(&self) -> BTreeMap<TaskId, Arc<Counts>> {
+        self.started().map(|core| core.worker.task_counts()).unwrap_or_default()
     }
 
     pub(crate) async fn task_status(&self, name: &str, task: u32) -> Result<Status> {

@@ -146,9 +146,9 @@ fn health(health: Health) -> Response<Bytes> {
 fn trouble(health: Health) -> Option<String> {
     match health {
         Health::Healthy => None,
-        Health::Starting(detail) => Some(format!("Worker is still starting up. {detail}")),
+        Health::Starting(detail) => Some(format!("Worker is still starting up: {detail}")),
         Health::Unhealthy(detail) => {
-            Some(format!("Worker was unable to handle this request and may be unable to handle other requests. {detail}"))
+            Some(format!("Worker was unable to handle this request and may be unable to handle other requests: {detail}"))
         }
     }
 }
@@ -189,10 +189,8 @@ impl Api for Rest {
 
 impl Observed for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
-        Box::pin(async move {
-            let Some(backend) = self.backend() else { return String::new() };
-            metrics::text(&backend.herder, &backend.worker_id, format).await
-        })
+        let text = self.backend().map(|backend| metrics::text(&backend.herder, &backend.worker_id, format));
+        Box::pin(std::future::ready(text.unwrap_or_default()))
     }
 
     // A worker that has lost its brokers finds them again without a restart.

@@ -12,6 +12,7 @@ use ottla_client::producer::Delivery;
 use ottla_client::{ClientError, ClientKind, ConsumerRecord, Producer, ProducerRecord};
 use ottla_connect_api::{ConnectError, RecordHeader, Result};
 
+use super::counts::Count;
 use super::errors::StageError;
 use super::reporter::Reporter;
 use super::run::Run;
@@ -82,6 +83,7 @@ impl DeadLetters {
         let (key, value, timestamp) = (raw.key.as_deref(), raw.value.as_deref(), Some(raw.timestamp).filter(|timestamp| *timestamp >= 0));
         let record = ProducerRecord { topic: &self.topic, partition: None, timestamp, key, value, headers: &headers };
         let delivery = self.producer.send(record).await.map_err(|error| self.unwritten(&error))?;
+        self.reporter.counts.add(Count::DeadLetters, 1);
         self.unconfirmed.push(delivery);
         Ok(())
     }

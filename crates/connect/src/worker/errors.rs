@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Result};
 use tokio::time::Instant;
 
+use super::counts::Count;
 use super::reporter::Reporter;
 
 const FIRST_DELAY: Duration = Duration::from_millis(300);
@@ -72,6 +73,7 @@ impl Errors {
             return Err(error);
         }
         let delay = FIRST_DELAY.saturating_mul(2u32.saturating_pow(tries.failures)).min(self.max_delay).min(left);
+        self.reporter.counts.add(Count::Retries, 1);
         tries.failures = tries.failures.saturating_add(1);
         self.reporter.warn(&format!("{error}; it tries again in {} ms", delay.as_millis()));
         Ok(delay)
@@ -90,6 +92,7 @@ impl Errors {
         if !self.tolerates {
             return Err(ConnectError::data(format!("Tolerance exceeded in error handler: {cause}. errors.tolerance=all would skip it")));
         }
+        self.reporter.counts.add(Count::Skipped, 1);
         self.unmentioned += 1;
         if self.logs_each || self.last_summary.is_some_and(|moment| moment.elapsed() < SUMMARY_INTERVAL) {
             self.reporter.note(&format!("skipped a record: {cause}"));

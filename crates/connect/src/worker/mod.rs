@@ -5,6 +5,7 @@
 
 mod connector;
 mod control;
+mod counts;
 mod dead_letters;
 mod errors;
 mod in_flight;
@@ -21,6 +22,7 @@ mod status;
 mod supervisor;
 mod topics;
 
+pub(crate) use self::counts::{Count, Counts};
 pub(crate) use self::offsets::{OffsetChanges, fuzz};
 pub(crate) use self::run::SourceGate;
 pub(crate) use self::runtime::Worker;

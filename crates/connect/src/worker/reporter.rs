@@ -8,6 +8,7 @@ use ottla_connect_api::ConnectError;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::runtime::Handle;
 
+use super::counts::{Count, Counts};
 use super::status::{LastError, Report, RunState, StatusListener, TaskId};
 use crate::config::Redactor;
 
@@ -54,6 +55,7 @@ struct State {
 
 pub(super) struct Reporter {
     pub(super) subject: Subject,
+    pub(super) counts: Arc<Counts>,
     listener: Arc<dyn StatusListener>,
     like_kafka: bool,
     /// A plugin may warn from a thread of its own.
@@ -63,7 +65,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn new(subject: Subject, listener: Arc<dyn StatusListener>, like_kafka: bool) -> Arc<Reporter> {
-        Arc::new(Reporter { subject, listener, like_kafka, runtime: Handle::current(), state: Mutex::default() })
+        Arc::new(Reporter { subject, counts: Arc::default(), listener, like_kafka, runtime: Handle::current(), state: Mutex::default() })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -102,6 +104,7 @@ impl Reporter {
 
     /// Reports a failure. `sequel` says what happens next, or is empty.
     pub(super) fn fail(&self, error: &ConnectError, sequel: &str) {
+        self.counts.add(Count::Failures, 1);
         let message = self.shown(&error.to_string());
         tracing::error!("{} has failed: {message}{}{sequel}", self.subject, if sequel.is_empty() { "" } else { "; " });
         let mut state = self.lock();

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 use super::control::{Control, Order};
+use super::counts::Counts;
 use super::offsets::{OffsetChanges, OffsetStore, modify_sink_offsets, sink_offsets};
 use super::reporter::{Reporter, Subject};
 use super::run::{Run, Shared, SourceGate};
@@ -68,6 +69,16 @@ impl Worker {
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<Subject, Running>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn task_counts(&self) -> BTreeMap<TaskId, Arc<Counts>> {
+        let mut counts = BTreeMap::new();
+        for (subject, running) in self.running().iter() {
+            if let Subject::Task(id) = subject {
+                counts.insert(id.clone(), Arc::clone(&running.reporter.counts));
+            }
+        }
+        counts
     }
 
     /// Starts a connector, unless it runs here. All results, also failures, go to the listener.

@@ -15,6 +15,7 @@ use ottla_connect_api::{Config, ConnectError, ErrorKind, Origin, Result, SinkCon
 use tokio::time::Instant;
 
 use super::control::Order;
+use super::counts::Count;
 use super::dead_letters::DeadLetters;
 use super::errors::{Errors, StageError, Tries};
 use super::run::{History, Run};
@@ -210,6 +211,7 @@ impl Sink<'_> {
             }
             return Ok(());
         }
+        self.run.reporter.counts.add(Count::Records, batch.raw.len());
         self.run.uses_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
         if !self.starts_at_earliest {
             self.commit_beginnings(&batch.raw).await?;

@@ -11,6 +11,7 @@ use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Result, Source
 use tokio::time::{Instant, sleep, timeout};
 
 use super::control::Order;
+use super::counts::Count;
 use super::errors::Tries;
 use super::in_flight::{Acknowledged, InFlight, Runs};
 use super::offsets::ConnectorOffsets;
@@ -175,6 +176,7 @@ impl Source<'_> {
     async fn send(&mut self, batch: SourceBatch) -> Result<bool> {
         let SourceBatch { records, mut offsets, ends_transaction, .. } = batch;
         let (count, has_offsets, control) = (records.len(), !offsets.is_empty(), &self.run.control);
+        self.run.reporter.counts.add(Count::Records, count);
         let Some(encoded) = control.unless_overdue(self.writer.encode(records)).await.transpose()? else { return Ok(false) };
         if control.unless_overdue(self.writer.prepare(&encoded)).await.transpose()?.is_none() {
             return Ok(false);
