@@ -36,6 +36,9 @@ const SECRET_ENDINGS: &[&str] = &[
     "truststore.certificates",
 ];
 
+/// The beginnings of the words in keys that say where and how a plugin connects.
+const ADDRESS_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
+
 /// Returns a connector's or a task's config without its secrets. References stay.
 pub(crate) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties {
     let connector = config.get("connector.class").and_then(|class| plugins.connector(class).ok());
@@ -54,12 +57,27 @@ pub(crate) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties
 
 /// Puts back the secrets of `stored` that `config` has in their hidden form, so that a user can read
 /// a config, edit it and send it back. Validation refuses a value that is still hidden.
+///
+/// After a change of where or how the connector connects it puts back none. A typo, or a user who must
+/// not know a password, would otherwise send it to another server.
 pub(crate) fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored: &Properties) {
-    for ((key, shown), secret) in hide_secrets(plugins, stored).iter().zip(stored.values()) {
+    let hidden = hide_secrets(plugins, stored);
+    let is_changed = |key: &String| config.get(key) != hidden.get(key) && config.get(key) != stored.get(key);
+    if config.iter().chain(stored).any(|(key, value)| says_where(key, value) && is_changed(key)) {
+        return;
+    }
+    for ((key, shown), secret) in hidden.iter().zip(stored.values()) {
         if let Some(value) = config.get_mut(key).filter(|value| *value == shown) {
             value.clone_from(secret);
         }
     }
+}
+
+/// Returns whether a setting may decide which server gets a secret, or who can read it on the way.
+fn says_where(key: &str, value: &str) -> bool {
+    let is_address = |word: &str| ADDRESS_WORDS.split(' ').any(|known| word.starts_with(known));
+    let is_for_connection = !is_named_as_secret(key) && key.to_ascii_lowercase().split(['.', '_', '-']).any(is_address);
+    is_for_connection || key == "connector.class" || value.contains("://")
 }
 
 fn is_named_as_secret(key: &str) -> bool {

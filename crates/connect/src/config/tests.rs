@@ -156,6 +156,21 @@ fn a_config_that_was_read_can_be_sent_back() {
     assert_eq!(shown, stored);
 }
 
+#[test]
+fn a_stored_secret_does_not_follow_to_another_address() {
+    let stored = properties(&format!("{SINK} pin=1 database.hostname=a database.sslmode=verify-full link=http://a"));
+    let is_kept = |change: &dyn Fn(&mut Properties)| {
+        let mut config = hide_secrets(&plugins(), &stored);
+        change(&mut config);
+        restore_secrets(&plugins(), &mut config, &stored);
+        config["pin"] == "1"
+    };
+    let after = |setting: &str| is_kept(&|config| config.extend(properties(setting)));
+    assert_eq!(["tasks.max=2", "ssl.key.password=new"].map(after), [true; 2]);
+    assert_eq!(["database.hostname=b", "link=http://b", "http.proxy.host=b", "connector.class=Other"].map(after), [false; 4]);
+    assert!(!is_kept(&|config| _ = config.remove("database.sslmode")));
+}
+
 async fn connector(worker: WorkerConfig, text: &str) -> ConnectorConfig {
     let resolved = Resolved::new(&worker, &properties(text)).await.expect("resolved");
     ConnectorConfig::new(&Arc::new(worker), &Arc::new(plugins()), &resolved).expect("a config")

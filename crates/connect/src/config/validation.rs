@@ -144,7 +144,7 @@ impl<'a> Validation<'a> {
             }
         }
         for (key, _) in self.config.iter().filter(|(_, value)| value.contains(HIDDEN)) {
-            self.refuse(key, format!("{key} has the text {HIDDEN} in place of a secret. Write the secret, or a reference to it."));
+            self.refuse(key, format!("{key} has the text {HIDDEN} in place of a secret. Write the secret, or a reference to it: a stored one is kept only while the address and the TLS stay the same."));
         }
     }
 
