@@ -49,23 +49,6 @@ pub(crate) fn for_all_clients(client: &Properties) -> Properties {
     all
 }
 
-/// Translates the variables of Confluent's image, such as `CONNECT_GROUP_ID`.
-pub(crate) fn of_environment() -> Properties {
-    // The first are for Java. Kubernetes sets the others if a service is called connect.
-    let is_foreign = |name: &str, value: &str| {
-        name.ends_with("OPTS")
-            || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it))
-            || value.starts_with("tcp://")
-    };
-    let property = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-        let value = value.into_string().ok()?;
-        let name = name.to_str()?.strip_prefix("CONNECT_").filter(|name| !is_foreign(name, &value))?.to_ascii_lowercase();
-        let parts: Vec<String> = name.replace("___", "-").split("__").map(|part| part.replace('_', ".")).collect();
-        Some((parts.join("_"), value))
-    };
-    std::env::vars_os().filter_map(property).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

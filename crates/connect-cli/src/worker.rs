@@ -12,13 +12,14 @@ use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
 use ottla_cli::help::KAFKA_VERSION;
 use ottla_cli::session::Session;
-use ottla_connect::{DEFAULT_PORT, NewConnector, PortInUse, Server, Settings};
+use ottla_connect::{DEFAULT_PORT, NewConnector, Server, Settings};
 use ottla_connect_api::{Plugin, Properties};
 use ottla_service::companion::{Running, Surroundings};
 use ottla_service::endpoint::Pending;
+use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
-use ottla_service::open_files;
 use ottla_service::signals::StopSignals;
+use ottla_service::{open_files, variables};
 use ottla_wire::common::{properties, text};
 
 use crate::changes::connectors_of;
@@ -26,6 +27,7 @@ use crate::defaults;
 
 /// How long a worker with a file or in a container waits for its brokers.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
+const VARIABLES: &str = "CONNECT_";
 
 /// The file of a connector was refused.
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +37,17 @@ struct OfFile(String);
 pub(crate) fn run(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_kafka: bool) -> anyhow::Result<Exit> {
     match start(session, options, plugins, like_kafka) {
         Ok(()) => Ok(Exit::SUCCESS),
-        Err(error) if error.is::<PortInUse>() => Err(port_advice(&error, "--port PORT or listeners").into()),
+        Err(error) if is_port_taken(&error) => Err(port_advice(&error, "--port PORT or listeners").into()),
         Err(error) if like_kafka => {
             session.report(&error);
             Ok(Exit(if error.is::<OfFile>() { 3 } else { 2 }))
         }
         Err(error) => Err(error),
     }
+}
+
+fn is_port_taken(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(BindError::InUse(_)))
 }
 
 fn port_advice(error: &anyhow::Error, option: &str) -> Failure {
@@ -81,7 +87,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
         all = properties_file(session, path)?;
     }
     if options.has("from-environment") {
-        all.extend(defaults::of_environment());
+        all.extend(variables::properties(VARIABLES));
         // Nobody outside a container reaches its loopback address.
         all.entry("listeners".to_owned()).or_insert_with(|| format!("http://:{DEFAULT_PORT}"));
     }
@@ -126,7 +132,7 @@ async fn serve(settings: Settings, connectors: Vec<(&String, &NewConnector)>, un
 
 /// Starts the worker of `ottla serve --with connect`.
 pub fn start_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Pending<'static, Result<Running, String>> {
-    let explained = |error: anyhow::Error| match error.is::<PortInUse>() {
+    let explained = |error: anyhow::Error| match is_port_taken(&error) {
         true => port_advice(&error, "--with connect=PORT").to_string(),
         false => one_line(&error),
     };
@@ -151,7 +157,7 @@ fn settings_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Settings
     let listen = listen.strip_prefix("localhost").filter(|_| in_container).unwrap_or(&listen);
     properties.insert("listeners".to_owned(), format!("{scheme}://{listen}"));
     if in_container {
-        properties.extend(defaults::of_environment());
+        properties.extend(variables::properties(VARIABLES));
     }
     properties.extend(own);
     let is_standalone = defaults::is_standalone(&properties);

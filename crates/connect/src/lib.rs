@@ -17,7 +17,7 @@ mod worker;
 
 #[doc(hidden)]
 pub use herder::fuzz;
-pub use rest::{DEFAULT_PORT, NewConnector, PortInUse, encoded};
+pub use rest::{DEFAULT_PORT, NewConnector, encoded};
 pub use server::{Server, Settings};
 
 /// Reads any bytes as a file of offsets, and as a value in a connector's config.

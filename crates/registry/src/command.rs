@@ -13,26 +13,29 @@ use std::process::{self, ExitCode};
 use anyhow::{Context, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use ottla_service::companion::{Companion, Running, Surroundings};
+use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::logins::Users;
-use ottla_service::open_files;
 use ottla_service::signals::StopSignals;
+use ottla_service::{open_files, variables};
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::properties;
 use tracing::info;
 
 use crate::config::listeners::{self, DEFAULT_PORT};
-use crate::config::{self, BOOTSTRAP_SERVERS, Config};
-use crate::server::{self, PortInUse};
+use crate::config::{BOOTSTRAP_SERVERS, Config};
+use crate::server;
 
 const NAME: &str = "schema-registry";
 /// The variable in which Confluent's scripts take the options for Java.
 const JAVA_OPTIONS: &str = "SCHEMA_REGISTRY_OPTS";
+const VARIABLES: &str = "SCHEMA_REGISTRY_";
 
 /// The registry for `ottla serve --with`.
 pub const COMPANION: Companion = Companion {
     name: NAME,
     default_port: DEFAULT_PORT,
+    is_local: false,
     start: |surroundings| {
         Box::pin(async { start_beside(surroundings).await.map_err(|error| advised(&error, "--with schema-registry=PORT")) })
     },
@@ -88,7 +91,11 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
 }
 
 fn advised(error: &anyhow::Error, port_option: &str) -> String {
-    if error.is::<PortInUse>() { format!("{error}; stop it, or choose another port with {port_option}") } else { one_line(error) }
+    if matches!(error.downcast_ref(), Some(BindError::InUse(_))) {
+        format!("{error}; stop it, or choose another port with {port_option}")
+    } else {
+        one_line(error)
+    }
 }
 
 /// Runs this program again with the options for Java in `KAFKA_OPTS`, where the code for TLS and
@@ -129,10 +136,6 @@ async fn serve(config: Config, until_stdin_ends: bool) -> anyhow::Result<()> {
     }
 }
 
-fn of_environment() -> BTreeMap<String, String> {
-    config::of_variables(std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))))
-}
-
 fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> {
     let mut all = BTreeMap::new();
     if let Some(path) = matches.get_one::<PathBuf>("file") {
@@ -142,7 +145,7 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
         all = file.properties;
     }
     if matches.get_flag("from-environment") {
-        all.extend(of_environment());
+        all.extend(variables::properties(VARIABLES));
     }
     let on_port = matches.get_one::<u16>("port").map(|port| listeners::on_port(&all, *port));
     all.extend(matches.get_one("listeners").cloned().or(on_port).map(|urls| ("listeners".to_owned(), urls)));
@@ -168,7 +171,7 @@ async fn start_beside(surroundings: Surroundings) -> anyhow::Result<Running> {
     if in_container {
         // Nobody outside a container reaches its loopback address.
         all.insert("listeners".to_owned(), format!("{scheme}://{}", listen.strip_prefix("localhost").unwrap_or(&listen)));
-        all.extend(of_environment());
+        all.extend(variables::properties(VARIABLES));
     }
     all.extend(properties);
     server::start(Config::new(all, false, users)?).await

@@ -1,11 +1,10 @@
 //! Starts an instance from its configuration, serves it over HTTP, and stops it.
 
-use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::bail;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -17,7 +16,6 @@ use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_client::HttpClient;
 use ottla_service::http_server::{self, Api, Listener};
 use serde_json::json;
-use tokio::net::TcpListener;
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tower_service::Service;
@@ -39,7 +37,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
     // The ports come first, so that a start that cannot succeed creates no topic.
     let mut listeners = Vec::new();
     for endpoint in &mut config.listeners {
-        let socket = bind(endpoint).await?;
+        let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
         endpoint.port = socket.local_addr()?.port();
         listeners.push(Listener { socket, tls: endpoint.tls.clone() });
     }
@@ -109,24 +107,6 @@ async fn connect(config: &Config) -> anyhow::Result<Cluster> {
         }
     }
 }
-
-async fn bind(endpoint: &Endpoint) -> anyhow::Result<TcpListener> {
-    let host = match endpoint.host.as_str() {
-        "" => "0.0.0.0",
-        // Clients try both addresses of this name, but not every machine has IPv6.
-        "localhost" => "127.0.0.1",
-        host => host,
-    };
-    match TcpListener::bind((host, endpoint.port)).await {
-        Err(error) if error.kind() == ErrorKind::AddrInUse => Err(anyhow!(PortInUse(endpoint.port))),
-        bound => bound.with_context(|| format!("cannot listen on {}", endpoint.url())),
-    }
-}
-
-/// The caller knows the option that chooses another port.
-#[derive(Debug, thiserror::Error)]
-#[error("another program listens on port {0}")]
-pub(crate) struct PortInUse(u16);
 
 struct Registry {
     instance: Arc<Instance>,

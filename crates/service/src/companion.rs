@@ -11,6 +11,8 @@ use crate::endpoint::Pending;
 pub struct Companion {
     pub name: &'static str,
     pub default_port: u16,
+    /// Whether it stays on localhost beside a node that does not, unless the user names its host.
+    pub is_local: bool,
     /// Starts the service on the current runtime, and returns when it is ready for clients.
     pub start: fn(Surroundings) -> Pending<'static, Result<Running, String>>,
 }

@@ -5,6 +5,7 @@
 //! Invariant: a request that may change something runs to its end, even if its client goes away.
 
 use std::convert::Infallible;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,6 +45,11 @@ pub trait Api: Observed {
 
     /// Returns an error in the API's format.
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes>;
+
+    /// Returns whether the API answers this request without a login. It may claim a probe's path.
+    fn is_open(&self, _method: &Method, _path: &str) -> bool {
+        false
+    }
 }
 
 /// What clients may cost.
@@ -85,6 +91,30 @@ pub struct Options {
 pub struct Listener {
     pub socket: TcpListener,
     pub tls: Option<Arc<ServerTls>>,
+}
+
+/// Why a port cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    /// The caller knows the option that chooses another port.
+    #[error("another program listens on port {0}")]
+    InUse(u16),
+    #[error("cannot listen on {0}")]
+    Other(String, #[source] io::Error),
+}
+
+/// Opens a port. `host` has no brackets, and is empty for all addresses. `url` is for the error.
+pub async fn bind(host: &str, port: u16, url: &str) -> Result<TcpListener, BindError> {
+    let host = match host {
+        "" => "0.0.0.0",
+        // Clients try both addresses of this name, but not every machine has IPv6.
+        "localhost" => "127.0.0.1",
+        host => host,
+    };
+    TcpListener::bind((host, port)).await.map_err(|error| match error.kind() {
+        io::ErrorKind::AddrInUse => BindError::InUse(port),
+        _ => BindError::Other(url.to_owned(), error),
+    })
 }
 
 struct Server {
@@ -198,7 +228,7 @@ impl Server {
         if !is_probe && let Some(refusal) = self.refusal(&request, lacks_tls) {
             return refusal.map(Full::new);
         }
-        if is_probe || path == "/metrics" {
+        if (is_probe || path == "/metrics") && !self.api.is_open(request.method(), path) {
             return endpoint::answer(&*self.api, &Guard::default(), true, &request).await;
         }
         let (head, mut body) = request.into_parts();
@@ -230,7 +260,7 @@ impl Server {
         if lacks_tls {
             return Some(self.api.refusal(StatusCode::BAD_REQUEST, "This port needs TLS: use https"));
         }
-        let logins = self.options.logins.as_ref()?;
+        let logins = self.options.logins.as_ref().filter(|_| !self.api.is_open(request.method(), request.uri().path()))?;
         match logins.check(request.uri().path(), request.headers()) {
             Verdict::Admitted => None,
             Verdict::LacksRole => Some(self.api.refusal(StatusCode::FORBIDDEN, "User cannot access the resource.")),

@@ -3,7 +3,8 @@
 //! It holds what a process needs that runs until it is stopped. [`endpoint`] serves `/metrics` and
 //! the probes over HTTP, [`exposition`] writes the metrics, [`loggers`] sets up the
 //! log, and [`signals`] waits for the request to stop. [`http_server`] serves a REST API to the users
-//! in [`logins`], and a [`companion`] is a service that runs beside a broker.
+//! in [`logins`], and a [`companion`] is a service that runs beside a broker. In a container it
+//! has its properties in [`variables`].
 //!
 //! Invariant: it knows nothing of brokers or their data, so it never uses `ottla-log` or
 //! `ottla-node`.
@@ -20,5 +21,6 @@ pub mod loggers;
 pub mod logins;
 pub mod open_files;
 pub mod signals;
+pub mod variables;
 
 use ottla_wire::common;

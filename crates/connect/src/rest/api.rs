@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use super::browsers::Browsers;
-use super::call::Call;
+use super::call::{Call, segments};
 use super::connectors::{self, Connectors};
 use super::error::{Refusal, Result, ok, with_error, with_json};
 use super::forward::Peers;
@@ -184,6 +184,11 @@ impl Api for Rest {
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
         with_error(status, message)
+    }
+
+    fn is_open(&self, method: &Method, path: &str) -> bool {
+        // The flows have only requests between workers, and the usual probes.
+        if self.backend().is_some() { routes::is_open(method, path) } else { segments(path).len() > 2 }
     }
 }
 

@@ -3,7 +3,6 @@
 //! Differs: without `listeners` Java listens on all addresses. Source: `RestServerConfig`,
 //! `RestServer`, `SSLUtils`, `BasicAuthSecurityRestExtension`.
 
-use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,11 +15,10 @@ use ottla_security::secret::Secret;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::{ClientTls, ServerTls};
-use ottla_service::http_server::{Cors, Listener};
+use ottla_service::http_server::{self, Cors, Listener};
 use ottla_service::logins::{Logins, Users};
 use ottla_wire::common::properties;
 use ottla_wire::internal::address::{Brackets, split_host_port};
-use tokio::net::TcpListener;
 use tracing::warn;
 
 pub const DEFAULT_PORT: u16 = 8083;
@@ -53,11 +51,6 @@ pub(crate) fn is_rest_key(key: &str) -> bool {
     let is_for_tls = |prefix| key.strip_prefix(prefix).is_some_and(|key| key.starts_with("ssl."));
     KEYS.contains(&key) || is_for_tls(TLS_PREFIX) || is_for_tls(ADMIN_TLS_PREFIX)
 }
-
-/// The caller knows the option that chooses another port.
-#[derive(Debug, thiserror::Error)]
-#[error("another program listens on port {0}")]
-pub struct PortInUse(u16);
 
 /// A port that is bound.
 pub(super) struct Endpoint {
@@ -138,16 +131,7 @@ impl RestConfig<'_> {
             let tls = (scheme == "https").then(|| ServerTls::new(&self.tls_settings(tls_prefix), SecurityProtocol::Ssl));
             let tls = tls.transpose().with_context(|| format!("the listener {given}"))?.map(Arc::new);
             tls.iter().flat_map(|tls| tls.warnings()).for_each(|warning| warn!("{warning}"));
-            let address = match host.as_str() {
-                "" => "0.0.0.0",
-                // Clients try both addresses of this name, but not every machine has IPv6.
-                "localhost" => "127.0.0.1",
-                host => host,
-            };
-            let socket = match TcpListener::bind((address, port)).await {
-                Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(PortInUse(port)),
-                bound => bound.with_context(|| format!("cannot listen on {given}"))?,
-            };
+            let socket = http_server::bind(&host, port, given).await?;
             let bound = socket.local_addr()?;
             endpoints.push(Endpoint {
                 host,

@@ -180,22 +180,6 @@ fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
     Ok(settings)
 }
 
-/// Returns the properties that the variables of the image `confluentinc/cp-schema-registry` set.
-pub(crate) fn of_variables(variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
-    // The first are for Java. Kubernetes sets the others if a service is called schema-registry.
-    let is_foreign = |name: &str, value: &str| {
-        name.ends_with("OPTS")
-            || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it))
-            || value.starts_with("tcp://")
-    };
-    let property = |(name, value): (String, String)| {
-        let name = name.strip_prefix("SCHEMA_REGISTRY_").filter(|name| !is_foreign(name, &value))?.to_ascii_lowercase();
-        let parts: Vec<String> = name.replace("___", "-").split("__").map(|part| part.replace('_', ".")).collect();
-        Some((parts.join("_"), value))
-    };
-    variables.filter_map(property).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use ottla_wire::common::errors::one_line;
@@ -239,18 +223,5 @@ mod tests {
             let error = config(text, true).err().expect(text);
             assert!(error.contains(named) && !error.contains("hunter2"), "{text}: {error}");
         }
-    }
-
-    #[test]
-    fn variables_become_properties() {
-        let variables = [
-            ("SCHEMA_REGISTRY_SCHEMA_REGISTRY_GROUP_ID", "g"),
-            ("SCHEMA_REGISTRY_A__B___C", "x"),
-            ("SCHEMA_REGISTRY_PORT", "tcp://10.0.0.1:8081"),
-            ("SCHEMA_REGISTRY_HEAP_OPTS", "-Xmx1g"),
-            ("PATH", "/bin"),
-        ];
-        let properties = of_variables(variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
-        assert_eq!(properties.keys().collect::<Vec<_>>(), ["a_b-c", "schema.registry.group.id"]);
     }
 }

@@ -41,7 +41,7 @@ pub(super) struct Chosen {
 }
 
 /// Returns the services that `words` name, and takes their properties out of `overrides`. A service
-/// listens on the host of `listen`, and on a free port if the node does.
+/// listens on the host of `listen` unless it is local, and on a free port if the node does.
 pub(super) fn choose(
     known: &[Companion],
     words: &[String],
@@ -61,6 +61,7 @@ pub(super) fn choose(
     let mut chosen = Vec::new();
     for companion in known {
         let Some(&place) = places.get(companion.name) else { continue };
+        let host = if companion.is_local && !host.starts_with("127.") && host != "[::1]" { "localhost" } else { host };
         let listen = match place {
             "" => format!("{host}:{}", if node_port == "0" { 0 } else { companion.default_port }),
             port if !port.contains(':') => format!("{host}:{port}"),
@@ -131,7 +132,8 @@ fn security(directory: &Directory) -> anyhow::Result<Security> {
 mod tests {
     use super::*;
 
-    const KNOWN: [Companion; 1] = [Companion { name: "one", default_port: 81, start: |_| Box::pin(async { Err(String::new()) }) }];
+    const KNOWN: [Companion; 1] =
+        [Companion { name: "one", default_port: 81, is_local: false, start: |_| Box::pin(async { Err(String::new()) }) }];
 
     fn listens(words: &[&str], listen: &str) -> Result<Vec<String>, String> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
@@ -146,5 +148,12 @@ mod tests {
         assert_eq!(listens(&["one=a:7"], ":0"), Ok(vec!["a:7".to_owned()]));
         assert_eq!(listens(&["two"], ":0"), Err("--with takes one or all, not 'two'".to_owned()));
         assert!(listens(&["one=x"], ":0").is_err());
+    }
+
+    #[test]
+    fn a_local_service_leaves_localhost_only_if_its_own_host_is_named() {
+        let local = [Companion { is_local: true, ..KNOWN[0] }];
+        let listen = |word: &str| choose(&local, &[word.to_owned()], "0.0.0.0:9092", &mut Vec::new()).expect("valid").remove(0).listen;
+        assert_eq!(["all", "one=7", "one=0.0.0.0:7"].map(listen), ["localhost:81", "localhost:7", "0.0.0.0:7"]);
     }
 }

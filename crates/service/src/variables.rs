@@ -1,0 +1,42 @@
+//! The environment variables with which Confluent's images configure a service.
+
+use std::collections::BTreeMap;
+
+/// Returns the properties that the variables with this prefix set, such as `CONNECT_GROUP_ID`.
+pub fn properties(prefix: &str) -> BTreeMap<String, String> {
+    properties_among(prefix, std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))))
+}
+
+fn properties_among(prefix: &str, variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
+    // The first are for Java. Kubernetes sets the others if a service has the name of the prefix.
+    let is_foreign = |name: &str, value: &str| {
+        name.ends_with("OPTS")
+            || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it))
+            || value.starts_with("tcp://")
+    };
+    let property = |(name, value): (String, String)| {
+        let name = name.strip_prefix(prefix).filter(|name| !is_foreign(name, &value))?.to_ascii_lowercase();
+        let parts: Vec<String> = name.replace("___", "-").split("__").map(|part| part.replace('_', ".")).collect();
+        Some((parts.join("_"), value))
+    };
+    variables.filter_map(property).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_become_properties() {
+        let variables = [
+            ("SCHEMA_REGISTRY_SCHEMA_REGISTRY_GROUP_ID", "g"),
+            ("SCHEMA_REGISTRY_A__B___C", "x"),
+            ("SCHEMA_REGISTRY_PORT", "tcp://10.0.0.1:8081"),
+            ("SCHEMA_REGISTRY_HEAP_OPTS", "-Xmx1g"),
+            ("PATH", "/bin"),
+        ];
+        let properties =
+            properties_among("SCHEMA_REGISTRY_", variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(properties.keys().collect::<Vec<_>>(), ["a_b-c", "schema.registry.group.id"]);
+    }
+}
