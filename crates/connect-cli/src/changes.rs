@@ -9,6 +9,7 @@ use hyper::Method;
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
+use ottla_cli::profile;
 use ottla_cli::session::Session;
 use ottla_connect::{NewConnector, encoded};
 use ottla_wire::common::inert::line;
@@ -63,6 +64,9 @@ pub(crate) async fn store(
         }
         plan.push((connector, stored.map(|stored| differences(&stored, &config)), config));
     }
+    if !is_dry {
+        check_profiles(session, client).await?;
+    }
     let mut results = Vec::new();
     for (connector, keys, config) in plan {
         let (name, would) = (&connector.name, |done: &'static str, would: &'static str| if is_dry { would } else { done });
@@ -80,6 +84,10 @@ pub(crate) async fn store(
         results.push(json!({"name": name, "result": result, "keys": keys, "dry_run": is_dry}));
     }
     finish(session, &results)
+}
+
+async fn check_profiles(session: &Session, client: &Client) -> anyhow::Result<()> {
+    profile::allows_service_change(session, &client.cluster_id().await?, "its connectors")
 }
 
 fn short(class: &str) -> &str {
@@ -135,6 +143,7 @@ pub(crate) async fn control(
     if method == Method::DELETE && !session.confirm(&question, true)? {
         return Ok(Exit::FAILURE);
     }
+    check_profiles(session, client).await?;
     let mut results = Vec::new();
     for name in names {
         client.ask(method.clone(), &path_of(name, below), None).await?;

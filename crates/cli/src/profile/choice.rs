@@ -185,6 +185,20 @@ impl Choice {
         })
     }
 
+    /// See [`super::allows_service_change`].
+    pub(super) fn allows_service_change(&self, cluster_id: &str, service: &str) -> Result<(), String> {
+        let is_of = |profile: &Known| profile.cluster_id.as_deref() == Some(cluster_id);
+        let profile = match &self.chosen {
+            Some((profile, _)) if is_of(profile) => Some(profile),
+            // Without the id nothing shows that the service is another cluster's.
+            Some((profile, by)) if *by == ChosenBy::Flag || profile.cluster_id.is_none() => {
+                self.guarded.iter().find(|other| other.name == profile.name || (other.has_own_id() && is_of(other)))
+            }
+            _ => self.guarded.iter().find(|profile| profile.has_own_id() && is_of(profile)),
+        };
+        profile.map_or(Ok(()), |profile| profile.allows_change(format_args!("this would change {service}"), &self.consent))
+    }
+
     pub(crate) fn into_chooser(self) -> ProfileChooser {
         Arc::new(move |named: Option<&str>, variable: Option<&str>| match &self.local_broker {
             Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_ruled_out() => {

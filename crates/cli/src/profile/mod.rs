@@ -31,6 +31,12 @@ pub fn of_second_cluster(session: &Session, asked: Option<&str>) -> anyhow::Resu
     Ok(Choice::read(session, asked)?.into_second_chooser())
 }
 
+/// Fails if a profile forbids changes to the cluster with this id, and so to a service that works for
+/// it. It may ask the user.
+pub fn allows_service_change(session: &Session, cluster_id: &str, service: &str) -> anyhow::Result<()> {
+    Choice::read(session, session.asked_profile())?.allows_service_change(cluster_id, service).map_err(anyhow::Error::msg)
+}
+
 /// Returns the names of all profiles, or none if the file cannot be read.
 pub fn names(session: &Session) -> Vec<String> {
     Profiles::load(session).unwrap_or_default().profiles.into_keys().collect()
