@@ -50,6 +50,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Groups and transactions", &["consumer-groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
     ("The cluster", &["health", "cluster", "features", "metadata-quorum", "broker-api-versions"]),
     ("The Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
+    ("Kafka Connect", &["connect", "connect-standalone", "connect-distributed", "mirror-maker", "connect-mirror-maker"]),
     (
         "Confluent's console tools",
         &[
@@ -94,6 +95,7 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["context", "ctx"], "profile"),
     (&["brokers", "nodes"], "cluster"),
     (&["schema", "subject", "subjects"], "schemas"),
+    (&["connector", "connectors"], "connect status"),
     (&["status", "doctor"], "health"),
     (&["list", "ls"], "topics"),
 ];

@@ -20,6 +20,9 @@ const SERVER: &str = "kafka-server-start";
 
 /// Each tool with its class in Kafka 4.3, and the classes of earlier releases.
 pub(crate) const CLASSES: &[(&str, &str, &[&str])] = &[
+    ("connect-distributed", "org.apache.kafka.connect.cli.ConnectDistributed", &[]),
+    ("connect-mirror-maker", "org.apache.kafka.connect.mirror.MirrorMaker", &[]),
+    ("connect-standalone", "org.apache.kafka.connect.cli.ConnectStandalone", &[]),
     ("kafka-acls", "org.apache.kafka.tools.AclCommand", &["kafka.admin.AclCommand"]),
     ("kafka-broker-api-versions", "org.apache.kafka.tools.BrokerApiVersionsCommand", &["kafka.admin.BrokerApiVersionsCommand"]),
     ("kafka-client-compatibility", "org.apache.kafka.tools.ClientCompatibilityTest", &[]),
@@ -110,7 +113,7 @@ pub(crate) fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Resu
     if current != class && !words.iter().any(|word| word == "--quiet") {
         session.warn(format_args!("{class} is now called {current}, or {tool}"));
     }
-    if is_daemon && tool != SERVER {
+    if is_daemon && tool != SERVER && !tool.starts_with("connect-") {
         return Err(Usage(format!("-daemon works only with kafka.Kafka; run {tool} in the background with nohup")).into());
     }
     if is_daemon {

@@ -60,7 +60,7 @@ async fn examples_can_be_pasted() {
     for line in tools()
         .into_iter()
         .filter(|tool| tool != "ottla")
-        .chain(["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse"].map(str::to_owned))
+        .chain(["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse", "ottla connect"].map(str::to_owned))
     {
         let help = shown(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };
@@ -68,7 +68,9 @@ async fn examples_can_be_pasted() {
         continued += examples.matches(" \\\n").count();
         for command in examples.replace("\\\n", "").lines().skip(1).take_while(|line| !line.is_empty()) {
             assert!(
-                ["  kafka-", "  schema-registry-", "  ottla ", "  echo ", "  mkdir "].iter().any(|start| command.starts_with(start)),
+                ["  kafka-", "  connect-", "  schema-registry-", "  ottla ", "  echo ", "  mkdir "]
+                    .iter()
+                    .any(|start| command.starts_with(start)),
                 "{line}: {command}"
             );
         }
@@ -112,6 +114,7 @@ async fn the_long_overview_has_every_command_once() {
         vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
+    expected.extend(["connect", "connect-distributed", "connect-mirror-maker", "connect-standalone"]);
     expected.extend(["produce", "consume", "lag", "browse"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);

@@ -14,7 +14,7 @@ use crate::short::{self, Short};
 use crate::{OwnCommand, TOOLS, Tool, args, configs, run_class, schemas};
 
 /// The commands besides the short ones that use the local broker if nothing names a cluster.
-const WITH_LOCAL_BROKER: [&str; 2] = ["browse", "copy"];
+const WITH_LOCAL_BROKER: [&str; 3] = ["browse", "connect", "copy"];
 
 pub(super) struct Call {
     /// The word after `ottla` for the tool or command that does the work.
@@ -140,6 +140,8 @@ impl Call {
                 self.flags.extend(self.operands.get(1).map(|subject| ("subject".to_owned(), subject.clone())));
                 operands.get(count - 1).and_then(|operand| kinds::of_value("schemas", operand.trim_matches(['[', ']'])))
             }
+            ("connect", Some(action)) => (["create", "apply"].contains(&action) || action.contains(['.', '/'])).then_some(Kind::Files),
+            ("connect-standalone", _) => Some(Kind::Files),
             ("profile", Some("list" | "create")) => None,
             _ => {
                 if let Some(topic) = action.filter(|_| self.command.get_positionals().any(|arg| kinds::value_name(arg) == "TOPIC")) {

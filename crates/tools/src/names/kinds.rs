@@ -56,6 +56,8 @@ pub(super) enum Kind {
     Deserializers,
     OffsetSpecs,
     SchemaActions,
+    /// The actions of `ottla connect`, or the file of a worker.
+    ConnectActions,
     Classes,
 }
 
@@ -119,7 +121,9 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
     Some(match (program, name) {
         ("certificates", "user" | "revoke") => Kind::CertifiedUsers,
         ("certificates", "host") | ("topics", "partitions") | ("schemas", "id") | ("server-stop", "node-id") => Kind::Free,
-        ("schema-registry", "override") => Kind::Free,
+        ("schema-registry" | "connect" | "mirror-maker", "override") | ("connect", "url" | "user") => Kind::Free,
+        ("connect-mirror-maker" | "mirror-maker", "clusters") => Kind::Free,
+        ("connect", "connect-action") => Kind::ConnectActions,
         ("client-metrics", "name") => Kind::Cluster(Names::ClientMetrics),
         ("cluster", "id") => Kind::Cluster(Names::Brokers),
         ("consumer-groups" | "share-groups" | "streams-groups", "topic" | "input-topic") => Kind::TopicsWithPartitions,
@@ -193,7 +197,7 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
         "request-required-acks" => Kind::Words(&["all", "1", "0"]),
         "reset-policy" => Kind::Words(&["earliest", "latest", "none"]),
         "resource-pattern-type" => Kind::Words(&["literal", "prefixed", "any", "match"]),
-        "with" => Kind::Words(&["schema-registry", "all"]),
+        "with" => Kind::Words(&["schema-registry", "connect", "all"]),
         _ => return None,
     })
 }

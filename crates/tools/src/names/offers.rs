@@ -113,6 +113,13 @@ pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Optio
         Kind::Deserializers => properties::listed(&deserializer::names().replace("Deserializer", "").to_lowercase()),
         Kind::OffsetSpecs => owned(get_offsets::WORDS.iter().map(|(word, ..)| *word)),
         Kind::SchemaActions => owned(schemas::ACTIONS.iter().map(|action| action.name)),
+        Kind::ConnectActions => {
+            // The executable defines this command, and its usage has a line for each action.
+            let usage = call.command.clone().render_usage().to_string();
+            let words = usage.lines().filter_map(|line| line.trim().strip_prefix("ottla connect ")?.split(' ').next());
+            let actions = words.filter(|word| word.starts_with(typed)).map(Offer::of);
+            return answer(typed, actions.chain(paths(typed, &[".properties", ".json"])).collect());
+        }
         Kind::Classes => owned(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
     };
     answer(typed, names.into_iter().map(Offer::of).collect())

@@ -8,9 +8,12 @@ use std::process::{self, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use serde_json::json;
 
 use super::{MARK, Mark};
-use crate::exit::Failure;
+use crate::args::Options;
+use crate::exit::{Exit, Failure};
+use crate::output::{Format, print_json};
 use crate::session::Session;
 
 /// The longest wait for the server. If it needs more time to load, it continues in the background.
@@ -37,6 +40,24 @@ pub(super) struct Left {
 }
 
 impl Daemon {
+    /// Becomes the server, or with `-daemon` leaves it running. `arguments` follow its command.
+    pub(super) fn start(&self, session: &mut Session, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
+        let program = std::env::current_exe().context("cannot find this program")?;
+        let (mut words, mark) = ([vec![self.command], arguments].concat(), Mark::default());
+        if options.has("daemon") {
+            let Some(left) = self.leave_running(session, &program, &words, &mark)? else { return Ok(Exit::SUCCESS) };
+            if session.format() == Format::Json {
+                print_json(session, &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}))?;
+            }
+            return Ok(if left.is_ready || session.wait_limit().is_none() { Exit::SUCCESS } else { Exit::FAILURE });
+        }
+        if options.has("output") && session.format() == Format::Json {
+            words.extend(["--log-format", "json"]);
+        }
+        let error = process::Command::new(&program).arg0("ottla").args(words).env(MARK, mark.text()).exec();
+        Err(error).with_context(|| format!("cannot run the {}", self.noun))
+    }
+
     /// Returns the file for the output of a server that has no terminal.
     fn output_file(&self, session: &Session) -> anyhow::Result<PathBuf> {
         let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);

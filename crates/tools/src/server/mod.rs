@@ -8,11 +8,13 @@
 //! Invariant: `kafka-server-stop` sends signals only to processes with the mark. Source:
 //! `bin/kafka-server-start.sh`, `bin/kafka-server-stop.sh`, `kafka.Kafka`; KIP-979.
 
+mod connect;
 mod daemon;
 mod registry;
 mod start;
 mod stop;
 
+pub(crate) use connect::{DISTRIBUTED, MIRROR_MAKER, STANDALONE};
 pub(crate) use registry::{START as REGISTRY_START, STOP as REGISTRY_STOP};
 pub(crate) use start::TOOL as START;
 pub(crate) use stop::TOOL as STOP;

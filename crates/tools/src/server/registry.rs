@@ -1,11 +1,8 @@
 //! `schema-registry-start` and `schema-registry-stop`, for the scripts and service files of
 //! Confluent's registry. They do for `ottla schema-registry` what their neighbours do for a broker.
 
-use std::os::unix::process::CommandExt;
-use std::process;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
 use rustix::io::Errno;
 use rustix::process::{Signal, kill_process};
@@ -13,7 +10,6 @@ use serde_json::{Value, json};
 
 use super::daemon::Daemon;
 use super::stop::running;
-use super::{MARK, Mark};
 use crate::args::{self, Options, flag};
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, print_json};
@@ -43,20 +39,7 @@ fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let [file] = options.stray() else {
         return Err(options.mistake("USAGE: [-daemon] schema-registry.properties", "name one properties file").into());
     };
-    let program = std::env::current_exe().context("cannot find this program")?;
-    let (mut words, mark) = (vec![REGISTRY.command, file.as_str()], Mark::default());
-    if options.has("daemon") {
-        let Some(left) = REGISTRY.leave_running(session, &program, &words, &mark)? else { return Ok(Exit::SUCCESS) };
-        if session.format() == Format::Json {
-            print_json(session, &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}))?;
-        }
-        return Ok(if left.is_ready || session.wait_limit().is_none() { Exit::SUCCESS } else { Exit::FAILURE });
-    }
-    if options.has("output") && session.format() == Format::Json {
-        words.extend(["--log-format", "json"]);
-    }
-    let error = process::Command::new(&program).arg0("ottla").args(words).env(MARK, mark.text()).exec();
-    Err(error).context("cannot run the registry")
+    REGISTRY.start(session, options, vec![file])
 }
 
 fn stop_command() -> Command {

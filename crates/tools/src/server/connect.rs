@@ -1,0 +1,73 @@
+//! `connect-standalone`, `connect-distributed` and `connect-mirror-maker`, for the scripts and service
+//! files of Kafka Connect. Each becomes the command of `ottla` that does the work.
+//!
+//! Source: the scripts of these names in Kafka's `bin`.
+
+use clap::{Arg, Command, ValueHint};
+
+use super::daemon::Daemon;
+use crate::args::{self, Options, flag, values};
+use crate::exit::Exit;
+use crate::session::Session;
+use crate::{Parser, Tool};
+
+pub(crate) const STANDALONE: Tool = Tool { name: "connect-standalone", parser: Parser::Jopt, command: standalone_command, run: standalone };
+pub(crate) const DISTRIBUTED: Tool =
+    Tool { name: "connect-distributed", parser: Parser::Jopt, command: distributed_command, run: distributed };
+pub(crate) const MIRROR_MAKER: Tool = Tool { name: "connect-mirror-maker", parser: Parser::Jopt, command: mirror_command, run: mirror };
+
+const WORKER: Daemon = Daemon { noun: "worker", command: "connect", ready: "connect ready on ", output: "connect.out" };
+const MIRROR: Daemon = Daemon { noun: "worker", command: "mirror-maker", ready: "mirror-maker ready", output: "mirror-maker.out" };
+
+fn command(name: &'static str, about: &'static str, files: &'static str, example: &str) -> Command {
+    args::command(name, about)
+        .args([
+            Arg::new("file").value_name("FILE").value_hint(ValueHint::FilePath).help(files),
+            flag("daemon", "Leave the worker running, apart from this terminal, and come back when it is ready"),
+            args::wait_limit("With -daemon: the most time to wait until the worker is ready [default: 60000]"),
+        ])
+        .after_help(format!("Examples:\n  {name} {example}"))
+}
+
+fn standalone_command() -> Command {
+    let (about, files) = ("Run a single worker of Kafka Connect", "The worker's properties, and then a file for each connector");
+    let command = command(STANDALONE.name, about, files, "worker.properties source.properties sink.json");
+    args::with_general_args(command.mut_arg("file", |file| file.num_args(0..)))
+}
+
+fn distributed_command() -> Command {
+    let about = "Run a worker of a Kafka Connect cluster";
+    args::with_general_args(command(DISTRIBUTED.name, about, "The worker's properties", "-daemon worker.properties"))
+}
+
+fn mirror_command() -> Command {
+    let command =
+        command(MIRROR_MAKER.name, "Run MirrorMaker 2", "The properties of the clusters and flows", "mm2.properties --clusters B");
+    args::with_general_args(command.arg(values("clusters", "ALIAS", "Run only the flows to these clusters")))
+}
+
+fn standalone(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    if options.stray().is_empty() {
+        return Err(options.mistake("USAGE: [-daemon] connect-standalone.properties", "name the worker's properties file").into());
+    }
+    let files = options.stray().iter().map(String::as_str);
+    WORKER.start(session, options, ["--mode", "standalone"].into_iter().chain(files).collect())
+}
+
+fn distributed(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let [file, others @ ..] = options.stray() else {
+        return Err(options.mistake("USAGE: [-daemon] connect-distributed.properties", "name the worker's properties file").into());
+    };
+    for other in others {
+        session.warn(format_args!("{other} is ignored, as in Kafka; 'ottla connect apply' sends a connector to the cluster"));
+    }
+    WORKER.start(session, options, vec!["--mode", "distributed", file])
+}
+
+fn mirror(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let [file] = options.stray() else {
+        return Err(options.mistake("USAGE: [-daemon] mm2.properties", "name one properties file").into());
+    };
+    let clusters = options.has("clusters").then_some("--clusters").into_iter().chain(options.values("clusters"));
+    MIRROR.start(session, options, [file.as_str()].into_iter().chain(clusters).collect())
+}
