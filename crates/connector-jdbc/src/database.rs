@@ -1,0 +1,179 @@
+//! The keys that the sink and the source share, and a connection on which every wait has a limit.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::time::Duration;
+
+use jiff::tz::TimeZone;
+use ottla_connect_api::ConfigType::{Boolean, Int, Long, Password, String as Text};
+use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Context, ErrorKind, Result};
+
+use crate::dialect::{Dialect, TableId};
+use crate::driver::{Column, Driver, Login, Row, Session, Statement, Table, TableEntry, TableKind};
+use crate::time;
+use crate::url::Url;
+
+pub(crate) type Drivers = &'static [&'static dyn Driver];
+
+/// The most characters of a server's message, which may repeat a value of any size.
+const MESSAGE_CHARS: usize = 600;
+
+const KEYS: &[ConfigKey] = &[
+    ConfigKey::new("connection.url", Text, "The database, such as jdbc:postgresql://localhost:5432/shop or jdbc:sqlite:shop.db.")
+        .required(),
+    ConfigKey::new("connection.user", Text, "The user."),
+    ConfigKey::new("connection.password", Password, "The user's password."),
+    ConfigKey::new("connection.attempts", Int, "How often a task tries to connect before it fails.").default("3").at_least(1),
+    ConfigKey::new("connection.backoff.ms", Long, "The wait between tries to connect.").default("10000").at_least(0),
+    ConfigKey::new("db.timezone", Text, "The time zone of timestamp columns that have none.")
+        .default("UTC")
+        .check(|name| time::zone(name).map(drop)),
+    ConfigKey::new("dialect.name", Text, "The kind of SQL. The URL already decides it.").default("").one_of(&[
+        "",
+        Dialect::Postgres.java_name(),
+        Dialect::Mysql.java_name(),
+        Dialect::Sqlite.java_name(),
+    ]),
+    ConfigKey::new("quote.sql.identifiers", Text, "With never, PostgreSQL gets the sink's names in lower case, as if they had no quotes.")
+        .default("always")
+        .one_of(&["always", "never"]),
+    ConfigKey::new("sql.quote.identifiers", Boolean, "False is the same as quote.sql.identifiers=never.").default("true"),
+];
+
+/// Returns the shared keys and these. Other keys that begin with `connection.` are parameters of the
+/// URL.
+pub(crate) fn config_def(keys: &[ConfigKey]) -> ConfigDef {
+    ConfigDef::new(KEYS).with_keys(keys).with_prefix("connection.")
+}
+
+pub(crate) fn invalid(problem: ConfigProblem) -> ConnectError {
+    ConnectError::config(format!("{}: {}", problem.key, problem.message))
+}
+
+pub(crate) fn table_kinds(config: &Config) -> Result<Vec<TableKind>, ConfigProblem> {
+    let kind = |word: &String| {
+        TableKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(&word.replace('_', " "))).ok_or_else(|| {
+            ConfigProblem::new("table.types", format!("{word} is not one of {}", TableKind::ALL.map(TableKind::name).join(", ")))
+        })
+    };
+    config.list("table.types").iter().map(kind).collect()
+}
+
+/// Changes the kind `Data` to `Failed`, for an error that no single record has caused.
+pub(crate) fn not_data(error: ConnectError) -> ConnectError {
+    if error.kind() == ErrorKind::Data { ConnectError::failed(error) } else { error }
+}
+
+/// A database to which a task can connect.
+pub(crate) struct Database {
+    driver: &'static dyn Driver,
+    login: Login,
+    attempts: usize,
+    backoff: Duration,
+    pub(crate) zone: TimeZone,
+}
+
+impl Database {
+    pub(crate) fn new(drivers: Drivers, config: &Config, creates: bool) -> Result<Database, ConfigProblem> {
+        let problem = |message| ConfigProblem::new("connection.url", message);
+        let mut url = Url::parse(config.string("connection.url")).map_err(problem)?;
+        let dialect = url.dialect;
+        let Some(driver) = drivers.iter().find(|driver| driver.dialect() == dialect) else {
+            return Err(problem(format!("this build of ottla lacks the driver; build it with --features {}", dialect.feature())));
+        };
+        if config.optional("dialect.name").is_some_and(|name| name != dialect.java_name()) {
+            return Err(ConfigProblem::new("dialect.name", format!("the URL needs {}", dialect.java_name())));
+        }
+        for (name, value) in config.with_prefix("connection.") {
+            if !["url", "attempts", "backoff.ms"].contains(&name.as_str()) && !value.is_empty() {
+                url.parameters.set(&name, value.trim().to_owned());
+            }
+        }
+        let unit = Duration::from_millis(if dialect == Dialect::Postgres { 1000 } else { 1 });
+        let in_url = url.parameters.limit("socketTimeout", unit).map_err(problem)?.filter(|_| !config.is_set("query.timeout.ms"));
+        let login = Login { url, limit: in_url.unwrap_or(config.millis("query.timeout.ms")), creates };
+        driver.check(&login).map_err(problem)?;
+        Ok(Database {
+            driver: *driver,
+            login,
+            attempts: config.count("connection.attempts"),
+            backoff: config.millis("connection.backoff.ms"),
+            zone: time::zone(config.string("db.timezone")).map_err(|message| ConfigProblem::new("db.timezone", message))?,
+        })
+    }
+
+    pub(crate) fn dialect(&self) -> Dialect {
+        self.login.url.dialect
+    }
+
+    pub(crate) async fn connect_once(&self) -> Result<Connection> {
+        let limit = self.login.limit;
+        Ok(Connection { session: within(limit, self.driver.connect(&self.login)).await.map_err(not_data)?, limit })
+    }
+
+    /// Tries `connection.attempts` times, so its error is not retriable.
+    pub(crate) async fn connect(&self, context: &Context) -> Result<Connection> {
+        let mut attempt = 1;
+        loop {
+            match self.connect_once().await {
+                Err(error) if error.kind() == ErrorKind::Retriable && attempt < self.attempts => {
+                    context.warn(&format!("{error} (attempt {attempt} of {})", self.attempts));
+                }
+                Err(error) if error.kind() == ErrorKind::Retriable => return Err(ConnectError::failed(error)),
+                result => return result,
+            }
+            attempt += 1;
+            tokio::time::sleep(self.backoff).await;
+        }
+    }
+}
+
+/// After a retriable error the connection is in an unknown state, and its owner drops it.
+pub(crate) struct Connection {
+    session: Box<dyn Session>,
+    limit: Duration,
+}
+
+impl Connection {
+    pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
+        within(self.limit, self.session.command(sql)).await
+    }
+
+    pub(crate) async fn execute(&mut self, statements: Vec<Statement>) -> Result<()> {
+        within(self.limit, self.session.execute(statements)).await
+    }
+
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
+        within(self.limit, self.session.query(sql)).await
+    }
+
+    pub(crate) async fn next_row(&mut self) -> Result<Option<Row>> {
+        within(self.limit, self.session.next_row()).await
+    }
+
+    pub(crate) async fn tables(&mut self) -> Result<Vec<TableEntry>> {
+        within(self.limit, self.session.tables()).await.map_err(not_data)
+    }
+
+    pub(crate) async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
+        within(self.limit, self.session.describe(id)).await.map_err(not_data)
+    }
+}
+
+async fn within<T>(limit: Duration, call: Pin<Box<dyn Future<Output = Result<T>> + Send + '_>>) -> Result<T> {
+    match tokio::time::timeout(limit, call).await {
+        Ok(result) => result.map_err(shortened),
+        Err(_) => Err(ConnectError::retriable(format!(
+            "the database did not answer within {} ms; if it is only slow, raise query.timeout.ms",
+            limit.as_millis()
+        ))),
+    }
+}
+
+fn shortened(error: ConnectError) -> ConnectError {
+    let message = error.to_string();
+    match message.char_indices().nth(MESSAGE_CHARS) {
+        Some((end, _)) if error.kind() == ErrorKind::Data => ConnectError::data(format!("{}...", &message[..end])),
+        _ => error,
+    }
+}

@@ -1,0 +1,182 @@
+//! What a driver implements, and the tables and values that it handles.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ottla_connect_api::Result;
+
+use crate::dialect::{Dialect, TableId};
+use crate::url::Url;
+
+/// What a driver needs to connect. The user and the password are among the URL's parameters.
+#[derive(Clone)]
+pub struct Login {
+    pub url: Url,
+    /// How long the caller waits for an answer. The server should not wait longer for a lock.
+    pub limit: Duration,
+    /// Whether a database that is a file may be created.
+    pub creates: bool,
+}
+
+#[async_trait]
+pub trait Driver: Send + Sync {
+    fn dialect(&self) -> Dialect;
+
+    /// Returns what is wrong with a URL, without connecting.
+    fn check(&self, login: &Login) -> Result<(), String>;
+
+    async fn connect(&self, login: &Login) -> Result<Box<dyn Session>>;
+}
+
+/// A connection. Dropping it rolls back its transaction.
+///
+/// An error has the kind `Data` if the values of a row caused it, and `Retriable` if a new
+/// connection may succeed.
+#[async_trait]
+pub trait Session: Send {
+    /// Runs a statement that has no parameters and returns no rows.
+    async fn command(&mut self, sql: &str) -> Result<()>;
+
+    /// Runs statements in their order, within a transaction that the caller has begun.
+    async fn execute(&mut self, statements: Vec<Statement>) -> Result<()>;
+
+    /// Starts a query and returns its columns. The caller then reads all rows, or drops the session.
+    async fn query(&mut self, sql: &str) -> Result<Vec<Column>>;
+
+    /// Returns the next row of the query. The driver holds only a few rows at a time.
+    async fn next_row(&mut self) -> Result<Option<Row>>;
+
+    /// Lists the tables and views, except those of the system.
+    async fn tables(&mut self) -> Result<Vec<TableEntry>>;
+
+    async fn describe(&mut self, id: &TableId) -> Result<Option<Table>>;
+}
+
+pub struct Statement {
+    pub sql: String,
+    pub parameters: Vec<Cell>,
+}
+
+pub type Row = Vec<Cell>;
+
+/// A value on its way to or from a database. A value of any type may travel as its text.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cell {
+    Null,
+    Integer(i64),
+    Float(f64),
+    Text(String),
+    Bytes(Vec<u8>),
+}
+
+impl Cell {
+    /// Returns roughly how much memory the value takes.
+    pub fn size_bytes(&self) -> usize {
+        size_of::<Cell>()
+            + match self {
+                Cell::Text(text) => text.len(),
+                Cell::Bytes(bytes) => bytes.len(),
+                _ => 0,
+            }
+    }
+
+    pub fn as_text(&self) -> Option<&str> {
+        match self {
+            Cell::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SqlType {
+    Boolean,
+    /// The width of the signed integer that holds the values: 8, 16, 32 or 64 bits.
+    Integer(u8),
+    Float32,
+    Float64,
+    /// The precision and the scale, if the column limits them.
+    Decimal(Option<(u32, i32)>),
+    /// The most characters, if the column limits them.
+    Text(Option<usize>),
+    Json,
+    Bytes,
+    Date,
+    /// The digits of a second that the column keeps.
+    Time(u8),
+    /// A date and time in `db.timezone`, with the digits of a second that the column keeps.
+    Timestamp(u8),
+    /// PostgreSQL's `timestamptz`, with the digits of a second that the column keeps.
+    ZonedTimestamp(u8),
+    Array(Box<SqlType>),
+    /// A type whose text the server reads and prints, such as `uuid` or an enum.
+    Other,
+    /// A column of SQLite in which each value has its own type.
+    Any,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    pub name: String,
+    pub ty: SqlType,
+    pub nullable: bool,
+    pub has_default: bool,
+    pub auto_increment: bool,
+}
+
+impl Column {
+    /// Returns a column of which only the type is known, as in the result of a query.
+    pub fn new(name: impl Into<String>, ty: SqlType) -> Column {
+        Column { name: name.into(), ty, nullable: true, has_default: false, auto_increment: false }
+    }
+}
+
+/// Finds a column by its name, or else by that name in another letter case.
+pub(crate) fn find_column<'a>(columns: &'a [Column], name: &str) -> Option<&'a Column> {
+    columns.iter().find(|column| column.name == name).or_else(|| columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableKind {
+    Table,
+    Partitioned,
+    View,
+    MaterializedView,
+    Foreign,
+}
+
+impl TableKind {
+    pub(crate) const ALL: [TableKind; 5] =
+        [TableKind::Table, TableKind::Partitioned, TableKind::View, TableKind::MaterializedView, TableKind::Foreign];
+
+    /// Returns the word in `table.types`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            TableKind::Table => "TABLE",
+            TableKind::Partitioned => "PARTITIONED TABLE",
+            TableKind::View => "VIEW",
+            TableKind::MaterializedView => "MATERIALIZED VIEW",
+            TableKind::Foreign => "FOREIGN TABLE",
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct TableEntry {
+    pub id: TableId,
+    pub kind: TableKind,
+    /// The database that has the table.
+    pub catalog: String,
+    /// Whether the URL names another database.
+    pub is_elsewhere: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Table {
+    pub kind: TableKind,
+    pub columns: Vec<Column>,
+    /// Whether a rollback undoes changes, which it does not with engines such as MyISAM.
+    pub has_transactions: bool,
+    /// The columns of each unique index. Only a database whose upsert names no key lists them.
+    pub unique_keys: Option<Vec<Vec<String>>>,
+}

@@ -1,0 +1,100 @@
+//! What a value means, once Connect's and Debezium's named schemas are taken into account.
+
+use std::borrow::Cow;
+
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
+use jiff::SignedDuration;
+use jiff::civil::Date;
+use ottla_connect_api::{Schema, Value};
+
+use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, date_of};
+
+pub(super) enum Datum<'a> {
+    Boolean(bool),
+    Integer(i64),
+    /// A float and its shortest text, which is the number that its writer meant.
+    Float(f64, String),
+    Decimal(Cow<'a, BigDecimal>),
+    Text(&'a str),
+    Bytes(&'a [u8]),
+    /// Debezium's bits, the lowest first, and their number.
+    Bits(&'a [u8], usize),
+    Date(Date),
+    /// The time since midnight, or a length of time.
+    Time(SignedDuration),
+    Moment(Moment),
+    /// An array, a map or a struct.
+    Nested(&'a Value),
+}
+
+/// Returns the rest of the name of one of Debezium's schemas, such as `time.MicroTimestamp`.
+pub(super) fn debezium_name(schema: &Schema) -> Option<&str> {
+    schema.name.as_deref()?.strip_prefix("io.debezium.")
+}
+
+impl<'a> Datum<'a> {
+    /// Returns `None` for a null, and for a date or number that is out of range.
+    pub(super) fn of(schema: Option<&Schema>, value: &'a Value) -> Option<Datum<'a>> {
+        let name = schema.and_then(debezium_name).unwrap_or_default();
+        Some(match value {
+            Value::Null => return None,
+            Value::Boolean(value) => Datum::Boolean(*value),
+            Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => return counted(name, value.as_i64()?),
+            Value::Float32(number) => Datum::Float((*number).into(), format!("{number:?}")),
+            Value::Float64(number) => Datum::Float(*number, format!("{number:?}")),
+            Value::Decimal(number) => Datum::Decimal(Cow::Borrowed(number)),
+            // These end in Z although their columns have no zone.
+            Value::String(text) if name.starts_with("time.Iso") => Datum::Text(text.trim_end_matches('Z')),
+            Value::String(text) => Datum::Text(text),
+            Value::Bytes(bytes) if name == "data.Bits" => {
+                let length = schema?.parameters.get("length").and_then(|length| length.parse().ok());
+                // A column of varying length without a limit has the largest int here.
+                Datum::Bits(bytes, length.filter(|length| *length <= 1 << 16).unwrap_or(bytes.len() * 8))
+            }
+            Value::Bytes(bytes) => Datum::Bytes(bytes),
+            Value::Date(days) => return counted("time.Date", (*days).into()),
+            Value::Time(ms) => Datum::Time(SignedDuration::from_millis((*ms).into())),
+            Value::Timestamp(ms) => infinite(*ms).unwrap_or(Datum::Moment(Moment::Instant(SignedDuration::from_millis(*ms)))),
+            Value::Struct(fields) if name == "data.VariableScaleDecimal" => {
+                let Value::Bytes(digits) = fields.get("value")? else { return None };
+                Datum::Decimal(Cow::Owned(BigDecimal::new(BigInt::from_signed_bytes_be(digits), fields.get("scale")?.as_i64()?)))
+            }
+            Value::Array(_) | Value::Map(_) | Value::Struct(_) => Datum::Nested(value),
+        })
+    }
+
+    pub(super) fn noun(&self) -> &'static str {
+        match self {
+            Datum::Boolean(_) => "a boolean",
+            Datum::Integer(_) | Datum::Float(..) | Datum::Decimal(_) => "a number",
+            Datum::Text(_) => "a string",
+            Datum::Bytes(_) | Datum::Bits(..) => "bytes",
+            Datum::Date(_) => "a date",
+            Datum::Time(_) => "a time",
+            Datum::Moment(_) => "a timestamp",
+            Datum::Nested(_) => "an array, map or struct",
+        }
+    }
+}
+
+fn infinite(count: i64) -> Option<Datum<'static>> {
+    (count >= INFINITY).then_some(Datum::Text("infinity")).or((count <= MINUS_INFINITY).then_some(Datum::Text("-infinity")))
+}
+
+/// Debezium counts a timestamp without a zone as if it were in UTC.
+fn counted(name: &str, count: i64) -> Option<Datum<'static>> {
+    let local = |since| infinite(count).or_else(|| Some(Datum::Moment(Moment::Local(EPOCH.checked_add::<SignedDuration>(since).ok()?))));
+    match name {
+        "time.Date" if count == i64::from(i32::MAX) => Some(Datum::Text("infinity")),
+        "time.Date" if count == i64::from(i32::MIN) => Some(Datum::Text("-infinity")),
+        "time.Date" => date_of(count).map(Datum::Date),
+        "time.Time" => Some(Datum::Time(SignedDuration::from_millis(count))),
+        "time.MicroTime" | "time.MicroDuration" => Some(Datum::Time(SignedDuration::from_micros(count))),
+        "time.NanoTime" | "time.NanoDuration" => Some(Datum::Time(SignedDuration::from_nanos(count))),
+        "time.Timestamp" => local(SignedDuration::from_millis(count)),
+        "time.MicroTimestamp" => local(SignedDuration::from_micros(count)),
+        "time.NanoTimestamp" => local(SignedDuration::from_nanos(count)),
+        _ => Some(Datum::Integer(count)),
+    }
+}

@@ -1,0 +1,354 @@
+//! Converts a value for the type of its column.
+//!
+//! Invariant: a value that the database would round or cut without a word is refused here.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+
+use bigdecimal::{BigDecimal, ToPrimitive};
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, Time};
+use jiff::tz::TimeZone;
+use ottla_connect_api::{Schema, Type, Value};
+
+use super::datum::Datum;
+use crate::dialect::Dialect;
+use crate::driver::{Cell, SqlType};
+use crate::time::{Moment, count, sql_text};
+
+/// The most digits of a number, and the largest exponent. Arithmetic on more takes too long.
+const MAX_DIGITS: usize = 20_000;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Misfit {
+    /// Why this value does not fit, as the end of a sentence that begins with it.
+    Value(&'static str),
+    /// A kind of value of which none fits.
+    Type(&'static str),
+}
+
+const OUT_OF_RANGE: Misfit = Misfit::Value("is out of range");
+const TOO_EXACT: Misfit = Misfit::Value("has more digits than the column keeps");
+const NOT_A_NUMBER: Misfit = Misfit::Value("is not a number");
+
+pub(super) struct Fitter<'a> {
+    pub(super) dialect: Dialect,
+    pub(super) zone: &'a TimeZone,
+}
+
+impl Fitter<'_> {
+    pub(super) fn cell(&self, schema: Option<&Schema>, value: &Value, ty: &SqlType) -> Result<Cell, Misfit> {
+        // A table that Java's sink has created keeps Debezium's times as plain numbers.
+        match (value.as_i64(), ty) {
+            _ if value.is_null() => return Ok(Cell::Null),
+            (Some(number), SqlType::Integer(_) | SqlType::Any) => return Ok(Cell::Integer(number)),
+            _ => {}
+        }
+        let datum = Datum::of(schema, value).ok_or(OUT_OF_RANGE)?;
+        let is_sqlite = self.dialect == Dialect::Sqlite;
+        if is_sqlite
+            && matches!(ty, SqlType::Integer(_) | SqlType::Any)
+            && let Some(ms) = self.millis(&datum)
+        {
+            return ms.map(Cell::Integer);
+        }
+        match ty {
+            SqlType::Boolean => boolean(&datum),
+            SqlType::Integer(_) => self.integer(&datum),
+            SqlType::Float32 | SqlType::Float64 => self.float(&datum, *ty == SqlType::Float32),
+            SqlType::Decimal(limits) => self.decimal(&datum, *limits),
+            SqlType::Text(most) => match self.text(schema, &datum)? {
+                text if most.is_some_and(|most| text.len() > most && text.chars().count() > most) => {
+                    Err(Misfit::Value("is longer than the column"))
+                }
+                text => Ok(Cell::Text(text)),
+            },
+            SqlType::Json => match datum {
+                Datum::Text(text) => Ok(Cell::Text(text.to_owned())),
+                _ => self.json(schema, value).map(Cell::Text),
+            },
+            SqlType::Bytes => match datum {
+                Datum::Bytes(bytes) | Datum::Bits(bytes, _) => Ok(Cell::Bytes(bytes.to_vec())),
+                Datum::Text(text) => Ok(Cell::Bytes(text.into())),
+                _ => Err(Misfit::Type(datum.noun())),
+            },
+            SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) => match datum {
+                Datum::Integer(number) if is_sqlite => Ok(Cell::Integer(number)),
+                Datum::Text(text @ ("infinity" | "-infinity")) if self.dialect == Dialect::Postgres => Ok(Cell::Text(text.to_owned())),
+                _ => self.temporal(&datum, ty).map(Cell::Text),
+            },
+            SqlType::Array(element) => match datum {
+                Datum::Nested(Value::Array(items)) => self.array(schema, items, element).map(Cell::Text),
+                Datum::Text(text) => Ok(Cell::Text(text.to_owned())),
+                _ => Err(Misfit::Type(datum.noun())),
+            },
+            SqlType::Any => match datum {
+                Datum::Boolean(_) => boolean(&datum),
+                Datum::Float(..) => self.float(&datum, false),
+                Datum::Decimal(_) => self.decimal(&datum, None),
+                Datum::Bytes(bytes) | Datum::Bits(bytes, _) => Ok(Cell::Bytes(bytes.to_vec())),
+                _ => self.text(schema, &datum).map(Cell::Text),
+            },
+            SqlType::Other => self.text(schema, &datum).map(Cell::Text),
+        }
+    }
+
+    /// Returns a date or time as Java's driver for SQLite stores it.
+    fn millis(&self, datum: &Datum) -> Option<Result<i64, Misfit>> {
+        let since = match datum {
+            Datum::Date(date) => Moment::Local((*date).into()).instant(&TimeZone::UTC),
+            Datum::Time(time) => *time,
+            Datum::Moment(moment) => moment.instant(self.zone),
+            _ => return None,
+        };
+        Some(check_digits(since.subsec_nanos(), 3).and_then(|()| count(since, 1_000_000).ok_or(OUT_OF_RANGE)))
+    }
+
+    fn integer(&self, datum: &Datum) -> Result<Cell, Misfit> {
+        if let Datum::Text(text) = datum
+            && let Ok(number) = text.parse()
+        {
+            return Ok(Cell::Integer(number));
+        }
+        let number = exact(datum)?;
+        match (number.is_integer(), number.to_i64(), number.to_u64()) {
+            (false, ..) => Err(TOO_EXACT),
+            (_, Some(number), _) => Ok(Cell::Integer(number)),
+            (_, _, Some(unsigned)) if self.dialect == Dialect::Mysql => Ok(Cell::Text(unsigned.to_string())),
+            _ => Err(OUT_OF_RANGE),
+        }
+    }
+
+    fn float(&self, datum: &Datum, is_single: bool) -> Result<Cell, Misfit> {
+        if let Some(special) = self.special(datum) {
+            return special;
+        }
+        if let Datum::Float(number, text) = datum {
+            let meant = text.parse().unwrap_or(*number);
+            match (is_single, *number as f32) {
+                (false, _) => return Ok(Cell::Float(meant)),
+                (true, single) if f64::from(single) == *number => return Ok(Cell::Float(*number)),
+                _ => {}
+            }
+        }
+        let number = exact(datum)?;
+        nearest_float(&number, is_single).map(Cell::Float)
+    }
+
+    fn decimal(&self, datum: &Datum, limits: Option<(u32, i32)>) -> Result<Cell, Misfit> {
+        if let Some(special) = self.special(datum) {
+            return special;
+        }
+        let mut number = exact(datum)?;
+        if let Some((_, scale)) = limits.filter(|(_, scale)| number.fractional_digit_count() > (*scale).into()) {
+            let shorter = number.with_scale(scale.into());
+            if shorter != *number {
+                return Err(TOO_EXACT);
+            }
+            number = Cow::Owned(shorter);
+        }
+        if self.dialect != Dialect::Sqlite {
+            return Ok(Cell::Text(number.to_plain_string()));
+        }
+        // SQLite has only integers and floats.
+        match number.to_i64().filter(|_| number.is_integer()) {
+            Some(whole) => Ok(Cell::Integer(whole)),
+            None => nearest_float(&number, false).map(Cell::Float),
+        }
+    }
+
+    /// Handles NaN and the infinities, which only PostgreSQL stores.
+    fn special(&self, datum: &Datum) -> Option<Result<Cell, Misfit>> {
+        let number = match datum {
+            Datum::Float(number, _) if !number.is_finite() => *number,
+            Datum::Text(text @ ("NaN" | "Infinity" | "-Infinity")) => text.parse().ok()?,
+            _ => return None,
+        };
+        Some(if self.dialect == Dialect::Postgres { Ok(Cell::Float(number)) } else { Err(NOT_A_NUMBER) })
+    }
+
+    fn temporal(&self, datum: &Datum, ty: &SqlType) -> Result<String, Misfit> {
+        if let SqlType::Time(digits) = ty {
+            let time = match datum {
+                Datum::Time(time) => *time,
+                Datum::Text(text) => parse_clock(text).ok_or(Misfit::Value("is not a time such as 13:45:00"))?,
+                _ => return Err(Misfit::Type(datum.noun())),
+            };
+            return check_digits(time.subsec_nanos(), *digits).map(|()| clock(time));
+        }
+        let moment = match datum {
+            Datum::Date(date) => Moment::Local((*date).into()),
+            Datum::Moment(moment) => *moment,
+            Datum::Text(text) => Moment::parse(text.trim()).ok_or(Misfit::Value("is not a date or timestamp in ISO 8601"))?,
+            Datum::Integer(_) => return Err(Misfit::Type("a number without a unit, which the transform TimestampConverter can convert")),
+            _ => return Err(Misfit::Type(datum.noun())),
+        };
+        let (local, suffix) = match ty {
+            SqlType::ZonedTimestamp(_) => (utc(moment.instant(self.zone))?, "+00"),
+            _ => (moment.local(self.zone).ok_or(OUT_OF_RANGE)?, ""),
+        };
+        match ty {
+            SqlType::Timestamp(digits) | SqlType::ZonedTimestamp(digits) => {
+                check_digits(local.subsec_nanosecond(), *digits).map(|()| sql_text(local) + suffix)
+            }
+            _ if local.time() == Time::midnight() => Ok(local.date().to_string()),
+            _ => Err(Misfit::Value("has a time of day, which the column does not keep")),
+        }
+    }
+
+    fn text(&self, schema: Option<&Schema>, datum: &Datum) -> Result<String, Misfit> {
+        Ok(match datum {
+            Datum::Boolean(value) => value.to_string(),
+            Datum::Integer(number) => number.to_string(),
+            Datum::Float(_, text) => text.clone(),
+            Datum::Decimal(_) => exact(datum)?.to_plain_string(),
+            Datum::Text(text) => (*text).to_owned(),
+            Datum::Bytes(bytes) => str::from_utf8(bytes).map_err(|_| Misfit::Value("is not UTF-8"))?.to_owned(),
+            Datum::Bits(bytes, length) => {
+                let is_set = |bit: usize| bytes.get(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1);
+                (0..*length).rev().map(|bit| if is_set(bit) { '1' } else { '0' }).collect()
+            }
+            Datum::Date(date) => date.to_string(),
+            Datum::Time(time) => clock(*time),
+            Datum::Moment(Moment::Local(local)) => local.to_string(),
+            Datum::Moment(Moment::Instant(instant)) => format!("{}Z", utc(*instant)?),
+            Datum::Nested(value) => self.json(schema, value)?,
+        })
+    }
+
+    /// Unlike `JsonConverter`, this writes decimals and times so that SQL can read them.
+    fn json(&self, schema: Option<&Schema>, value: &Value) -> Result<String, Misfit> {
+        let string = |text: &str| serde_json::Value::from(text).to_string();
+        let member = |name: &str, schema, value| Ok(format!("{}:{}", string(name), self.json(schema, value)?));
+        let inner = inner_schema(schema);
+        if value.is_null() {
+            return Ok("null".to_owned());
+        }
+        let (open, close, parts): (char, char, Result<Vec<String>, Misfit>) = match Datum::of(schema, value).ok_or(OUT_OF_RANGE)? {
+            Datum::Nested(Value::Array(items)) => ('[', ']', items.iter().map(|item| self.json(inner, item)).collect()),
+            Datum::Nested(Value::Map(pairs)) => {
+                ('{', '}', pairs.iter().map(|(key, value)| member(&key.to_string(), inner, value)).collect())
+            }
+            Datum::Nested(Value::Struct(fields)) => {
+                let pairs = fields.schema().fields().iter().zip(fields.values());
+                ('{', '}', pairs.map(|(field, value)| member(&field.name, Some(&field.schema), value)).collect())
+            }
+            Datum::Bytes(_) => return Ok(string(&value.to_string())),
+            Datum::Float(number, text) if number.is_finite() => return Ok(text),
+            datum @ (Datum::Boolean(_) | Datum::Integer(_) | Datum::Decimal(_)) => return self.text(schema, &datum),
+            datum => return Ok(string(&self.text(schema, &datum)?)),
+        };
+        Ok(format!("{open}{}{close}", parts?.join(",")))
+    }
+
+    /// Writes an array as PostgreSQL reads it.
+    fn array(&self, schema: Option<&Schema>, items: &[Value], element: &SqlType) -> Result<String, Misfit> {
+        let inner = inner_schema(schema);
+        let part = |item: &Value| match item {
+            Value::Array(items) if *element != SqlType::Json => self.array(inner, items, element),
+            _ => Ok(match self.cell(inner, item, element)? {
+                Cell::Null => "NULL".to_owned(),
+                Cell::Integer(number) => number.to_string(),
+                Cell::Float(number) => format!("{number:?}"),
+                Cell::Text(text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")),
+                Cell::Bytes(bytes) => format!("\"\\\\x{}\"", hex(&bytes)),
+            }),
+        };
+        Ok(format!("{{{}}}", items.iter().map(part).collect::<Result<Vec<_>, _>>()?.join(",")))
+    }
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+fn inner_schema(schema: Option<&Schema>) -> Option<&Schema> {
+    match &schema?.ty {
+        Type::Array(inner) | Type::Map(_, inner) => Some(inner),
+        _ => None,
+    }
+}
+
+fn boolean(datum: &Datum) -> Result<Cell, Misfit> {
+    let is_any = |text: &str, words: [&str; 4]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
+    match datum {
+        Datum::Boolean(value) => Ok(Cell::Integer((*value).into())),
+        Datum::Integer(number @ (0 | 1)) => Ok(Cell::Integer(*number)),
+        Datum::Text(text) if is_any(text, ["true", "t", "yes", "1"]) => Ok(Cell::Integer(1)),
+        Datum::Text(text) if is_any(text, ["false", "f", "no", "0"]) => Ok(Cell::Integer(0)),
+        Datum::Integer(_) | Datum::Text(_) => Err(Misfit::Value("is neither true nor false")),
+        _ => Err(Misfit::Type(datum.noun())),
+    }
+}
+
+/// Returns the number that a value stands for. MySQL's booleans are the numbers 0 and 1.
+fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Misfit> {
+    let parse = |text: &str| if text.len() > MAX_DIGITS { Err(OUT_OF_RANGE) } else { text.trim().parse().map_err(|_| NOT_A_NUMBER) };
+    let number: Cow<BigDecimal> = match datum {
+        Datum::Decimal(number) => Cow::Borrowed(number),
+        Datum::Boolean(value) => Cow::Owned(u8::from(*value).into()),
+        Datum::Text(text @ ("true" | "false")) => Cow::Owned(u8::from(*text == "true").into()),
+        Datum::Integer(number) => Cow::Owned((*number).into()),
+        Datum::Float(_, text) => Cow::Owned(parse(text)?),
+        Datum::Text(text) => Cow::Owned(parse(text)?),
+        Datum::Bits(bytes, _) if bytes.len() <= 8 => Cow::Owned(bytes.iter().rev().fold(0, |all, byte| all << 8 | u64::from(*byte)).into()),
+        _ => return Err(Misfit::Type(datum.noun())),
+    };
+    let (digits, scale) = number.as_bigint_and_scale();
+    let is_huge = scale.unsigned_abs() > MAX_DIGITS as u64 || digits.bits() > 4 * MAX_DIGITS as u64;
+    if is_huge { Err(OUT_OF_RANGE) } else { Ok(number) }
+}
+
+/// Returns the float that prints as this number, if one does.
+fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, Misfit> {
+    let text = number.to_scientific_notation();
+    let (float, shortest) = if is_single {
+        text.parse::<f32>().map(|float| (f64::from(float), format!("{float:e}"))).map_err(|_| NOT_A_NUMBER)?
+    } else {
+        text.parse::<f64>().map(|float| (float, format!("{float:e}"))).map_err(|_| NOT_A_NUMBER)?
+    };
+    match shortest.parse::<BigDecimal>() {
+        Ok(printed) if printed == *number => Ok(float),
+        Ok(_) => Err(TOO_EXACT),
+        Err(_) => Err(OUT_OF_RANGE),
+    }
+}
+
+fn utc(instant: SignedDuration) -> Result<DateTime, Misfit> {
+    Moment::Instant(instant).local(&TimeZone::UTC).ok_or(OUT_OF_RANGE)
+}
+
+fn check_digits(nanos: i32, digits: u8) -> Result<(), Misfit> {
+    let fits = nanos % 10_i32.pow(9 - u32::from(digits.min(9))) == 0;
+    if fits { Ok(()) } else { Err(Misfit::Value("has a finer fraction of a second than the column keeps")) }
+}
+
+/// Prints a time, which in MySQL and in an interval may be negative or longer than a day.
+fn clock(time: SignedDuration) -> String {
+    let (sign, length) = (if time.is_negative() { "-" } else { "" }, time.unsigned_abs());
+    let seconds = length.as_secs();
+    let fraction = format!(".{:09}", length.subsec_nanos());
+    format!(
+        "{sign}{:02}:{:02}:{:02}{}",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60,
+        fraction.trim_end_matches('0').trim_end_matches('.')
+    )
+}
+
+fn parse_clock(text: &str) -> Option<SignedDuration> {
+    let (hours, rest) = text.trim().split_once(':')?;
+    if !rest.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte)) {
+        return None;
+    }
+    let within_hour = format!("00:{rest}").parse::<Time>().ok()?.duration_since(Time::midnight());
+    let length = SignedDuration::from_hours(hours.trim_start_matches('-').parse::<u16>().ok()?.into()) + within_hour;
+    Some(if hours.starts_with('-') { -length } else { length })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,76 @@
+use ottla_connect_api::{Field, Struct};
+use proptest::prelude::*;
+
+use super::*;
+use crate::time::zone;
+
+fn fit_in(dialect: Dialect, name: &str, value: impl Into<Value>, ty: SqlType) -> Result<Cell, Misfit> {
+    let schema = Schema::new(Type::Int64).with_name(format!("io.debezium.{name}"));
+    Fitter { dialect, zone: &zone("+02:00").unwrap() }.cell(Some(&schema), &value.into(), &ty)
+}
+
+fn fit(value: impl Into<Value>, ty: SqlType) -> Result<Cell, Misfit> {
+    fit_in(Dialect::Postgres, "", value, ty)
+}
+
+fn text(text: &str) -> Result<Cell, Misfit> {
+    Ok(Cell::Text(text.to_owned()))
+}
+
+#[test]
+fn nothing_is_rounded_or_cut() {
+    let money = || SqlType::Decimal(Some((10, 2)));
+    assert_eq!(fit("1.2300", money()), text("1.23"));
+    assert_eq!(fit(0.1, money()), text("0.1"));
+    assert_eq!(fit(1.235, money()), Err(TOO_EXACT));
+    assert_eq!(fit(2.0, SqlType::Integer(32)), Ok(Cell::Integer(2)));
+    assert_eq!(fit("2.5", SqlType::Integer(32)), Err(TOO_EXACT));
+    assert_eq!(fit(1.1, SqlType::Float32), Ok(Cell::Float(1.1_f32.into())));
+    assert_eq!(fit(1.1_f32, SqlType::Float64), Ok(Cell::Float(1.1)));
+    assert_eq!(fit(1.000_000_01, SqlType::Float32), Err(TOO_EXACT));
+    assert_eq!(fit(i64::MAX, SqlType::Float64), Err(TOO_EXACT));
+    assert_eq!(fit("éé", SqlType::Text(Some(2))), text("éé"));
+    assert!(fit("ab ", SqlType::Text(Some(2))).is_err());
+    assert!(fit(Value::Timestamp(1500), SqlType::Timestamp(0)).is_err());
+    assert!(fit("2024-01-01 10:00", SqlType::Date).is_err());
+    assert!(fit("10:00:00+02", SqlType::Time(6)).is_err());
+    assert_eq!(fit_in(Dialect::Sqlite, "", "12345678901234567.891", SqlType::Decimal(None)), Err(TOO_EXACT));
+    assert_eq!(fit_in(Dialect::Sqlite, "", f64::NAN, SqlType::Float64), Err(NOT_A_NUMBER));
+    assert_eq!(fit("1e999999999", money()), Err(OUT_OF_RANGE));
+}
+
+#[test]
+fn only_instants_move_into_the_zone() {
+    let debezium = |name, count: i64, ty| fit_in(Dialect::Postgres, name, count, ty);
+    assert_eq!(fit(Value::Timestamp(1500), SqlType::Timestamp(3)), text("1970-01-01 02:00:01.5"));
+    assert_eq!(fit("1970-01-01 02:00", SqlType::ZonedTimestamp(6)), text("1970-01-01 00:00:00+00"));
+    assert_eq!(fit(Value::Date(1), SqlType::Date), text("1970-01-02"));
+    assert_eq!(debezium("time.MicroTimestamp", -1, SqlType::Timestamp(6)), text("1969-12-31 23:59:59.999999"));
+    assert_eq!(debezium("time.MicroTimestamp", -1, SqlType::Integer(64)), Ok(Cell::Integer(-1)));
+    assert_eq!(debezium("time.MicroTime", -90_000_500_000, SqlType::Time(1)), text("-25:00:00.5"));
+    assert_eq!(fit("-25:00:00.5", SqlType::Time(1)), text("-25:00:00.5"));
+    assert!(matches!(fit(1_700_000_000, SqlType::Timestamp(3)), Err(Misfit::Type(_))));
+}
+
+#[test]
+fn nested_values_become_arrays_or_json() {
+    let items = Value::Array(vec!["a\"\\".into(), Value::Null, "NULL".into()]);
+    assert_eq!(fit(items.clone(), SqlType::Array(Box::new(SqlType::Text(None)))), text(r#"{"a\"\\",NULL,"NULL"}"#));
+    let schema = Schema::structure(vec![Field::new("tags", Schema::new(Type::String)), Field::new("price", Schema::decimal(2))]);
+    let value = Struct::new(schema.into(), vec![items, "1.50".parse::<BigDecimal>().unwrap().into()]);
+    assert_eq!(fit(value, SqlType::Json), text(r#"{"tags":["a\"\\",null,"NULL"],"price":1.50}"#));
+}
+
+proptest! {
+    #[test]
+    fn no_text_or_count_panics(text in "[-+0-9eE.:TZ _]{0,24}", count: i64) {
+        use SqlType::*;
+        for ty in [Integer(64), Float32, Decimal(Some((9, -2))), Date, Time(3), Timestamp(0), ZonedTimestamp(6), Other] {
+            let _ = fit(text.as_str(), ty.clone());
+            let _ = fit(Value::Timestamp(count), ty.clone());
+            for name in ["time.Date", "time.Time", "time.Timestamp", "time.NanoTimestamp"] {
+                let _ = fit_in(Dialect::Sqlite, name, count, ty.clone());
+            }
+        }
+    }
+}

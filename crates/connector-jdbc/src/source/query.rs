@@ -1,0 +1,177 @@
+//! The query of one poll. After the table's columns it selects those that make a row's position.
+//!
+//! Source: `TimestampIncrementingCriteria`.
+//!
+//! Differs: Java appends its condition to the user's query. Here that query becomes a subquery, so
+//! it may have a condition of its own.
+
+use jiff::SignedDuration;
+use jiff::civil::date;
+use ottla_connect_api::{ConnectError, Result};
+
+use super::config::Settings;
+use super::position::Position;
+use crate::database::Connection;
+use crate::dialect::{Dialect, TableId};
+use crate::driver::{Cell, Column, Row, SqlType, find_column};
+use crate::time::{Moment, count, offset_at, sql_text};
+
+/// Where a table without an offset starts. It lies after MySQL's zero date and `-infinity`.
+const BEGINNING: Moment = Moment::Local(date(1, 1, 2).at(0, 0, 0, 0));
+
+pub(super) struct Query {
+    pub(super) sql: String,
+    /// The columns of the table, if it is one.
+    pub(super) declared: Vec<Column>,
+    has_timestamp: bool,
+    has_id: bool,
+}
+
+impl Query {
+    pub(super) async fn after(
+        position: Position,
+        table: Option<&TableId>,
+        settings: &Settings,
+        connection: &mut Connection,
+    ) -> Result<Query> {
+        let (dialect, query) = (settings.dialect, settings.query.as_deref().unwrap_or_default());
+        // The line break ends a comment at the end of the query.
+        let from = table.map_or_else(|| format!("({query}\n) t"), |id| format!("{} t", id.quoted(dialect)));
+        let declared = match table {
+            Some(id) => connection.describe(id).await?.ok_or_else(|| ConnectError::failed("the table does not exist"))?.columns,
+            None if settings.is_bulk() => Vec::new(),
+            None => {
+                let columns = connection.query(&format!("SELECT * FROM {from} WHERE 1 = 0")).await?;
+                while connection.next_row().await?.is_some() {}
+                columns
+            }
+        };
+        if settings.is_bulk() {
+            let select = if table.is_some() { format!("SELECT * FROM {from}") } else { query.to_owned() };
+            return Ok(Query { sql: format!("{select}\n{}", settings.suffix), declared, has_timestamp: false, has_id: false });
+        }
+        let name = table.map_or_else(|| "query".to_owned(), TableId::to_string);
+        let refuses_nulls = settings.refuses_nulls && table.is_some();
+        let timestamp = (settings.timestamps.as_ref()).map(|choice| timestamp_sql(choice.of(&name)?, &declared, refuses_nulls, dialect));
+        let id = settings.incrementing.as_ref().map(|choice| id_sql(choice.of(&name)?.first(), &declared, refuses_nulls, dialect));
+        let (timestamp, id) = (timestamp.transpose().map_err(ConnectError::config)?, id.transpose().map_err(ConnectError::config)?);
+        let later_id = id.as_ref().map(|id| position.id.map_or_else(|| format!("{id} IS NOT NULL"), |last| format!("{id} > {last}")));
+        let condition = match &timestamp {
+            None => later_id.unwrap_or_default(),
+            Some(timestamp) => {
+                let begin = literal(position.timestamp.unwrap_or(BEGINNING), settings)?;
+                let end = literal(end_of_poll(connection, settings).await?, settings)?;
+                match later_id {
+                    Some(later) => format!("{timestamp} >= {begin} AND {timestamp} < {end} AND ({timestamp} > {begin} OR {later})"),
+                    None => format!("{timestamp} > {begin} AND {timestamp} < {end}"),
+                }
+            }
+        };
+        let (has_timestamp, has_id) = (timestamp.is_some(), id.is_some());
+        let order = timestamp.into_iter().chain(id).collect::<Vec<_>>().join(", ");
+        let sql = format!("SELECT t.*, {order} FROM {from} WHERE {condition} ORDER BY {order} {}", settings.suffix);
+        Ok(Query { sql, declared, has_timestamp, has_id })
+    }
+
+    /// Returns the number of columns that the query adds.
+    pub(super) fn added(&self) -> usize {
+        usize::from(self.has_timestamp) + usize::from(self.has_id)
+    }
+
+    /// Removes the added columns from a row.
+    pub(super) fn take_position(&self, row: &mut Row) -> Result<Position> {
+        let mut position = Position::default();
+        if self.has_id {
+            let id = match row.pop() {
+                Some(Cell::Integer(id)) => Some(id),
+                Some(Cell::Text(text)) => text.parse().ok(),
+                _ => None,
+            };
+            position.id = Some(id.ok_or_else(|| ConnectError::failed("a value of the incrementing column is not an integer of 64 bits"))?);
+        }
+        if self.has_timestamp {
+            position.timestamp = Some(moment(row.pop())?);
+        }
+        Ok(position)
+    }
+}
+
+fn column<'a>(columns: &'a [Column], name: &str) -> Result<&'a Column, String> {
+    let known = || columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
+    find_column(columns, name).ok_or_else(|| format!("the column {name} does not exist; the columns are {}", known()))
+}
+
+fn nullable(names: &str) -> String {
+    format!("{names} may be null, and a poll cannot find such rows; declare it NOT NULL, or set validate.non.null=false")
+}
+
+fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<String, String> {
+    let column = match name {
+        Some(name) => column(columns, name)?,
+        None => columns.iter().find(|column| column.auto_increment).ok_or("no column counts by itself; set incrementing.column.name")?,
+    };
+    if !matches!(column.ty, SqlType::Integer(_) | SqlType::Decimal(None | Some((_, 0))) | SqlType::Any) {
+        Err(format!("the incrementing column {} does not hold integers", column.name))
+    } else if refuses_nulls && column.nullable {
+        Err(nullable(&column.name))
+    } else {
+        Ok(format!("t.{}", dialect.quote(&column.name)))
+    }
+}
+
+fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<String, String> {
+    let columns = names.iter().map(|name| column(columns, name)).collect::<Result<Vec<_>, _>>()?;
+    let is_temporal = |ty: &SqlType| matches!(ty, SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) | SqlType::Date);
+    if let Some(column) = columns.iter().find(|column| dialect != Dialect::Sqlite && !is_temporal(&column.ty)) {
+        return Err(format!("the column {} does not hold timestamps", column.name));
+    } else if refuses_nulls && columns.iter().all(|column| column.nullable) {
+        return Err(nullable(&names.join(" and ")));
+    }
+    let quoted: Vec<String> = columns.iter().map(|column| format!("t.{}", dialect.quote(&column.name))).collect();
+    let first = if quoted.len() == 1 { quoted.concat() } else { format!("COALESCE({})", quoted.join(", ")) };
+    Ok(if dialect == Dialect::Sqlite { sqlite_millis(&first) } else { first })
+}
+
+/// SQLite has times as milliseconds or as texts of several forms, which do not sort as they stand.
+fn sqlite_millis(time: &str) -> String {
+    format!("(CASE typeof({time}) WHEN 'integer' THEN {time} ELSE CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER) END)")
+}
+
+fn moment(cell: Option<Cell>) -> Result<Moment> {
+    let moment = match cell {
+        Some(Cell::Integer(ms)) => Some(Moment::Instant(SignedDuration::from_millis(ms))),
+        Some(Cell::Text(text)) => Moment::parse(&text),
+        _ => None,
+    };
+    moment.ok_or_else(|| ConnectError::failed("a value of the timestamp column is not a time"))
+}
+
+/// Returns the time on the database's clock.
+pub(super) async fn now(connection: &mut Connection, dialect: Dialect) -> Result<Moment> {
+    let time = if dialect == Dialect::Sqlite { sqlite_millis("'now'") } else { "CURRENT_TIMESTAMP".to_owned() };
+    connection.query(&format!("SELECT {time}")).await?;
+    let mut last = None;
+    while let Some(mut row) = connection.next_row().await? {
+        last = row.pop();
+    }
+    moment(last)
+}
+
+/// A poll ends at a whole second, because a column that keeps only seconds may still get rows with
+/// the current one.
+async fn end_of_poll(connection: &mut Connection, settings: &Settings) -> Result<Moment> {
+    let now = now(connection, settings.dialect).await?.instant(&settings.zone);
+    let delay = SignedDuration::try_from(settings.delay).unwrap_or(SignedDuration::MAX);
+    Ok(Moment::Instant(SignedDuration::from_secs(now.saturating_sub(delay).as_secs())))
+}
+
+fn literal(moment: Moment, settings: &Settings) -> Result<String> {
+    let (zone, instant) = (&settings.zone, moment.instant(&settings.zone));
+    let text = match settings.dialect {
+        Dialect::Sqlite => count(instant, 1_000_000).map(|ms| ms.to_string()),
+        Dialect::Mysql => moment.local(zone).map(|local| format!("'{}'", sql_text(local))),
+        // PostgreSQL ignores the offset if the column has no zone.
+        Dialect::Postgres => moment.local(zone).map(|local| format!("'{}{}'", sql_text(local), offset_at(instant, zone))),
+    };
+    text.ok_or_else(|| ConnectError::config("the offset, timestamp.initial or timestamp.delay.interval.ms is out of range"))
+}

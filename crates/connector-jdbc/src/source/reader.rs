@@ -1,0 +1,160 @@
+//! Polls a task's tables in turn, beside the task, so that a slow query never holds up the worker.
+//!
+//! Source: `JdbcSourceTask`, `TableQuerier`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::SignedDuration;
+use ottla_connect_api::{ConnectError, Context, Data, ErrorKind, Offsets, Record, Result, SourceBatch};
+use tokio::sync::mpsc::Sender;
+use tokio::time::Instant;
+
+use super::batcher::{Batcher, Cut};
+use super::config::Settings;
+use super::position::{self, Position};
+use super::query::{self, Query};
+use super::rows::RowReader;
+use crate::database::{Connection, Database, not_data};
+use crate::dialect::{Dialect, TableId};
+use crate::driver::Cell;
+use crate::time::Moment;
+
+/// How long a query stays open while the worker takes no records, as when it is paused. An open
+/// query holds locks and old versions of rows.
+const STALL: Duration = Duration::from_secs(10);
+
+/// A table, or the query.
+pub(super) struct Input {
+    table: Option<TableId>,
+    topic: Arc<str>,
+    /// The position after the rows that the worker has got.
+    position: Position,
+    /// Whether the worker has got only some of the rows at the next position.
+    is_midway: bool,
+    starts_now: bool,
+    due: Instant,
+    failures: usize,
+}
+
+impl Input {
+    pub(super) fn new(table: Option<TableId>, settings: &Settings, offsets: &Offsets) -> Result<Input> {
+        let stored = position::stored(offsets, table.as_ref()).map(Position::from_offset).transpose()?.unwrap_or_default();
+        let first_ms = settings.first_ms.filter(|_| settings.timestamps.is_some() && stored.timestamp.is_none());
+        let timestamp = stored.timestamp.or(first_ms.map(|ms| Moment::Instant(SignedDuration::from_millis(ms))));
+        Ok(Input {
+            topic: format!("{}{}", settings.topic_prefix, table.as_ref().map_or("", TableId::name)).into(),
+            table,
+            position: Position { timestamp, id: stored.id.or(settings.first_id) },
+            is_midway: false,
+            starts_now: first_ms == Some(-1),
+            due: Instant::now(),
+            failures: 0,
+        })
+    }
+}
+
+pub(super) struct Reader {
+    pub(super) database: Database,
+    pub(super) settings: Settings,
+    pub(super) context: Context,
+    pub(super) batches: Sender<Result<SourceBatch>>,
+}
+
+impl Reader {
+    /// Runs until the task ends, or sends it the error that fails it.
+    pub(super) async fn run(self, mut inputs: Vec<Input>) {
+        let mut connection = None;
+        while let Some(input) = inputs.iter_mut().min_by_key(|input| input.due) {
+            tokio::time::sleep_until(input.due).await;
+            let result = self.poll(input, &mut connection).await;
+            input.due = Instant::now() + self.settings.interval;
+            let Err(error) = result else {
+                input.failures = 0;
+                continue;
+            };
+            connection = None;
+            input.failures += 1;
+            let error = error.context(format_args!("cannot read {}", input.table.as_ref().map_or("the query".into(), TableId::to_string)));
+            let is_retriable = error.kind() == ErrorKind::Retriable;
+            // A new query would repeat rows, so the task fails, which aborts its transaction.
+            if !is_retriable || input.is_midway || self.settings.retries.is_some_and(|most| input.failures > most) {
+                let _ = self.batches.send(Err(if is_retriable { ConnectError::failed(error) } else { not_data(error) })).await;
+                return;
+            }
+            self.context.warn(&format!("{error}; the next poll tries again"));
+        }
+        self.batches.closed().await;
+    }
+
+    async fn connect(&self) -> Result<Connection> {
+        let mut connection = self.database.connect(&self.context).await?;
+        match (&self.settings.isolation, self.settings.dialect) {
+            (Some(level), Dialect::Postgres) => {
+                connection.command(&format!("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {level}")).await?;
+            }
+            (Some(level), Dialect::Mysql) => connection.command(&format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}")).await?,
+            // SQLite's transactions are always serializable.
+            _ => {}
+        }
+        Ok(connection)
+    }
+
+    /// Leaves the connection in `idle` if its query has ended.
+    async fn poll(&self, input: &mut Input, idle: &mut Option<Connection>) -> Result<()> {
+        let settings = &self.settings;
+        let mut connection = match idle.take() {
+            Some(connection) => connection,
+            None => self.connect().await?,
+        };
+        if input.starts_now {
+            // The offset is stored at once, or else a restart would skip the rows in between.
+            let start = Position { timestamp: Some(query::now(&mut connection, settings.dialect).await?), ..input.position };
+            input.starts_now = false;
+            self.send(input, (Vec::new(), Some(start))).await;
+        }
+        let query = Query::after(input.position, input.table.as_ref(), settings, &mut connection).await?;
+        let mut columns = connection.query(&query.sql).await?;
+        columns.truncate(columns.len().saturating_sub(query.added()));
+        for column in &mut columns {
+            column.nullable = query.declared.iter().find(|declared| declared.name == column.name).is_none_or(|declared| declared.nullable);
+        }
+        let mut rows = RowReader::new(input.table.as_ref().map(TableId::name), columns, settings)?;
+        let mut batcher = Batcher::new(settings.batch_rows);
+        while let Some(mut row) = connection.next_row().await? {
+            let position = query.take_position(&mut row)?;
+            let size_bytes = row.iter().map(Cell::size_bytes).sum();
+            let record = Record::new(input.topic.clone(), Data::default(), rows.read(row)?);
+            let Some(cut) = batcher.push(record, size_bytes, position) else { continue };
+            if cut.1.is_some() && tokio::time::timeout(STALL, self.batches.reserve()).await.is_err() {
+                drop(connection);
+                self.send(input, cut).await;
+                return Ok(());
+            }
+            self.send(input, cut).await;
+        }
+        *idle = Some(connection);
+        if let Some(cut) = batcher.finish() {
+            self.send(input, cut).await;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, input: &mut Input, (records, position): Cut) {
+        let mut batch = SourceBatch::default();
+        batch.records = records;
+        let partition = position::partition(input.table.as_ref());
+        if !self.settings.is_bulk() {
+            input.is_midway = position.is_none();
+            if let Some(position) = position {
+                input.position = position;
+                batch.offsets.insert(partition, position.to_offset(&self.settings.zone));
+            }
+        } else if self.context.exactly_once {
+            // The worker ends a transaction only after a batch that has an offset.
+            batch.offsets.insert(partition, input.position.to_offset(&self.settings.zone));
+        }
+        // This fails only if the task has ended, and then it aborts the reader.
+        let _ = self.batches.send(Ok(batch)).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! Dates and times as databases print them, and as Connect counts them.
+//!
+//! An instant is its distance from the epoch, because jiff's `Timestamp` ends before 9999-12-31,
+//! which many tables use to mean "never".
+
+use jiff::civil::{Date, DateTime, Time, date};
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
+use jiff::{SignedDuration, Timestamp};
+
+pub(crate) const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+
+/// What PostgreSQL's Java driver and Debezium make of `infinity` and `-infinity`.
+pub(crate) const INFINITY: i64 = 9_223_372_036_825_200_000;
+pub(crate) const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    /// What a clock in `db.timezone` shows.
+    Local(DateTime),
+    Instant(SignedDuration),
+}
+
+impl Moment {
+    /// Reads ISO 8601, where a space may stand for the `T`, and the time and offset may be absent.
+    pub(crate) fn parse(text: &str) -> Option<Moment> {
+        let pieces = Pieces::parse(text).ok()?;
+        let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+        match pieces.to_numeric_offset() {
+            Some(offset) => Some(Moment::Instant(local.duration_since(EPOCH) - offset.duration_since(Offset::UTC))),
+            None => pieces.time_zone_annotation().is_none().then_some(Moment::Local(local)),
+        }
+    }
+
+    /// Of a time that occurs twice when the clocks go back, this returns the first.
+    pub(crate) fn instant(self, zone: &TimeZone) -> SignedDuration {
+        match self {
+            Moment::Instant(instant) => instant,
+            Moment::Local(local) => {
+                let (AmbiguousOffset::Unambiguous { offset }
+                | AmbiguousOffset::Gap { before: offset, .. }
+                | AmbiguousOffset::Fold { before: offset, .. }) = zone.to_ambiguous_timestamp(local).offset();
+                local.duration_since(EPOCH) - offset.duration_since(Offset::UTC)
+            }
+        }
+    }
+
+    /// Returns `None` after the year 9999.
+    pub(crate) fn local(self, zone: &TimeZone) -> Option<DateTime> {
+        match self {
+            Moment::Local(local) => Some(local),
+            Moment::Instant(instant) => EPOCH.checked_add(instant.checked_add(offset_at(instant, zone).duration_since(Offset::UTC))?).ok(),
+        }
+    }
+}
+
+pub(crate) fn offset_at(instant: SignedDuration, zone: &TimeZone) -> Offset {
+    let end = if instant.is_negative() { Timestamp::MIN } else { Timestamp::MAX };
+    zone.to_offset(Timestamp::from_duration(instant).unwrap_or(end))
+}
+
+/// Counts whole units of so many nanoseconds, rounding toward the past.
+pub(crate) fn count(instant: SignedDuration, unit_ns: i128) -> Option<i64> {
+    instant.as_nanos().div_euclid(unit_ns).try_into().ok()
+}
+
+pub(crate) fn date_of(days: i64) -> Option<Date> {
+    Some(EPOCH.checked_add(SignedDuration::from_secs(days.checked_mul(86_400)?)).ok()?.date())
+}
+
+/// Prints a date and time as SQL has it.
+pub(crate) fn sql_text(local: DateTime) -> String {
+    format!("{} {}", local.date(), local.time())
+}
+
+/// Reads a name such as `Europe/Paris`, or one of Java's offsets such as `GMT+8` and `+05:30`.
+pub(crate) fn zone(name: &str) -> Result<TimeZone, String> {
+    let offset = name.strip_prefix("GMT").or_else(|| name.strip_prefix("UTC")).unwrap_or(name);
+    let fixed = || {
+        let sign = if offset.starts_with('-') { -1 } else { 1 };
+        let digits = offset.strip_prefix(['+', '-'])?;
+        let (hours, minutes) = digits.split_once(':').unwrap_or((digits, "0"));
+        let minutes = i32::from(hours.parse::<u8>().ok()?) * 60 + i32::from(minutes.parse::<u8>().ok()?);
+        Offset::from_seconds(sign * minutes * 60).ok().map(TimeZone::fixed)
+    };
+    if offset.is_empty() || name == "Etc/UTC" {
+        return Ok(TimeZone::UTC);
+    }
+    fixed().or_else(|| TimeZone::get(name).ok()).ok_or_else(|| "this machine has no such time zone; write one like Europe/Paris".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn millis(text: &str, name: &str) -> Option<i64> {
+        count(Moment::parse(text)?.instant(&zone(name).unwrap()), 1_000_000)
+    }
+
+    #[test]
+    fn only_a_time_without_an_offset_is_in_the_zone() {
+        assert_eq!(millis("1970-01-01 08:00:01.5", "GMT+8"), Some(1500));
+        assert_eq!(millis("1970-01-01T00:00:01Z", "GMT+8"), Some(1000));
+        assert_eq!(millis("1970-01-01 00:53:28+00:53:28", "-05:30"), Some(0));
+        assert_eq!(millis("1969-12-31 23:59:59.9995", "UTC"), Some(-1));
+        assert_eq!(millis("tomorrow", "UTC"), None);
+    }
+
+    #[test]
+    fn the_last_day_of_9999_is_in_range() {
+        let last = millis("9999-12-31 23:59:59", "UTC").unwrap();
+        let local = Moment::Instant(SignedDuration::from_millis(last)).local(&TimeZone::UTC);
+        assert_eq!(local.map(sql_text).as_deref(), Some("9999-12-31 23:59:59"));
+        assert_eq!(Moment::Instant(SignedDuration::MAX).local(&zone("+01:00").unwrap()), None);
+    }
+}
