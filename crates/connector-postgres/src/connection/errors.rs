@@ -1,0 +1,57 @@
+//! Gives PostgreSQL's errors their kinds, by SQLSTATE.
+//!
+//! No error has the kind `Data` here, because only the caller knows whether one record caused it.
+
+use std::error::Error;
+use std::io;
+
+use ottla_connect_api::ConnectError;
+use ottla_wire::common::inert;
+
+/// Returns the error for what the server has reported. `detail` may quote values of a row.
+pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint: Option<&str>) -> ConnectError {
+    let advice = match code {
+        "28P01" => Some("Check the user and the password."),
+        "3D000" => Some("Check the name of the database."),
+        _ => hint,
+    };
+    let mut text = format!("{message} (SQLSTATE {code})");
+    for more in [detail, advice].into_iter().flatten() {
+        text.push_str(if text.ends_with('.') { " " } else { ". " });
+        text.push_str(more);
+    }
+    let text = inert::line(&text);
+    match (code.get(..2).unwrap_or_default(), code) {
+        (_, "08P01") => ConnectError::failed(text),
+        // The connection, a deadlock or conflict, resources, a shutdown, a lock, an object in use,
+        // and a primary that has become a standby.
+        ("08" | "40" | "53" | "57", _) | (_, "55P03" | "55006" | "25006") => ConnectError::retriable(text),
+        ("28" | "3D", _) => ConnectError::config(text),
+        _ => ConnectError::failed(text),
+    }
+}
+
+pub(crate) fn error_of(error: &tokio_postgres::Error) -> ConnectError {
+    if let Some(error) = error.as_db_error() {
+        return server_error(error.code().code(), error.message(), error.detail(), error.hint());
+    }
+    let text = error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"));
+    let is_lost = error.is_closed() || error.source().is_some_and(|cause| cause.is::<io::Error>());
+    if is_lost { ConnectError::retriable(inert::line(&text)) } else { ConnectError::failed(inert::line(&text)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn a_shutdown_passes_and_a_wrong_password_does_not() {
+        let kind = |code| server_error(code, "", None, None).kind();
+        assert_eq!(
+            ["57P01", "28P01", "42P01", ""].map(kind),
+            [ErrorKind::Retriable, ErrorKind::Config, ErrorKind::Failed, ErrorKind::Failed]
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! PostgreSQL's `sslmode` and its request for TLS, on top of ottla's own stores and checks.
+//!
+//! Differs: `allow` asks for TLS first, as `prefer` does. Without a root certificate, `verify-full`
+//! trusts the system's authorities.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use ottla_connect_api::{ConnectError, Result};
+use ottla_security::internal::Stream;
+use ottla_security::secret::Secret;
+use ottla_security::tls::{ClientTls, server_name};
+use ottla_security::transport::tls_error;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SslMode {
+    Disable,
+    #[default]
+    Prefer,
+    Require,
+    VerifyCa,
+    VerifyFull,
+}
+
+impl SslMode {
+    pub(crate) const NAMES: &[&str] = &["disable", "allow", "prefer", "require", "verify-ca", "verify-full"];
+
+    pub(crate) fn parse(name: &str) -> Option<SslMode> {
+        use SslMode::{Disable, Prefer, Require, VerifyCa, VerifyFull};
+        let index = SslMode::NAMES.iter().position(|known| known.eq_ignore_ascii_case(name))?;
+        Some([Disable, Prefer, Prefer, Require, VerifyCa, VerifyFull][index])
+    }
+}
+
+/// `sslmode`, the paths `sslrootcert`, `sslcert` and `sslkey`, and `sslpassword`.
+#[derive(Clone, Default)]
+pub(crate) struct TlsOptions {
+    pub(crate) mode: SslMode,
+    pub(crate) root_certificate: Option<String>,
+    pub(crate) certificate: Option<String>,
+    pub(crate) key: Option<String>,
+    pub(crate) key_password: Option<Secret>,
+}
+
+impl TlsOptions {
+    pub(super) async fn negotiate(&self, mut socket: TcpStream, host: &str) -> Result<Box<dyn Stream>> {
+        if self.mode == SslMode::Disable {
+            return Ok(Box::new(socket));
+        }
+        let mut request = BytesMut::new();
+        postgres_protocol::message::frontend::ssl_request(&mut request);
+        socket.write_all(&request).await.map_err(ConnectError::retriable)?;
+        match socket.read_u8().await.map_err(ConnectError::retriable)? {
+            b'S' => {}
+            b'N' if self.mode == SslMode::Prefer => return Ok(Box::new(socket)),
+            b'N' => return Err(ConnectError::config("the server has no TLS, which sslmode demands: set ssl=on there")),
+            b'E' => return Err(ConnectError::retriable("the server cannot take another connection now")),
+            _ => return Err(ConnectError::config("what answers there is not PostgreSQL: check the host and the port")),
+        }
+        let options = self.clone();
+        let tls = tokio::task::spawn_blocking(move || options.read()).await.map_err(ConnectError::failed)??;
+        let mut config = ClientConfig::clone(&tls.config());
+        // As in libpq, a root certificate makes `require` check the chain.
+        if self.mode == SslMode::Prefer || (self.mode == SslMode::Require && self.root_certificate.is_none()) {
+            let schemes = config.crypto_provider().signature_verification_algorithms.supported_schemes();
+            config.dangerous().set_certificate_verifier(Arc::new(AnyServer(schemes)));
+        }
+        let name = server_name(host).map_err(ConnectError::config)?;
+        let explain = |error: io::Error| match tls_error(&error) {
+            Some(error) => ConnectError::config(in_postgres_words(&tls.explain(error))),
+            None => ConnectError::retriable(error),
+        };
+        Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, socket).await.map_err(explain)?))
+    }
+
+    fn read(&self) -> Result<ClientTls> {
+        if self.mode == SslMode::VerifyCa && self.root_certificate.is_none() {
+            // Anybody can get a certificate for some name from a public authority.
+            return Err(ConnectError::config("sslmode verify-ca needs sslrootcert: set that, or use verify-full"));
+        }
+        let properties = [
+            ("ssl.ca.location", self.root_certificate.as_deref().filter(|path| *path != "system")),
+            ("ssl.certificate.location", self.certificate.as_deref()),
+            ("ssl.key.location", self.key.as_deref()),
+            ("ssl.keystore.password", self.key_password.as_ref().map(Secret::expose)),
+            ("ssl.endpoint.identification.algorithm", Some(if self.mode == SslMode::VerifyFull { "https" } else { "none" })),
+        ];
+        let settings = properties.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+        ClientTls::new(&settings).map_err(|error| ConnectError::config(in_postgres_words(&error.0)))
+    }
+}
+
+/// Replaces the names of Kafka's properties in a message.
+fn in_postgres_words(message: &str) -> String {
+    const WORDS: [(&str, &str); 9] = [
+        ("ssl.ca.location", "sslrootcert"),
+        ("ssl.truststore.location", "sslrootcert"),
+        ("ssl.certificate.location", "sslcert"),
+        ("ssl.key.location", "sslkey"),
+        ("ssl.keystore.key", "sslkey"),
+        ("ssl.keystore.location", "sslcert and sslkey"),
+        ("ssl.keystore.password", "sslpassword"),
+        ("ssl.key.password", "sslpassword"),
+        ("ssl.endpoint.identification.algorithm=", "sslmode=verify-ca"),
+    ];
+    WORDS.iter().fold(message.to_owned(), |message, (kafka, postgres)| message.replace(kafka, postgres))
+}
+
+/// Encrypts without knowing for whom, which is what `prefer` and `require` mean. A signature by a
+/// key that nobody vouches for proves nothing, so it is not checked either.
+#[derive(Debug)]
+struct AnyServer(Vec<SignatureScheme>);
+
+type Verdict = Result<HandshakeSignatureValid, rustls::Error>;
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verdict {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verdict {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.clone()
+    }
+}
