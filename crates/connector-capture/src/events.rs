@@ -1,0 +1,281 @@
+//! Makes the records of changes, heartbeats and transactions.
+//!
+//! Source: `EventDispatcher`, `RelationalChangeRecordEmitter`, `Envelope`, `HeartbeatImpl`.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use ottla_connect_api::{Config, ConnectError, Context, Data, Field, Header, Record, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_wire::common::inert;
+
+use crate::filter::TableId;
+use crate::table::{Column, Table, TableRules};
+use crate::transactions::{Transactions, data, field, named};
+use crate::types::enumeration;
+
+/// The release whose format the events have.
+const VERSION: &str = "3.6.1.Final";
+const SNAPSHOT_NAMES: [&str; 7] = ["true", "first", "first_in_data_collection", "last_in_data_collection", "last", "false", "incremental"];
+
+/// What differs between databases.
+pub struct Flavor {
+    /// `postgresql`, `mysql` or `mariadb`.
+    pub connector: &'static str,
+    /// The fields of `source` that follow `ts_ns`.
+    pub source_fields: Vec<Field>,
+}
+
+/// A row's place in a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Snapshot {
+    True,
+    First,
+    FirstInTable,
+    LastInTable,
+    Last,
+    False,
+}
+
+/// The shared fields of an event's `source`.
+pub struct Source<'a> {
+    /// When the database made the change, in microseconds since the epoch.
+    pub micros: i64,
+    pub snapshot: Snapshot,
+    pub database: &'a str,
+    pub sequence: Option<String>,
+}
+
+/// Each row has a value for each of the table's columns.
+pub enum Change {
+    Read(Vec<Value>),
+    Create(Vec<Value>),
+    /// The old row, if the log has it, and the new one.
+    Update(Option<Vec<Value>>, Vec<Value>),
+    Delete(Vec<Value>),
+    Truncate,
+}
+
+pub struct Events {
+    context: Context,
+    connector: &'static str,
+    prefix: String,
+    rules: TableRules,
+    source: SchemaRef,
+    envelope: Vec<Field>,
+    headers: Vec<Header>,
+    skipped: Vec<String>,
+    has_tombstones: bool,
+    skips_unchanged: bool,
+    has_transactions: bool,
+    transactions: Transactions,
+    on_failure: String,
+    warned: HashSet<String>,
+    heartbeat_topic: Arc<str>,
+    heartbeat_schemas: [SchemaRef; 2],
+    heartbeat_interval: Duration,
+    next_heartbeat: Instant,
+}
+
+impl Events {
+    pub fn new(config: &Config, context: &Context, flavor: Flavor) -> Result<Events> {
+        let (prefix, delimiter) = (config.string("topic.prefix"), config.string("topic.delimiter"));
+        let (text, long) = (|name| field(name, Type::String, false), |name, optional| field(name, Type::Int64, optional));
+        let snapshot = enumeration(&SNAPSHOT_NAMES.join(",")).with_optional(true).with_default("false".into());
+        let mut fields = vec![text("version"), text("connector"), text("name"), long("ts_ms", false), Field::new("snapshot", snapshot)];
+        fields.extend([text("db"), field("sequence", Type::String, true), long("ts_us", true), long("ts_ns", true)]);
+        fields.extend(flavor.source_fields);
+        let source: SchemaRef = named(&format!("io.debezium.connector.{}.Source", flavor.connector), fields).into();
+
+        let transactions = Transactions::new([prefix, config.string("topic.transaction")].join(delimiter));
+        let mut envelope = vec![Field::new("source", source.clone()), Field::new("transaction", transactions.block.clone()), text("op")];
+        envelope.extend(["ts_ms", "ts_us", "ts_ns"].map(|name| long(name, true)));
+
+        let facts = [("connectorLogicalName", prefix), ("taskId", "0"), ("connectorName", flavor.connector), ("runId", &run_id())].map(
+            |(key, value)| Header { key: format!("__debezium.context.{key}"), data: Data::new(Schema::shared(Type::String, false), value) },
+        );
+        let heartbeat_topic = [config.string("topic.heartbeat.prefix"), prefix].join(delimiter);
+        Ok(Events {
+            context: context.clone(),
+            connector: flavor.connector,
+            prefix: prefix.to_owned(),
+            rules: TableRules::new(config)?,
+            source,
+            envelope,
+            headers: if config.boolean("extended.headers.enabled") { facts.into() } else { Vec::new() },
+            skipped: config.list("skipped.operations").to_vec(),
+            has_tombstones: config.boolean("tombstones.on.delete"),
+            skips_unchanged: config.boolean("skip.messages.without.change"),
+            has_transactions: config.boolean("provide.transaction.metadata"),
+            transactions,
+            on_failure: config.string("event.converting.failure.handling.mode").to_owned(),
+            warned: HashSet::new(),
+            heartbeat_topic: config.optional("topic.heartbeat.name").unwrap_or(&heartbeat_topic).into(),
+            heartbeat_schemas: [
+                named("io.debezium.connector.common.ServerNameKey", vec![text("serverName")]).into(),
+                named("io.debezium.connector.common.Heartbeat", vec![long("ts_ms", false)]).into(),
+            ],
+            heartbeat_interval: config.millis("heartbeat.interval.ms"),
+            next_heartbeat: Instant::now(),
+        })
+    }
+
+    /// Describes a table. `primary_key` has the places of its columns, in the key's order.
+    pub fn table(&mut self, id: TableId, columns: &[Column], primary_key: &[usize]) -> Result<Table> {
+        self.rules.table(id, columns, primary_key, &self.envelope)
+    }
+
+    /// Reports trouble, unless this task has reported the same before.
+    pub fn warn_once(&mut self, message: &str) {
+        if self.warned.insert(message.to_owned()) {
+            self.context.warn(&inert::line(message));
+        }
+    }
+
+    /// Returns what replaces a value that its field cannot hold. Only an optional field has a
+    /// replacement, because anything but null would look like data.
+    pub fn unconvertible(&mut self, table: &Table, column: usize, reason: &str) -> Result<Value> {
+        let column = &table.columns[column];
+        let problem = format!("a value in {}.{} {reason}", table.id, column.name);
+        if self.on_failure == "fail" || column.schema.as_ref().is_some_and(|schema| !schema.optional) {
+            return Err(ConnectError::failed(inert::line(&problem)));
+        }
+        if self.on_failure == "warn" {
+            self.warn_once(&format!("{problem}; events have null in its place"));
+        }
+        Ok(Value::Null)
+    }
+
+    pub fn source_schema(&self) -> &SchemaRef {
+        &self.source
+    }
+
+    pub fn transaction_schema(&self) -> &SchemaRef {
+        &self.transactions.block
+    }
+
+    /// Returns an event's `source`. `own` has the values of [`Flavor::source_fields`].
+    pub fn source(&self, source: Source<'_>, own: impl IntoIterator<Item = Value>) -> Value {
+        let Source { micros, snapshot, database, sequence } = source;
+        let mut values: Vec<Value> = Vec::with_capacity(self.source.fields().len());
+        values.extend([VERSION.into(), self.connector.into(), self.prefix.as_str().into(), micros.div_euclid(1000).into()]);
+        let snapshot = if snapshot == Snapshot::False { Value::Null } else { SNAPSHOT_NAMES[snapshot as usize].into() };
+        values.extend([snapshot, database.into(), sequence.into(), micros.into(), micros.saturating_mul(1000).into()]);
+        values.extend(own);
+        Struct::new(self.source.clone(), values).into()
+    }
+
+    /// Appends the records of a change: none if it is skipped, and up to three if it changes a key.
+    pub fn change(&mut self, table: &Table, change: Change, source: Value, out: &mut Vec<Record>) {
+        let event = |op, key, before, after, source| Event { op, key, before, after, source, header: None };
+        match change {
+            Change::Read(row) => self.emit(table, event("r", table.key(&row), Value::Null, table.value(row), source), out),
+            Change::Create(row) => self.emit(table, event("c", table.key(&row), Value::Null, table.value(row), source), out),
+            Change::Delete(row) => self.emit(table, event("d", table.key(&row), table.value(row), Value::Null, source), out),
+            Change::Truncate => self.emit(table, event("t", Value::Null, Value::Null, Value::Null, source), out),
+            Change::Update(None, row) => self.emit(table, event("u", table.key(&row), Value::Null, table.value(row), source), out),
+            Change::Update(Some(old), new) => {
+                let (old_key, key, before, after) = (table.key(&old), table.key(&new), table.value(old), table.value(new));
+                if values(&old_key) != values(&key) {
+                    let header = |key: &str, value: &Value| {
+                        Some(Header { key: key.to_owned(), data: Data { schema: table.key_schema.clone(), value: value.clone() } })
+                    };
+                    let (to, from) = (header("__debezium.newkey", &key), header("__debezium.oldkey", &old_key));
+                    self.emit(table, Event { header: to, ..event("d", old_key, before, Value::Null, source.clone()) }, out);
+                    self.emit(table, Event { header: from, ..event("c", key, Value::Null, after, source) }, out);
+                } else if !self.skips_unchanged || values(&before) != values(&after) {
+                    self.emit(table, event("u", key, before, after, source), out);
+                }
+            }
+        }
+    }
+
+    fn emit(&mut self, table: &Table, event: Event, out: &mut Vec<Record>) {
+        let Event { op, key, before, after, source, header } = event;
+        if self.skipped.iter().any(|skipped| skipped == op) {
+            return;
+        }
+        let (now, block) = (now_nanos(), self.transactions.count(&table.name));
+        let value =
+            data(&table.envelope, vec![before, after, source, block, op.into(), (now / 1_000_000).into(), (now / 1000).into(), now.into()]);
+        let key = Data { schema: table.key_schema.clone().filter(|_| op != "t"), value: key };
+        let mut record = Record::new(table.topic.clone(), key, value);
+        record.headers = header.into_iter().chain(self.headers.iter().cloned()).collect();
+        let tombstone = (op == "d" && self.has_tombstones).then(|| {
+            let mut tombstone = Record::new(table.topic.clone(), record.key.clone(), Data::default());
+            tombstone.headers = record.headers.clone();
+            tombstone
+        });
+        out.push(record);
+        out.extend(tombstone);
+    }
+
+    /// Returns whether `provide.transaction.metadata` is on. If not, the next four do nothing.
+    pub fn has_transactions(&self) -> bool {
+        self.has_transactions
+    }
+
+    pub fn begin(&mut self, id: String, micros: i64, out: &mut Vec<Record>) {
+        if self.has_transactions {
+            out.push(self.transactions.begin(id, micros.div_euclid(1000)));
+        }
+    }
+
+    /// Changes the id that the open transaction's next records show.
+    pub fn rename_transaction(&mut self, id: impl FnOnce() -> String) {
+        if let Some(open) = &mut self.transactions.id {
+            *open = id();
+        }
+    }
+
+    /// Counts an event that is not a table's, and returns its `transaction`.
+    pub fn count(&mut self, collection: &str) -> Value {
+        self.transactions.count(collection)
+    }
+
+    pub fn end(&mut self, micros: i64, out: &mut Vec<Record>) {
+        out.extend(self.transactions.end(micros.div_euclid(1000)));
+    }
+
+    /// Returns a heartbeat if one is due. The connector then runs `heartbeat.action.query`.
+    pub fn heartbeat(&mut self) -> Option<Record> {
+        if self.heartbeat_interval.is_zero() || Instant::now() < self.next_heartbeat {
+            return None;
+        }
+        self.next_heartbeat = Instant::now() + self.heartbeat_interval;
+        let [key, value] = &self.heartbeat_schemas;
+        let (key, value) = (data(key, vec![self.prefix.as_str().into()]), data(value, vec![(now_nanos() / 1_000_000).into()]));
+        let mut record = Record::new(self.heartbeat_topic.clone(), key, value);
+        record.partition = Some(0);
+        Some(record)
+    }
+}
+
+struct Event {
+    op: &'static str,
+    key: Value,
+    before: Value,
+    after: Value,
+    source: Value,
+    header: Option<Header>,
+}
+
+/// Comparing whole structs would also compare their schemas.
+fn values(value: &Value) -> &[Value] {
+    match value {
+        Value::Struct(fields) => fields.values(),
+        _ => &[],
+    }
+}
+
+pub fn now_nanos() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos() as i64)
+}
+
+/// Returns a UUID of version 7.
+fn run_id() -> String {
+    use std::hash::{BuildHasher, RandomState};
+    let (millis, random) = (now_nanos() / 1_000_000, RandomState::new().hash_one(0));
+    let (high, low) = (millis >> 16, millis & 0xffff);
+    format!("{high:08x}-{low:04x}-7{:03x}-8{:03x}-{:012x}", now_nanos() & 0xfff, random >> 52, random & 0xffff_ffff_ffff)
+}

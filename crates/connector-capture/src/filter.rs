@@ -1,0 +1,146 @@
+//! Chooses tables and columns by lists of regular expressions.
+//!
+//! Source: `RelationalTableFilters`, `Predicates`, `Key`.
+
+use std::fmt::{self, Display};
+
+use ottla_connect_api::{Config, ConnectError, Result};
+use ottla_wire::common::pattern::Pattern;
+
+/// A table in PostgreSQL's schema or MySQL's database. It is shown as `namespace.name`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct TableId {
+    pub namespace: String,
+    pub name: String,
+}
+
+impl TableId {
+    pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> TableId {
+        TableId { namespace: namespace.into(), name: name.into() }
+    }
+}
+
+impl Display for TableId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.namespace, self.name)
+    }
+}
+
+/// Expressions that match whole names, in any letter case.
+#[derive(Clone, Debug, Default)]
+pub struct Patterns(Vec<Pattern>);
+
+impl Patterns {
+    /// Reads a list. A comma that is part of an expression has a backslash before it.
+    pub fn parse(list: &str) -> Result<Patterns, String> {
+        let mut expressions = vec![String::new()];
+        let mut characters = list.chars();
+        while let (Some(character), Some(last)) = (characters.next(), expressions.last_mut()) {
+            match character {
+                ',' => expressions.push(String::new()),
+                '\\' => match characters.next() {
+                    Some(',') => last.push(','),
+                    next => last.extend(['\\'].into_iter().chain(next)),
+                },
+                _ => last.push(character),
+            }
+        }
+        let compile = |expression: &str| Pattern::whole(&format!("(?i){expression}")).map_err(|error| format!("{expression}: {error}"));
+        expressions.iter().map(|it| it.trim()).filter(|it| !it.is_empty()).map(compile).collect::<Result<_, _>>().map(Patterns)
+    }
+
+    /// Reads the list in a key, which the config need not define.
+    pub fn of(config: &Config, key: &str) -> Result<Patterns> {
+        Patterns::parse(config.originals().get(key).map_or("", String::as_str)).map_err(|error| ConnectError::config(error).context(key))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn matches(&self, name: &str) -> Result<bool> {
+        for pattern in &self.0 {
+            if pattern.is_match(name).map_err(|error| ConnectError::config(format!("a list's regular expression {error}")))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The validator of a key that holds such a list.
+    pub fn check(list: &str) -> Result<(), String> {
+        Patterns::parse(list).map(drop)
+    }
+}
+
+/// The two keys `WHAT.include.list` and `WHAT.exclude.list`.
+#[derive(Clone, Debug)]
+pub struct Selection {
+    include: Patterns,
+    exclude: Patterns,
+}
+
+impl Selection {
+    pub fn of(config: &Config, what: &str) -> Result<Selection> {
+        let list = |kind| Patterns::of(config, &format!("{what}.{kind}.list"));
+        Ok(Selection { include: list("include")?, exclude: list("exclude")? })
+    }
+
+    pub fn includes(&self, name: &str) -> Result<bool> {
+        Ok((self.include.is_empty() || self.include.matches(name)?) && !self.exclude.matches(name)?)
+    }
+}
+
+/// Knows which tables are captured. The connector itself leaves out those of the system.
+#[derive(Clone, Debug)]
+pub struct Filter {
+    namespaces: Selection,
+    tables: Selection,
+    snapshot: Patterns,
+}
+
+impl Filter {
+    /// `namespace` is `schema` or `database`, the first word of the keys that list them.
+    pub fn new(config: &Config, namespace: &str) -> Result<Filter> {
+        let snapshot = Patterns::of(config, "snapshot.include.collection.list")?;
+        Ok(Filter { namespaces: Selection::of(config, namespace)?, tables: Selection::of(config, "table")?, snapshot })
+    }
+
+    pub fn includes_namespace(&self, namespace: &str) -> Result<bool> {
+        self.namespaces.includes(namespace)
+    }
+
+    pub fn includes(&self, table: &TableId) -> Result<bool> {
+        Ok(self.includes_namespace(&table.namespace)? && self.tables.includes(&table.to_string())?)
+    }
+
+    /// Returns whether a snapshot reads the rows of a table.
+    pub fn snapshots(&self, table: &TableId) -> Result<bool> {
+        Ok(self.includes(table)? && (self.snapshot.is_empty() || self.snapshot.matches(&table.to_string())?))
+    }
+}
+
+/// Reads `message.key.columns` as an expression for each column, in the order of the key's fields.
+pub(crate) fn key_columns(text: &str) -> Result<Vec<Patterns>, String> {
+    let mut all = Vec::new();
+    for entry in text.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {
+        let (table, columns) = entry.split_once(':').ok_or_else(|| format!("{entry} does not have the form TABLE:COLUMN,COLUMN"))?;
+        for column in columns.split(',') {
+            all.push(Patterns::parse(&format!("(?:{})\\.(?:{})", table.trim(), column.trim()))?);
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_matches_whole_names_in_any_case() {
+        let list = Patterns::parse(r"public.Orders, shop\.a{1\,2} ,").unwrap();
+        let matches = ["public.orders", "public.orders_2", "shop.aa", "shopXa", ""].map(|name| list.matches(name).unwrap());
+        assert_eq!(matches, [true, false, true, false, false]);
+        assert!(Patterns::parse("*.orders").is_err());
+    }
+}

@@ -1,0 +1,230 @@
+//! A captured table: its topic, the schemas of its events, and the way from a row to key and value.
+//!
+//! Source: `TableSchemaBuilder`, `ColumnMappers`.
+//!
+//! Differs: every rule that matches a column applies, not only the first. A masked column's schema
+//! has no default, and masking a column that does not hold text is an error.
+
+use std::sync::Arc;
+
+use ottla_connect_api::{Config, ConfigProblem, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
+
+use crate::filter::{Patterns, Selection, TableId, key_columns};
+use crate::names::{self, Adjustment};
+use crate::types::fallback;
+
+/// A mask longer than this is a mistake.
+const MAX_MASK: usize = 1 << 20;
+
+#[derive(Clone, Debug)]
+pub struct Column {
+    pub name: String,
+    /// It says whether the column is optional, and has its default. A column without a schema has
+    /// a type that events leave out.
+    pub schema: Option<SchemaRef>,
+    /// The type, length and scale are what `column.propagate.source.type` shows.
+    pub type_name: String,
+    pub length: Option<i64>,
+    pub scale: Option<i32>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mask {
+    Truncate(usize),
+    Stars(usize),
+}
+
+pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, ConfigProblem> {
+    let mut rules = Vec::new();
+    for (prefix, mask) in [("column.mask.with.", Mask::Stars as fn(usize) -> Mask), ("column.truncate.to.", Mask::Truncate)] {
+        for (rest, list) in config.with_prefix(prefix) {
+            let problem = |message: String| ConfigProblem::new(format!("{prefix}{rest}"), message);
+            let length = rest.strip_suffix(".chars").and_then(|length| length.parse().ok()).filter(|length| *length <= MAX_MASK);
+            let length = length.ok_or_else(|| problem(format!("Write the key as {prefix}N.chars, where N is at most {MAX_MASK}.")))?;
+            rules.push((Patterns::parse(&list).map_err(problem)?, mask(length)));
+        }
+    }
+    Ok(rules)
+}
+
+/// What the config says about all tables.
+pub(crate) struct TableRules {
+    prefix: String,
+    delimiter: String,
+    schema_names: Adjustment,
+    field_names: Adjustment,
+    columns: Selection,
+    keys: Vec<Patterns>,
+    masks: Vec<(Patterns, Mask)>,
+    typed_columns: Patterns,
+    typed_types: Patterns,
+}
+
+impl TableRules {
+    pub(crate) fn new(config: &Config) -> Result<TableRules> {
+        Ok(TableRules {
+            prefix: config.string("topic.prefix").to_owned(),
+            delimiter: config.string("topic.delimiter").to_owned(),
+            schema_names: Adjustment::of(config.string("schema.name.adjustment.mode")),
+            field_names: Adjustment::of(config.string("field.name.adjustment.mode")),
+            columns: Selection::of(config, "column")?,
+            keys: key_columns(config.string("message.key.columns")).map_err(ConnectError::config)?,
+            masks: mask_rules(config).map_err(|problem| ConnectError::config(problem.message))?,
+            typed_columns: Patterns::of(config, "column.propagate.source.type")?,
+            typed_types: Patterns::of(config, "datatype.propagate.source.type")?,
+        })
+    }
+
+    /// `envelope` are the fields that follow `before` and `after`.
+    pub(crate) fn table(&self, id: TableId, columns: &[Column], primary_key: &[usize], envelope: &[Field]) -> Result<Table> {
+        let topic = names::topic(&[self.prefix.as_str(), &id.namespace, &id.name].join(&self.delimiter));
+        let named = |fields, suffix| Schema::structure(fields).with_name(self.schema_names.schema(&format!("{topic}.{suffix}")));
+
+        let (mut key_fields, key_columns) = (Vec::new(), self.key_of(&id, columns, primary_key)?);
+        for column in key_columns.iter().map(|&index| &columns[index]) {
+            // With a part of the key missing, compaction would take different rows for one.
+            let unknown =
+                format!("the key of {id} has the column {} of the type {}, which events leave out", column.name, column.type_name);
+            let advice = || ConnectError::config(format!("{unknown}: set include.unknown.datatypes=true or message.key.columns"));
+            key_fields.push(Field::new(self.field_names.field(&column.name), column.schema.clone().ok_or_else(advice)?));
+        }
+
+        let (mut fields, mut slots) = (Vec::<Field>::new(), Vec::new());
+        for (index, column) in columns.iter().enumerate() {
+            let Some(schema) = &column.schema else { continue };
+            if self.columns.includes(&format!("{id}.{}", column.name))? {
+                let (name, (schema, mask)) = (self.field_names.field(&column.name), self.mapped(&id, column, schema)?);
+                if self.field_names != Adjustment::None && fields.iter().any(|field| field.name == name) {
+                    return Err(ConnectError::config(format!(
+                        "two columns of {id} become {name}: set field.name.adjustment.mode=avro_unicode"
+                    )));
+                }
+                fields.push(Field::new(name, schema));
+                slots.push((index, mask));
+            }
+        }
+
+        let value_schema: SchemaRef = named(fields, "Value").with_optional(true).into();
+        let rows = ["before", "after"].map(|name| Field::new(name, value_schema.clone()));
+        let mut is_needed = vec![false; columns.len()];
+        slots.iter().map(|(index, _)| index).chain(&key_columns).for_each(|&index| is_needed[index] = true);
+        Ok(Table {
+            key_schema: (!key_fields.is_empty()).then(|| named(key_fields, "Key").into()),
+            envelope: named([&rows, envelope].concat(), "Envelope").with_version(2).into(),
+            is_plain: slots.len() == columns.len() && slots.iter().all(|(_, mask)| mask.is_none()),
+            columns: columns.to_vec(),
+            name: id.to_string(),
+            topic: topic.into(),
+            id,
+            key_columns,
+            value_schema,
+            slots,
+            is_needed,
+        })
+    }
+
+    fn key_of(&self, id: &TableId, columns: &[Column], primary_key: &[usize]) -> Result<Vec<usize>> {
+        let mut chosen = Vec::new();
+        for pattern in &self.keys {
+            for (index, column) in columns.iter().enumerate() {
+                if pattern.matches(&format!("{id}.{}", column.name))? && !chosen.contains(&index) {
+                    chosen.push(index);
+                }
+            }
+        }
+        Ok(if chosen.is_empty() { primary_key.to_vec() } else { chosen })
+    }
+
+    fn mapped(&self, id: &TableId, column: &Column, original: &SchemaRef) -> Result<(SchemaRef, Option<Mask>)> {
+        let (name, mut schema, mut chosen) = (format!("{id}.{}", column.name), Schema::clone(original), None);
+        for (patterns, mask) in &self.masks {
+            if chosen.is_some() || !patterns.matches(&name)? {
+                continue;
+            }
+            match *mask {
+                Mask::Stars(_) if schema.ty != Type::String => {
+                    return Err(ConnectError::config(format!("{name} is not text, so it cannot be masked: use column.exclude.list")));
+                }
+                Mask::Stars(_) => {
+                    schema = schema.with_parameter("masked", "true");
+                    schema.default = None;
+                }
+                Mask::Truncate(limit) if column.length.is_some_and(|length| (0..=limit as i64).contains(&length)) => continue,
+                Mask::Truncate(limit) => schema = schema.with_parameter("truncateLength", limit.to_string()),
+            }
+            chosen = Some(*mask);
+        }
+        if self.typed_columns.matches(&name)? || self.typed_types.matches(&format!("{id}.{}", column.type_name))? {
+            let (length, scale) = (column.length.map(|it| it.to_string()), column.scale.map(|it| it.to_string()));
+            let facts = [
+                ("type", Some(column.type_name.to_uppercase())),
+                ("length", length),
+                ("scale", scale),
+                ("name", Some(column.name.clone())),
+            ];
+            schema
+                .parameters
+                .extend(facts.into_iter().filter_map(|(key, value)| Some((format!("__debezium.source.column.{key}"), value?))));
+        }
+        Ok((if schema.parameters == original.parameters { original.clone() } else { schema.into() }, chosen))
+    }
+}
+
+/// A row has one value for each of the table's columns, also for those that events leave out.
+#[derive(Debug)]
+pub struct Table {
+    pub id: TableId,
+    pub columns: Vec<Column>,
+    /// The places of the key's columns.
+    pub key_columns: Vec<usize>,
+    pub(crate) name: String,
+    pub(crate) topic: Arc<str>,
+    pub(crate) key_schema: Option<SchemaRef>,
+    pub(crate) envelope: SchemaRef,
+    value_schema: SchemaRef,
+    /// For each field of the value, its column.
+    slots: Vec<(usize, Option<Mask>)>,
+    is_needed: Vec<bool>,
+    /// Whether a row is the value as it stands.
+    is_plain: bool,
+}
+
+impl Table {
+    /// Returns whether events have a column. For any other, a row may have null.
+    pub fn needs(&self, column: usize) -> bool {
+        self.is_needed[column]
+    }
+
+    pub(crate) fn key(&self, row: &[Value]) -> Value {
+        let Some(schema) = &self.key_schema else { return Value::Null };
+        let mut values: Vec<Value> = self.key_columns.iter().map(|&index| row[index].clone()).collect();
+        fill_required(schema, &mut values);
+        Struct::new(schema.clone(), values).into()
+    }
+
+    pub(crate) fn value(&self, mut row: Vec<Value>) -> Value {
+        if !self.is_plain {
+            row = self.slots.iter().map(|&(index, mask)| masked(std::mem::take(&mut row[index]), mask)).collect();
+        }
+        fill_required(&self.value_schema, &mut row);
+        Struct::new(self.value_schema.clone(), row).into()
+    }
+}
+
+/// The old row of a delete may have only the key's columns.
+fn fill_required(schema: &Schema, values: &mut [Value]) {
+    for (value, field) in values.iter_mut().zip(schema.fields()) {
+        if value.is_null() && !field.schema.optional {
+            *value = fallback(&field.schema);
+        }
+    }
+}
+
+fn masked(value: Value, mask: Option<Mask>) -> Value {
+    match (mask, value) {
+        (Some(Mask::Stars(length)), _) => "*".repeat(length).into(),
+        (Some(Mask::Truncate(limit)), Value::String(text)) => Value::String(text.chars().take(limit).collect()),
+        (Some(Mask::Truncate(limit)), Value::Bytes(bytes)) => Value::Bytes(bytes.slice(..limit.min(bytes.len()))),
+        (_, value) => value,
+    }
+}

@@ -1,0 +1,348 @@
+//! Debezium's logical types, and the modes that choose the form of decimals, times and bytes.
+//!
+//! Source: `JdbcValueConverters`, `TemporalPrecisionMode`, `io.debezium.data`, `io.debezium.time`.
+
+use std::fmt::Write;
+use std::str::FromStr;
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use bigdecimal::num_bigint::BigInt;
+use ottla_connect_api::{BigDecimal, Bytes, Config, Field, Logical, Schema, SchemaRef, Struct, Type, Value};
+
+pub const DAY_MICROS: i64 = 86_400_000_000;
+
+/// A value, or why its field cannot hold it. The reason follows "the value", and quotes no data.
+pub type Converted = Result<Value, &'static str>;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Modes {
+    pub decimal: DecimalMode,
+    pub time: TimeMode,
+    pub binary: BinaryMode,
+}
+
+impl Modes {
+    pub fn new(config: &Config) -> Modes {
+        let decimal = match config.string("decimal.handling.mode") {
+            "double" => DecimalMode::Double,
+            "string" => DecimalMode::String,
+            _ => DecimalMode::Precise,
+        };
+        let time = match config.string("time.precision.mode") {
+            "adaptive_time_microseconds" => TimeMode::AdaptiveTimeMicroseconds,
+            "connect" => TimeMode::Connect,
+            "isostring" => TimeMode::IsoString,
+            "microseconds" => TimeMode::Microseconds,
+            "nanoseconds" => TimeMode::Nanoseconds,
+            _ => TimeMode::Adaptive,
+        };
+        let binary = match config.string("binary.handling.mode") {
+            "base64" => BinaryMode::Base64,
+            "base64-url-safe" => BinaryMode::Base64UrlSafe,
+            "hex" => BinaryMode::Hex,
+            _ => BinaryMode::Bytes,
+        };
+        Modes { decimal, time, binary }
+    }
+}
+
+/// Returns the schema `io.debezium.NAME`, such as `data.Json` or `time.ZonedTimestamp`.
+pub fn logical(ty: Type, name: &str) -> Schema {
+    Schema::new(ty).with_name(format!("io.debezium.{name}")).with_version(1)
+}
+
+pub fn bits(length: i64) -> Schema {
+    logical(Type::Bytes, "data.Bits").with_parameter("length", length.to_string())
+}
+
+/// `allowed` has commas between the labels.
+pub fn enumeration(allowed: &str) -> Schema {
+    logical(Type::String, "data.Enum").with_parameter("allowed", allowed)
+}
+
+/// Returns the schema of a shape. Its fields are `wkb` and `srid`.
+pub fn geometry(name: &str) -> Schema {
+    let fields = vec![Field::new("wkb", Schema::shared(Type::Bytes, false)), Field::new("srid", Schema::shared(Type::Int32, true))];
+    let mut schema = logical(Type::Struct(fields), &format!("data.geometry.{name}"));
+    schema.doc = Some(name.to_owned());
+    schema
+}
+
+/// Returns the schema of a point. Its fields are `x`, `y`, `wkb` and `srid`.
+pub fn point() -> Schema {
+    let fields = [("x", Type::Float64, false), ("y", Type::Float64, false), ("wkb", Type::Bytes, true), ("srid", Type::Int32, true)];
+    let fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional)));
+    let mut schema = logical(Type::Struct(fields.into()), "data.geometry.Point");
+    schema.doc = Some("Geometry (POINT)".to_owned());
+    schema
+}
+
+pub fn point_value(schema: &SchemaRef, x: f64, y: f64, srid: Option<i32>) -> Value {
+    let wkb = Bytes::from([&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat());
+    Struct::new(schema.clone(), vec![x.into(), y.into(), wkb.into(), srid.into()]).into()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DecimalMode {
+    Precise,
+    Double,
+    String,
+}
+
+impl DecimalMode {
+    pub fn schema(self, precision: i64, scale: i32) -> Schema {
+        match self {
+            DecimalMode::Precise => Schema::decimal(scale).with_parameter("connect.decimal.precision", precision.to_string()),
+            DecimalMode::Double => Schema::new(Type::Float64),
+            DecimalMode::String => Schema::new(Type::String),
+        }
+    }
+
+    /// Converts a number as a database prints it: digits, perhaps with a sign and a point.
+    pub fn value(self, text: &str, scale: i32) -> Converted {
+        match self {
+            DecimalMode::Precise => {
+                let number = decimal(text)?;
+                Ok(if number.fractional_digit_count() == i64::from(scale) { number } else { number.with_scale(scale.into()) }.into())
+            }
+            DecimalMode::Double => text.parse().map(Value::Float64).map_err(|_| "is not a number"),
+            DecimalMode::String => Ok(text.into()),
+        }
+    }
+}
+
+/// Reads digits with a sign and a point. An exponent is refused, because it could be any size.
+pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let all = || whole.bytes().chain(fraction.bytes());
+    if whole.len() + fraction.len() == 0 || !all().all(|digit| digit.is_ascii_digit()) {
+        return Err("is not a finite number, which needs decimal.handling.mode=string or double");
+    }
+    if digits.len() > 18 {
+        return BigDecimal::from_str(text).map_err(|_| "is not a number");
+    }
+    let unscaled = all().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
+    Ok(BigDecimal::new(BigInt::from(if digits.len() < text.len() { -unscaled } else { unscaled }), fraction.len() as i64))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BinaryMode {
+    Bytes,
+    Base64,
+    Base64UrlSafe,
+    Hex,
+}
+
+impl BinaryMode {
+    pub fn schema(self) -> Schema {
+        Schema::new(if self == BinaryMode::Bytes { Type::Bytes } else { Type::String })
+    }
+
+    pub fn value(self, bytes: Vec<u8>) -> Value {
+        match self {
+            BinaryMode::Bytes => Value::Bytes(bytes.into()),
+            BinaryMode::Base64 => STANDARD.encode(bytes).into(),
+            BinaryMode::Base64UrlSafe => URL_SAFE.encode(bytes).into(),
+            BinaryMode::Hex => {
+                let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+                Value::String(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect())
+            }
+        }
+    }
+}
+
+/// A `precision` is the number of digits that a column has after the seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeMode {
+    Adaptive,
+    AdaptiveTimeMicroseconds,
+    Connect,
+    IsoString,
+    Microseconds,
+    Nanoseconds,
+}
+
+impl TimeMode {
+    pub fn date_schema(self) -> Schema {
+        match self {
+            TimeMode::Connect => Schema::date(),
+            TimeMode::IsoString => logical(Type::String, "time.IsoDate"),
+            _ => logical(Type::Int32, "time.Date"),
+        }
+    }
+
+    /// Converts days since the epoch.
+    pub fn date(self, days: i32) -> Value {
+        match self {
+            TimeMode::Connect => Value::Date(days),
+            TimeMode::IsoString => Value::String(iso_date(days.into()) + "Z"),
+            _ => Value::Int32(days),
+        }
+    }
+
+    pub fn time_schema(self, precision: u8) -> Schema {
+        match self {
+            TimeMode::Connect => Schema::time(),
+            TimeMode::IsoString => logical(Type::String, "time.IsoTime"),
+            TimeMode::Nanoseconds => logical(Type::Int64, "time.NanoTime"),
+            TimeMode::Adaptive if precision <= 3 => logical(Type::Int32, "time.Time"),
+            _ => logical(Type::Int64, "time.MicroTime"),
+        }
+    }
+
+    /// Converts microseconds since midnight.
+    pub fn time(self, micros: i64, precision: u8) -> Converted {
+        const TOO_LONG: &str = "is not a time of day, which needs time.precision.mode=adaptive_time_microseconds";
+        let within_day = || Some(micros).filter(|micros| (0..=DAY_MICROS).contains(micros)).ok_or(TOO_LONG);
+        Ok(match self {
+            TimeMode::Connect => Value::Time((within_day()? / 1000) as i32),
+            TimeMode::IsoString => Value::String(zoned_time(within_day()?)),
+            TimeMode::Nanoseconds => Value::Int64(micros.checked_mul(1000).ok_or(TOO_LONG)?),
+            TimeMode::Adaptive if precision <= 3 => Value::Int32((micros / 1000).try_into().map_err(|_| TOO_LONG)?),
+            _ => Value::Int64(micros),
+        })
+    }
+
+    pub fn timestamp_schema(self, precision: u8) -> Schema {
+        match self {
+            TimeMode::Connect => Schema::timestamp(),
+            TimeMode::IsoString => logical(Type::String, "time.IsoTimestamp"),
+            TimeMode::Nanoseconds => logical(Type::Int64, "time.NanoTimestamp"),
+            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => logical(Type::Int64, "time.Timestamp"),
+            _ => logical(Type::Int64, "time.MicroTimestamp"),
+        }
+    }
+
+    /// Converts microseconds since the epoch.
+    pub fn timestamp(self, micros: i64, precision: u8) -> Converted {
+        Ok(match self {
+            TimeMode::Connect => Value::Timestamp(micros.div_euclid(1000)),
+            TimeMode::IsoString => Value::String(zoned_timestamp(micros, 0)),
+            TimeMode::Nanoseconds => Value::Int64(micros.checked_mul(1000).ok_or("is too far from 1970 for nanoseconds")?),
+            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => Value::Int64(micros.div_euclid(1000)),
+            _ => Value::Int64(micros),
+        })
+    }
+}
+
+/// Returns the days since the epoch. The year 0 is 1 BC. jiff's years end at 9999, and a database's
+/// do not.
+pub fn epoch_days(year: i32, month: u8, day: u8) -> i64 {
+    let (year, month) = (i64::from(year) - i64::from(month <= 2), (i64::from(month) + 9) % 12);
+    let year_of_era = year.rem_euclid(400);
+    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + (153 * month + 2) / 5 + i64::from(day) - 1;
+    year.div_euclid(400) * 146_097 + day_of_era - 719_468
+}
+
+fn iso_date(days: i64) -> String {
+    let (era, day_of_era) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
+    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let month_from_march = (5 * day_of_year + 2) / 153;
+    let (month, day) = ((month_from_march + 2) % 12 + 1, day_of_year - (153 * month_from_march + 2) / 5 + 1);
+    let year = year_of_era + era * 400 + i64::from(month <= 2);
+    let mut text = String::with_capacity(32);
+    if !(0..=9999).contains(&year) {
+        text.push(if year < 0 { '-' } else { '+' });
+    }
+    let _ = write!(text, "{:04}", year.abs());
+    push_pairs(&mut text, &[('-', month), ('-', day)]);
+    text
+}
+
+fn push_pairs(text: &mut String, pairs: &[(char, i64)]) {
+    for &(before, number) in pairs {
+        text.extend([before, char::from(b'0' + (number / 10) as u8), char::from(b'0' + (number % 10) as u8)]);
+    }
+}
+
+/// Appends `T`, the time of day and `Z`.
+fn push_time(text: &mut String, micros: i64, precision: u8) {
+    let (seconds, fraction) = (micros.rem_euclid(DAY_MICROS) / 1_000_000, micros.rem_euclid(1_000_000));
+    push_pairs(text, &[('T', seconds / 3600), (':', seconds / 60 % 60), (':', seconds % 60)]);
+    let start = text.len();
+    let _ = write!(text, ".{fraction:06}");
+    let kept = if precision == 0 { text[start..].trim_end_matches(['0', '.']).len() } else { usize::from(precision) + 1 };
+    text.truncate(start + kept);
+    text.push('Z');
+}
+
+/// Returns a `time.ZonedTimestamp` in UTC. With a `precision` of 0 it has as many digits as it needs.
+pub fn zoned_timestamp(micros: i64, precision: u8) -> String {
+    let mut text = iso_date(micros.div_euclid(DAY_MICROS));
+    push_time(&mut text, micros, precision);
+    text
+}
+
+/// Returns a `time.ZonedTime` in UTC.
+pub fn zoned_time(micros: i64) -> String {
+    let mut text = String::new();
+    push_time(&mut text, micros, 0);
+    text.split_off(1)
+}
+
+/// Returns what stands in a required field whose value the database's log does not have.
+pub fn fallback(schema: &SchemaRef) -> Value {
+    if let Some(default) = &schema.default {
+        return default.clone();
+    }
+    match (schema.logical(), &schema.ty) {
+        (Some(Logical::Decimal), _) => BigDecimal::new(0.into(), schema.scale().unwrap_or(0).into()).into(),
+        (Some(Logical::Date), _) => Value::Date(0),
+        (Some(Logical::Time), _) => Value::Time(0),
+        (Some(Logical::Timestamp), _) => Value::Timestamp(0),
+        (_, Type::Int8) => Value::Int8(0),
+        (_, Type::Int16) => Value::Int16(0),
+        (_, Type::Int32) => Value::Int32(0),
+        (_, Type::Int64) => Value::Int64(0),
+        (_, Type::Float32) => Value::Float32(0.0),
+        (_, Type::Float64) => Value::Float64(0.0),
+        (_, Type::Boolean) => Value::Boolean(false),
+        (_, Type::Bytes) => Value::Bytes(Bytes::new()),
+        (_, Type::Array(_)) => Value::Array(Vec::new()),
+        (_, Type::Map(..)) => Value::Map(Vec::new()),
+        (_, Type::String) => match schema.name.as_deref().and_then(|name| name.strip_prefix("io.debezium.time.")) {
+            Some("ZonedTimestamp" | "IsoTimestamp") => "1970-01-01T00:00:00Z".into(),
+            Some("ZonedTime" | "IsoTime") => "00:00:00Z".into(),
+            Some("IsoDate") => "1970-01-01Z".into(),
+            Some("Interval") => "P0Y0M0DT0H0M0S".into(),
+            _ => "".into(),
+        },
+        (_, Type::Struct(fields)) => {
+            let value = |field: &Field| if field.schema.optional { Value::Null } else { fallback(&field.schema) };
+            Struct::new(schema.clone(), fields.iter().map(value).collect()).into()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn moments_look_as_in_java() {
+        assert_eq!(zoned_timestamp(-500_000, 0), "1969-12-31T23:59:59.5Z");
+        assert_eq!(zoned_timestamp(10_000_000, 3), "1970-01-01T00:00:10.000Z");
+        assert_eq!(zoned_timestamp(epoch_days(-43, 3, 15) * DAY_MICROS, 0), "-0043-03-15T00:00:00Z");
+        assert_eq!(zoned_timestamp(epoch_days(12_345, 2, 28) * DAY_MICROS, 0), "+12345-02-28T00:00:00Z");
+        assert_eq!(zoned_time(-1), "23:59:59.999999Z");
+    }
+
+    proptest! {
+        #[test]
+        fn dates_agree_with_jiff(year in 0i16..=9999, month in 1i8..=12, day in 1i8..=28) {
+            let (date, days) = (jiff::civil::date(year, month, day), epoch_days(year.into(), month as u8, day as u8));
+            prop_assert_eq!(days * 24, date.duration_since(jiff::civil::date(1970, 1, 1)).as_hours());
+            prop_assert_eq!(iso_date(days), date.to_string());
+        }
+
+        #[test]
+        fn short_decimals_are_read_as_long_ones(text in r"-?[0-9]{1,12}(\.[0-9]{1,12})?") {
+            prop_assert_eq!(decimal(&text).unwrap().into_bigint_and_exponent(), BigDecimal::from_str(&text).unwrap().into_bigint_and_exponent());
+        }
+    }
+}
