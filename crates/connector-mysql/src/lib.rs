@@ -2,6 +2,8 @@
 //!
 //! MySQL and MariaDB for ottla's Kafka Connect.
 
+mod connection;
+
 use ottla_connect_api::Plugin;
 
 pub fn plugins() -> Vec<Plugin> {
