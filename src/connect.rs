@@ -2,6 +2,16 @@
 
 pub use ottla_connect_api::*;
 
+/// The databases that the JDBC source and sink of this build can reach.
+const JDBC_DRIVERS: &[&dyn ottla_connector_jdbc::Driver] = &[
+    #[cfg(feature = "mysql")]
+    &ottla_connector_mysql::MysqlDriver,
+    #[cfg(feature = "postgres")]
+    &ottla_connector_postgres::PostgresDriver,
+    #[cfg(feature = "sqlite")]
+    &ottla_connector_sqlite::SqliteDriver,
+];
+
 /// Returns the connectors of this build. The worker itself adds the converters and Kafka's
 /// transforms.
 #[doc(hidden)]
@@ -9,6 +19,7 @@ pub fn plugins() -> Vec<Plugin> {
     let mut plugins = ottla_connector_file::plugins();
     plugins.extend(ottla_connector_mirror::plugins());
     plugins.extend(ottla_connector_capture::plugins());
+    plugins.extend(ottla_connector_jdbc::plugins(JDBC_DRIVERS));
     #[cfg(feature = "aws")]
     plugins.extend(ottla_connector_aws::plugins());
     #[cfg(feature = "http")]

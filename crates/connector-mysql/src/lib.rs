@@ -3,8 +3,11 @@
 //! MySQL and MariaDB for ottla's Kafka Connect.
 
 mod connection;
+mod jdbc;
 
 use ottla_connect_api::Plugin;
+
+pub use crate::jdbc::MysqlDriver;
 
 pub fn plugins() -> Vec<Plugin> {
     Vec::new()

@@ -3,8 +3,11 @@
 //! PostgreSQL for ottla's Kafka Connect.
 
 mod connection;
+mod jdbc;
 
 use ottla_connect_api::Plugin;
+
+pub use crate::jdbc::PostgresDriver;
 
 pub fn plugins() -> Vec<Plugin> {
     Vec::new()

@@ -124,7 +124,11 @@ impl Reader {
         while let Some(mut row) = connection.next_row().await? {
             let position = query.take_position(&mut row)?;
             let size_bytes = row.iter().map(Cell::size_bytes).sum();
-            let record = Record::new(input.topic.clone(), Data::default(), rows.read(row)?);
+            let value = rows.read(row).map_err(|error| match position.to_offset(&settings.zone) {
+                offset if offset.is_empty() => error,
+                offset => error.context(format_args!("at {}", serde_json::Value::Object(offset))),
+            })?;
+            let record = Record::new(input.topic.clone(), Data::default(), value);
             let Some(cut) = batcher.push(record, size_bytes, position) else { continue };
             if cut.1.is_some() && tokio::time::timeout(STALL, self.batches.reserve()).await.is_err() {
                 drop(connection);

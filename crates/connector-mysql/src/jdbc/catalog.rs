@@ -1,0 +1,116 @@
+//! The queries that list and describe tables, and the types of their columns.
+
+use mysql_async::consts::{ColumnFlags, ColumnType};
+use ottla_connector_jdbc::{Column, Dialect, SqlType, Table, TableEntry, TableId, TableKind};
+
+/// A row of these queries, in which a null is empty.
+pub(super) type Texts = Vec<String>;
+
+/// The character set of bytes that are not text.
+const BINARY: u16 = 63;
+
+pub(super) const TABLES: &str = "
+    SELECT table_schema, table_name, table_type, table_schema <> DATABASE() FROM information_schema.tables
+    WHERE table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') AND table_type <> 'SEQUENCE'";
+
+fn field(row: &Texts, at: usize) -> &str {
+    row.get(at).map_or("", String::as_str)
+}
+
+fn kind(words: &str) -> TableKind {
+    if words == "VIEW" { TableKind::View } else { TableKind::Table }
+}
+
+pub(super) fn entry(row: &Texts) -> TableEntry {
+    let id = TableId::new(Some(field(row, 0)), field(row, 1));
+    TableEntry { id, kind: kind(field(row, 2)), catalog: field(row, 0).to_owned(), is_elsewhere: field(row, 3) == "1" }
+}
+
+/// Returns the queries whose rows [`table`] reads.
+pub(super) fn describing(id: &TableId) -> [String; 3] {
+    let database = id.qualifier().map_or_else(|| "DATABASE()".to_owned(), |name| Dialect::Mysql.string(name));
+    let condition = format!("table_schema = {database} AND table_name = {}", Dialect::Mysql.string(id.name()));
+    [
+        format!(
+            "SELECT table_type, (SELECT transactions FROM information_schema.engines e WHERE e.engine = t.engine)
+             FROM information_schema.tables t WHERE {condition}"
+        ),
+        format!(
+            "SELECT column_name, data_type, character_maximum_length, numeric_precision, numeric_scale, datetime_precision,
+                 is_nullable, column_default IS NOT NULL, extra
+             FROM information_schema.columns WHERE {condition} ORDER BY ordinal_position"
+        ),
+        format!(
+            "SELECT index_name, column_name FROM information_schema.statistics WHERE {condition} AND non_unique = 0 ORDER BY index_name"
+        ),
+    ]
+}
+
+pub(super) fn table([tables, columns, indexes]: [Vec<Texts>; 3]) -> Option<Table> {
+    let table = tables.first()?;
+    let kind = kind(field(table, 0));
+    let keys = indexes.chunk_by(|one, next| field(one, 0) == field(next, 0));
+    let unique_keys = keys.map(|rows| rows.iter().map(|row| field(row, 1).to_owned()).collect()).collect();
+    Some(Table {
+        kind,
+        columns: columns.iter().map(column).collect(),
+        has_transactions: field(table, 1) != "NO",
+        unique_keys: (kind == TableKind::Table).then_some(unique_keys),
+    })
+}
+
+fn column(row: &Texts) -> Column {
+    let limits = field(row, 3).parse().ok().zip(field(row, 4).parse().ok());
+    let digits = field(row, 5).parse().unwrap_or(0);
+    let ty = match field(row, 1) {
+        "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "bit" | "year" => SqlType::Integer(64),
+        // A float that declares its scale rounds to it.
+        "decimal" | "float" | "double" if limits.is_some() => SqlType::Decimal(limits),
+        "float" => SqlType::Float32,
+        "double" => SqlType::Float64,
+        "json" => SqlType::Json,
+        "date" => SqlType::Date,
+        "time" => SqlType::Time(digits),
+        "datetime" | "timestamp" => SqlType::Timestamp(digits),
+        name if name.ends_with("char") || name.ends_with("text") => SqlType::Text(field(row, 2).parse().ok()),
+        name if name.ends_with("binary") || name.ends_with("blob") => SqlType::Bytes,
+        _ => SqlType::Other,
+    };
+    let extra = field(row, 8);
+    Column {
+        name: field(row, 0).to_owned(),
+        ty,
+        nullable: field(row, 6) == "YES",
+        has_default: field(row, 7) == "1" || extra.contains("GENERATED"),
+        auto_increment: extra.contains("auto_increment"),
+    }
+}
+
+/// Returns the type of a column of a query's result.
+pub(super) fn result_type(column: &mysql_async::Column) -> SqlType {
+    use ColumnType::*;
+    let is_unsigned = column.flags().contains(ColumnFlags::UNSIGNED_FLAG);
+    let integer = |bits: u8| SqlType::Integer(if is_unsigned { bits * 2 } else { bits });
+    let scale = column.decimals();
+    match column.column_type() {
+        MYSQL_TYPE_TINY => integer(8),
+        MYSQL_TYPE_SHORT => integer(16),
+        MYSQL_TYPE_LONG => integer(32),
+        MYSQL_TYPE_YEAR => SqlType::Integer(16),
+        MYSQL_TYPE_INT24 => SqlType::Integer(32),
+        MYSQL_TYPE_BIT if column.column_length() < 8 => SqlType::Integer(8),
+        MYSQL_TYPE_LONGLONG | MYSQL_TYPE_BIT => SqlType::Integer(64),
+        MYSQL_TYPE_FLOAT => SqlType::Float32,
+        MYSQL_TYPE_DOUBLE => SqlType::Float64,
+        // The length also counts the point and the sign.
+        MYSQL_TYPE_DECIMAL | MYSQL_TYPE_NEWDECIMAL => {
+            SqlType::Decimal(Some((column.column_length().saturating_sub(u32::from(scale > 0) + u32::from(!is_unsigned)), scale.into())))
+        }
+        MYSQL_TYPE_DATE | MYSQL_TYPE_NEWDATE => SqlType::Date,
+        MYSQL_TYPE_TIME => SqlType::Time(scale),
+        MYSQL_TYPE_DATETIME | MYSQL_TYPE_TIMESTAMP => SqlType::Timestamp(scale),
+        MYSQL_TYPE_JSON => SqlType::Json,
+        _ if column.character_set() == BINARY => SqlType::Bytes,
+        _ => SqlType::Text(None),
+    }
+}

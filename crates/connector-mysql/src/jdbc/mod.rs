@@ -1,0 +1,126 @@
+//! The driver of MySQL and MariaDB for the JDBC source and sink.
+
+mod catalog;
+mod url;
+
+use async_trait::async_trait;
+use mysql_async::consts::ColumnType;
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, DriverError, Error, Params, QueryResult, TextProtocol, Value};
+use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+
+use self::catalog::Texts;
+use crate::connection::{classify, code};
+
+/// The session refuses values that it would cut, stores a key of 0 as 0, and reads a backslash as
+/// an escape. Its other modes stay, because the user's query may depend on them.
+const SQL_MODE: &str = "SET sql_mode = CONCAT(REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', 'STRICT_ALL_TABLES'),
+    IF(@@sql_mode = '', '', ','), 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')";
+
+pub struct MysqlDriver;
+
+#[async_trait]
+impl Driver for MysqlDriver {
+    fn dialect(&self) -> Dialect {
+        Dialect::Mysql
+    }
+
+    fn check(&self, login: &Login) -> Result<(), String> {
+        url::options(&login.url).map(drop)
+    }
+
+    async fn connect(&self, login: &Login) -> Result<Box<dyn Session>> {
+        let (mut options, nulls_zero_dates) = url::options(&login.url).map_err(ConnectError::config)?;
+        // A server that waits for a lock does not notice that its client has left.
+        let seconds = (login.limit.as_secs() * 9 / 10).max(1);
+        let limits = format!("SET autocommit = 1, lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}");
+        options.init = vec![SQL_MODE.to_owned(), limits];
+        Ok(Box::new(MysqlSession { connection: options.connect().await?, nulls_zero_dates, columns: Vec::new() }))
+    }
+}
+
+struct MysqlSession {
+    connection: Conn,
+    nulls_zero_dates: bool,
+    /// The type of each column of the query, and whether it is a `BIT`.
+    columns: Vec<(SqlType, bool)>,
+}
+
+impl MysqlSession {
+    async fn texts(&mut self, sql: &str) -> Result<Vec<Texts>> {
+        let rows: Vec<mysql_async::Row> = self.connection.query(sql).await.map_err(failure)?;
+        let text = |value| if let Value::Bytes(bytes) = value { String::from_utf8_lossy(&bytes).into_owned() } else { String::new() };
+        Ok(rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect())
+    }
+
+    fn cell(&self, value: Value, (ty, is_bits): &(SqlType, bool)) -> Cell {
+        let Value::Bytes(bytes) = value else { return Cell::Null };
+        match ty {
+            _ if *is_bits => Cell::Integer(bytes.iter().fold(0, |all, byte| all << 8 | i64::from(*byte))),
+            SqlType::Bytes => Cell::Bytes(bytes),
+            SqlType::Date | SqlType::Timestamp(_) if self.nulls_zero_dates && bytes.starts_with(b"0000-00-00") => Cell::Null,
+            _ => String::from_utf8(bytes).map_or_else(|error| Cell::Bytes(error.into_bytes()), Cell::Text),
+        }
+    }
+}
+
+#[async_trait]
+impl Session for MysqlSession {
+    async fn command(&mut self, sql: &str) -> Result<()> {
+        self.connection.query_drop(sql).await.map_err(failure)
+    }
+
+    async fn execute(&mut self, statements: Vec<Statement>) -> Result<()> {
+        for Statement { sql, parameters } in statements {
+            let parameters = Params::Positional(parameters.into_iter().map(value).collect());
+            self.connection.exec_drop(sql, parameters).await.map_err(failure)?;
+        }
+        Ok(())
+    }
+
+    async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
+        // The rows stay with the connection when the result is dropped.
+        let result = self.connection.query_iter(sql).await.map_err(failure)?;
+        let columns = result.columns_ref();
+        self.columns = columns.iter().map(|it| (catalog::result_type(it), it.column_type() == ColumnType::MYSQL_TYPE_BIT)).collect();
+        Ok(columns.iter().zip(&self.columns).map(|(column, (ty, _))| Column::new(column.name_str(), ty.clone())).collect())
+    }
+
+    async fn next_row(&mut self) -> Result<Option<Row>> {
+        let row = QueryResult::<TextProtocol>::new(&mut self.connection).next().await.map_err(failure)?;
+        Ok(row.map(|row| row.unwrap().into_iter().zip(&self.columns).map(|(value, column)| self.cell(value, column)).collect()))
+    }
+
+    async fn tables(&mut self) -> Result<Vec<TableEntry>> {
+        Ok(self.texts(catalog::TABLES).await?.iter().map(catalog::entry).collect())
+    }
+
+    async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
+        let [tables, columns, indexes] = catalog::describing(id);
+        Ok(catalog::table([self.texts(&tables).await?, self.texts(&columns).await?, self.texts(&indexes).await?]))
+    }
+}
+
+fn value(cell: Cell) -> Value {
+    match cell {
+        Cell::Null => Value::NULL,
+        Cell::Integer(number) => Value::Int(number),
+        Cell::Float(number) => Value::Double(number),
+        Cell::Text(text) => Value::Bytes(text.into_bytes()),
+        Cell::Bytes(bytes) => Value::Bytes(bytes),
+    }
+}
+
+fn failure(error: Error) -> ConnectError {
+    match code(&error) {
+        // A missing partition, which all the next rows lack too.
+        Some(1526) => ConnectError::failed(classify(&error)),
+        // A character that the column's character set lacks.
+        Some(3988) => ConnectError::data(classify(&error)),
+        _ if matches!(error, Error::Driver(DriverError::PacketTooLarge)) => {
+            ConnectError::data("the row is larger than the server's max_allowed_packet")
+        }
+        _ => classify(&error),
+    }
+}

@@ -1,0 +1,176 @@
+//! PostgreSQL's driver for the JDBC source and sink. Values travel as text, so the server reads
+//! each as the type of its column.
+
+mod catalog;
+mod url;
+
+use std::error::Error;
+use std::pin::Pin;
+
+use async_trait::async_trait;
+use bytes::BytesMut;
+use futures_util::{FutureExt, StreamExt};
+use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
+use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream};
+
+use crate::connection::{Connection, error_of, server_error};
+
+pub struct PostgresDriver;
+
+#[async_trait]
+impl Driver for PostgresDriver {
+    fn dialect(&self) -> Dialect {
+        Dialect::Postgres
+    }
+
+    fn check(&self, login: &Login) -> Result<(), String> {
+        url::options(&login.url).map(drop)
+    }
+
+    async fn connect(&self, login: &Login) -> Result<Box<dyn Session>> {
+        let (options, schemas) = url::options(&login.url).map_err(ConnectError::config)?;
+        let mut session = PostgresSession { connection: options.connect().await?, rows: None, is_binary: Vec::new() };
+        // A server that waits for a lock does not notice that its client has left.
+        let lock_ms = (login.limit.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
+        let mut sql = format!("SET DateStyle = ISO; SET bytea_output = hex; SET extra_float_digits = 3; SET lock_timeout = {lock_ms}");
+        if let Some(schemas) = schemas {
+            sql += &format!("; SELECT set_config('search_path', {}, false)", Dialect::Postgres.string(&schemas));
+        }
+        session.command(&sql).await?;
+        Ok(Box::new(session))
+    }
+}
+
+struct PostgresSession {
+    connection: Connection,
+    rows: Option<Pin<Box<SimpleQueryStream>>>,
+    /// For each column of the query, whether it is a `bytea`.
+    is_binary: Vec<bool>,
+}
+
+impl PostgresSession {
+    async fn all_rows(&mut self, sql: &str) -> Result<Vec<SimpleQueryRow>> {
+        let messages = self.connection.client.simple_query(sql).await.map_err(failure)?;
+        Ok(messages.into_iter().filter_map(|message| if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None }).collect())
+    }
+
+    fn row(&self, row: &SimpleQueryRow) -> Result<Row> {
+        let cell = |(at, is_binary): (usize, &bool)| match row.try_get(at).map_err(failure)? {
+            None => Ok(Cell::Null),
+            Some(text) if *is_binary => unhex(text).map(Cell::Bytes).ok_or_else(|| ConnectError::failed("a bytea is not hexadecimal")),
+            Some(text) => Ok(Cell::Text(text.to_owned())),
+        };
+        self.is_binary.iter().enumerate().map(cell).collect()
+    }
+}
+
+#[async_trait]
+impl Session for PostgresSession {
+    async fn command(&mut self, sql: &str) -> Result<()> {
+        self.connection.client.batch_execute(sql).await.map_err(failure)
+    }
+
+    async fn execute(&mut self, statements: Vec<Statement>) -> Result<()> {
+        // The first poll sends a statement, so all are on their way before one is awaited.
+        let mut sent = Vec::new();
+        for statement in statements {
+            let mut answer = Box::pin(run(&self.connection.client, statement));
+            let early = (&mut answer).now_or_never();
+            sent.push((early, answer));
+        }
+        for (early, answer) in sent {
+            match early {
+                Some(result) => result?,
+                None => answer.await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
+        let client = &self.connection.client;
+        // Only a prepared statement tells the types, and only a simple query returns text. The lock
+        // that the transaction keeps from the first prevents a change of the table between them.
+        client.batch_execute("BEGIN").await.map_err(failure)?;
+        let statement = client.prepare(sql).await.map_err(failure)?;
+        let columns = statement.columns().iter().map(|it| Column::new(it.name(), catalog::sql_type(it.type_(), it.type_modifier())));
+        let columns: Vec<Column> = columns.collect();
+        self.is_binary = columns.iter().map(|column| column.ty == SqlType::Bytes).collect();
+        drop(statement);
+        self.rows = Some(Box::pin(client.simple_query_raw(&format!("{sql}\n; COMMIT")).await.map_err(failure)?));
+        Ok(columns)
+    }
+
+    async fn next_row(&mut self) -> Result<Option<Row>> {
+        while let Some(rows) = &mut self.rows {
+            match rows.next().await.transpose().map_err(failure)? {
+                Some(SimpleQueryMessage::Row(row)) => return self.row(&row).map(Some),
+                Some(_) => {}
+                None => self.rows = None,
+            }
+        }
+        Ok(None)
+    }
+
+    async fn tables(&mut self) -> Result<Vec<TableEntry>> {
+        Ok(self.all_rows(catalog::TABLES).await?.iter().map(catalog::entry).collect())
+    }
+
+    async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
+        Ok(catalog::table(&self.all_rows(&catalog::columns_sql(id)).await?))
+    }
+}
+
+async fn run(client: &Client, statement: Statement) -> Result<()> {
+    let values: Vec<Parameter> = statement.parameters.into_iter().map(Parameter).collect();
+    let parameters: Vec<(&(dyn ToSql + Sync), Type)> = values.iter().map(|value| (value as _, Type::UNKNOWN)).collect();
+    client.execute_typed(&statement.sql, &parameters).await.map(drop).map_err(failure)
+}
+
+#[derive(Debug)]
+struct Parameter(Cell);
+
+impl ToSql for Parameter {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+        use std::fmt::Write;
+        match &self.0 {
+            Cell::Null => return Ok(IsNull::Yes),
+            Cell::Integer(number) => write!(out, "{number}")?,
+            Cell::Float(number) => write!(out, "{number:?}")?,
+            Cell::Text(text) => out.extend_from_slice(text.as_bytes()),
+            Cell::Bytes(bytes) => out.extend_from_slice(bytes),
+        }
+        Ok(IsNull::No)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        if matches!(self.0, Cell::Bytes(_)) { Format::Binary } else { Format::Text }
+    }
+
+    to_sql_checked!();
+}
+
+fn unhex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    text.strip_prefix("\\x")?.as_bytes().chunks_exact(2).map(|pair| u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok()).collect()
+}
+
+/// Gives the errors of a row's values the kind `Data`, and leaves out the row that they quote.
+fn failure(error: tokio_postgres::Error) -> ConnectError {
+    let Some(refusal) = error.as_db_error() else { return error_of(&error) };
+    let is_data = match refusal.code().code() {
+        // A check without a name is a missing partition, which all the next rows lack too.
+        "23514" => refusal.constraint().is_some(),
+        // Two keys that differ as text are equal, and each succeeds in a statement of its own.
+        "21000" => true,
+        "54000" => refusal.message().contains("index row"),
+        code => code.starts_with("22") || code.starts_with("23"),
+    };
+    if is_data { ConnectError::data(server_error(refusal.code().code(), refusal.message(), None, None)) } else { error_of(&error) }
+}
