@@ -1,0 +1,158 @@
+//! The commands that store one record.
+
+use std::borrow::Cow;
+
+use ottla_connect_api::{ConnectError, Data, Record, Result, Value};
+use ottla_connect_converters::json::{Style, read_plain, write_plain};
+use redis::{Cmd, cmd};
+
+use crate::config::{Kind, Layout, MAX_TTL};
+
+pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
+    let mut key = layout.keyspace.replace("${topic}", &record.topic).into_bytes();
+    if !layout.kind.is_collection() {
+        if !key.is_empty() {
+            key.extend_from_slice(layout.separator.as_bytes());
+        }
+        key.extend_from_slice(&member(record)?);
+    }
+    let on_key = |name: &str, arguments: &[&[u8]]| {
+        let mut command = cmd(name);
+        command.arg(&key[..]).arg(arguments);
+        command
+    };
+    let data = &record.value;
+    if data.value.is_null() {
+        return Ok(match layout.kind {
+            Kind::String | Kind::Hash | Kind::Json => vec![on_key("DEL", &[])],
+            Kind::Set => vec![on_key("SREM", &[&member(record)?])],
+            Kind::SortedSet => vec![on_key("ZREM", &[&member(record)?])],
+            Kind::Stream | Kind::List => Vec::new(),
+        });
+    }
+    let ttl = ttl(record, layout)?.map(|seconds| seconds.to_string());
+    let mut commands = match layout.kind {
+        Kind::String => {
+            if matches!(data.value, Value::Array(_) | Value::Map(_) | Value::Struct(_)) {
+                return Err(misshapen(data, "the value must be a string or bytes; use StringConverter or ByteArrayConverter"));
+            }
+            let mut command = on_key("SET", &[&bytes(&data.value)]);
+            command.arg(ttl.as_deref().map(|seconds| ("EX", seconds)));
+            return Ok(vec![command]);
+        }
+        Kind::Hash => {
+            let (nulls, present): (Vec<_>, Vec<_>) = fields(data)?.into_iter().partition(|(_, value)| value.is_null());
+            let nulls: Vec<&[u8]> = nulls.iter().map(|(name, _)| &**name).collect();
+            let set = (!present.is_empty()).then(|| with_pairs(on_key("HSET", &[]), &present));
+            set.into_iter().chain((!nulls.is_empty()).then(|| on_key("HDEL", &nulls))).collect()
+        }
+        Kind::Stream => match fields(data)?.into_iter().filter(|(_, value)| !value.is_null()).collect::<Vec<_>>() {
+            present if present.is_empty() => return Err(ConnectError::data("the value has no field that is not null")),
+            present => vec![with_pairs(on_key("XADD", &[b"*"]), &present)],
+        },
+        Kind::Json => vec![on_key("JSON.SET", &[b"$", &json(data)?])],
+        Kind::List => vec![on_key("RPUSH", &[&member(record)?])],
+        Kind::Set => vec![on_key("SADD", &[&member(record)?])],
+        Kind::SortedSet => vec![on_key("ZADD", &[score(data)?.to_string().as_bytes(), &member(record)?])],
+    };
+    commands.extend(ttl.map(|seconds| on_key("EXPIRE", &[seconds.as_bytes()])));
+    Ok(commands)
+}
+
+/// With a schema, the records that follow have the same fault, so they must not all be skipped.
+fn misshapen(data: &Data, message: &str) -> ConnectError {
+    if data.schema.is_some() { ConnectError::failed(message) } else { ConnectError::data(message) }
+}
+
+/// Returns strings and bytes as they are, and any other value as Java prints it.
+fn bytes(value: &Value) -> Cow<'_, [u8]> {
+    match value {
+        Value::String(text) => text.as_bytes().into(),
+        Value::Bytes(bytes) => bytes[..].into(),
+        _ => value.to_string().into_bytes().into(),
+    }
+}
+
+fn member(record: &Record) -> Result<Cow<'_, [u8]>> {
+    let key = bytes(&record.key.value);
+    if record.key.value.is_null() || key.is_empty() { Err(ConnectError::data("the record has no key")) } else { Ok(key) }
+}
+
+type Pair<'a> = (Cow<'a, [u8]>, &'a Value);
+
+fn fields(data: &Data) -> Result<Vec<Pair<'_>>> {
+    match &data.value {
+        Value::Struct(fields) => {
+            let pairs = fields.schema().fields().iter().zip(fields.values());
+            let pairs = pairs.map(|(field, value)| (field, field.schema.default.as_ref().filter(|_| value.is_null()).unwrap_or(value)));
+            Ok(pairs.map(|(field, value)| (field.name.as_bytes().into(), value)).collect())
+        }
+        Value::Map(pairs) => Ok(pairs.iter().map(|(name, value)| (bytes(name), value)).collect()),
+        _ => Err(misshapen(data, "the value has no fields; check value.converter, or set redis.type=STRING")),
+    }
+}
+
+fn with_pairs(mut command: Cmd, pairs: &[Pair]) -> Cmd {
+    for (name, value) in pairs {
+        command.arg(&**name).arg(&*bytes(value));
+    }
+    command
+}
+
+fn json(data: &Data) -> Result<Cow<'_, [u8]>> {
+    if matches!(data.value, Value::String(_) | Value::Bytes(_)) {
+        let text = bytes(&data.value);
+        return read_plain(&text).map(|_| text);
+    }
+    let mut text = Vec::new();
+    write_plain(&mut text, data, Style::default()).map(|()| text.into())
+}
+
+fn score(data: &Data) -> Result<f64> {
+    let score = str::from_utf8(&bytes(&data.value)).ok().and_then(|text| text.parse::<f64>().ok());
+    score.filter(|score| !score.is_nan()).ok_or_else(|| match data.value {
+        Value::Array(_) | Value::Map(_) | Value::Struct(_) => misshapen(data, "the value must be a number; extract one with ExtractField"),
+        _ => ConnectError::data("the value is not a number, so it cannot be a score"),
+    })
+}
+
+/// Returns the time to live from the record's header, or else from the config.
+fn ttl(record: &Record, layout: &Layout) -> Result<Option<i64>> {
+    let Some(default) = layout.ttl else { return Ok(None) };
+    let own = match record.headers.iter().find(|header| header.key == "redis.key.ttl") {
+        Some(header) => str::from_utf8(&bytes(&header.data.value)).ok().and_then(|text| text.parse().ok()).filter(|own| *own <= MAX_TTL),
+        None => Some(-1),
+    };
+    let own = own.ok_or_else(|| ConnectError::data("the header redis.key.ttl is not a number of seconds"))?;
+    Ok([own, default].into_iter().find(|seconds| *seconds > 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn commands(kind: Kind, value: Value) -> Result<String> {
+        let layout = Layout { kind, keyspace: "in-${topic}".to_owned(), separator: ":".to_owned(), ttl: Some(9), is_atomic: false };
+        let words = |command: &Cmd| {
+            let packed = String::from_utf8(command.get_packed_command()).unwrap();
+            packed.lines().skip(2).step_by(2).collect::<Vec<_>>().join(" ")
+        };
+        Ok(of(&Record::new("t", Data::schemaless(7), Data::schemaless(value)), &layout)?.iter().map(words).collect::<Vec<_>>().join("; "))
+    }
+
+    #[test]
+    fn each_type_has_its_commands() {
+        let object = || read_plain(br#"{"a":1.5,"b":null}"#).unwrap();
+        assert_eq!(commands(Kind::String, "x".into()).unwrap(), "SET in-t:7 x EX 9");
+        assert_eq!(commands(Kind::Hash, object()).unwrap(), "HSET in-t:7 a 1.5; HDEL in-t:7 b; EXPIRE in-t:7 9");
+        assert_eq!(commands(Kind::Json, object()).unwrap(), r#"JSON.SET in-t:7 $ {"a":1.5,"b":null}; EXPIRE in-t:7 9"#);
+        assert_eq!(commands(Kind::Stream, object()).unwrap(), "XADD in-t * a 1.5; EXPIRE in-t 9");
+        assert!(commands(Kind::Json, "{".into()).is_err());
+    }
+
+    #[test]
+    fn a_tombstone_never_deletes_a_collection() {
+        let kinds = [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List, Kind::Stream];
+        assert_eq!(kinds.map(|kind| commands(kind, Value::Null).unwrap()), ["DEL in-t:7", "SREM in-t 7", "ZREM in-t 7", "", ""]);
+    }
+}
