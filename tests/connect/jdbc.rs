@@ -1,0 +1,117 @@
+//! The JDBC source and sink on SQLite. `tests/interop/connect_jdbc.py` has the servers.
+
+use rusqlite::Connection;
+use rusqlite::types::Value as Cell;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::fixture::{Broker, Worker, eventually};
+
+const JSON: &str = "value.converter=org.apache.kafka.connect.json.JsonConverter";
+
+/// Returns a broker, a worker, and the database `shop.db` in the worker's directory.
+fn start(tables: &str) -> (Broker, Worker, Connection) {
+    let broker = Broker::start();
+    let worker = Worker::standalone(&broker, &[JSON]);
+    let database = Connection::open(worker.path("shop.db")).unwrap();
+    database.execute_batch(&format!("PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF; {tables}")).unwrap();
+    (broker, worker, database)
+}
+
+fn config(role: &str, mut keys: Value) -> Value {
+    keys["connector.class"] = format!("io.confluent.connect.jdbc.Jdbc{role}Connector").into();
+    keys["connection.url"] = "jdbc:sqlite:shop.db?synchronous=OFF".into();
+    keys
+}
+
+/// Waits until a query has these rows, each with `|` between its values. Its table may come later.
+fn expect(database: &Connection, query: &str, expected: &[&str]) {
+    let text = |cell| match cell {
+        Cell::Null => String::new(),
+        Cell::Integer(number) => number.to_string(),
+        Cell::Real(number) => format!("{number:?}"),
+        Cell::Text(text) => text,
+        Cell::Blob(bytes) => format!("{bytes:?}"),
+    };
+    eventually(&format!("{query} has {expected:?}"), || {
+        let mut statement = database.prepare(query).ok()?;
+        let width = statement.column_count();
+        let rows = statement.query_map([], |row| Ok((0..width).map(|at| text(row.get_unwrap(at))).collect::<Vec<_>>().join("|"))).ok()?;
+        (rows.collect::<Result<Vec<_>, _>>().ok()? == expected).then_some(())
+    });
+}
+
+#[test]
+fn a_table_is_copied_with_its_types_and_its_new_columns() {
+    let (_broker, worker, database) = start(
+        "CREATE TABLE orders (id INTEGER PRIMARY KEY, `a\"``b` TEXT, price DECIMAL(9,2), paid BOOLEAN, day DATE, at DATETIME, raw BLOB);
+         INSERT INTO orders VALUES (-5, 'é', 1.25, 1, '2024-02-29', '2024-02-29T12:00:00.5+02:00', x'00ff');",
+    );
+    worker.put("in", &config("Source", json!({"mode": "incrementing", "table.whitelist": "orders", "poll.interval.ms": 20})));
+    let keys = json!({
+        "topics": "orders", "table.name.format": "${topic}_copy", "auto.create": true, "auto.evolve": true, "insert.mode": "upsert",
+        "pk.mode": "record_value", "pk.fields": "id",
+    });
+    worker.put("out", &config("Sink", keys));
+    let first = "-5|é|1.25|1|2024-02-29|2024-02-29 10:00:00.5|[0, 255]";
+    expect(&database, "SELECT * FROM orders_copy", &[first]);
+    database.execute_batch("ALTER TABLE orders ADD weight REAL; INSERT INTO orders (id, weight) VALUES (2, 0.1)").unwrap();
+    expect(&database, "SELECT * FROM orders_copy", &[&format!("{first}|"), "2|||||||0.1"]);
+}
+
+#[test]
+fn a_row_that_does_not_fit_costs_only_itself_and_a_missing_table_costs_nothing() {
+    let (broker, worker, database) = start("");
+    let bad = [r#"{"n":1.5}"#, r#"{"n":-1}"#, "[]"];
+    broker.produce("counts", &[r#"{"n":1}"#, bad[0], r#"{"n":"2"}"#, bad[1], bad[2], r#"{"N":3}"#]);
+    let keys = json!({
+        "topics": "counts", "value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": false,
+        "pk.mode": "kafka", "pk.fields": "t,p,o", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead",
+    });
+    worker.put("out", &config("Sink", keys));
+    assert!(worker.wait_for_failure("out").contains("cannot write to counts: the table does not exist"));
+    database.execute_batch("CREATE TABLE counts (t, p, o, n INTEGER CHECK (n > 0))").unwrap();
+    worker.ask("POST", "/connectors/out/restart?includeTasks=true", None);
+    expect(&database, "SELECT * FROM counts", &["counts|0|0|1", "counts|0|2|2", "counts|0|5|3"]);
+    assert_eq!(broker.consume("dead", 3), bad);
+}
+
+#[test]
+fn a_source_continues_after_equal_timestamps() {
+    let (broker, mut worker, database) = start(
+        "CREATE TABLE events (id INTEGER, at TIMESTAMP NOT NULL);
+         INSERT INTO events VALUES (1, '1970-01-01 00:00:01'), (2, 1000), (3, '1970-01-01T00:00:01.000Z'), (9, '9999-01-01');",
+    );
+    let keys = json!({
+        "mode": "timestamp", "timestamp.column.name": "at", "batch.max.rows": 2, "topic.prefix": "shop-",
+        "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+    });
+    let source = config("Source", keys);
+    worker.put("in", &source);
+    let stored = json!([{"partition": {"protocol": "1", "table": "events"}, "offset": {"timestamp": 1000, "timestamp_nanos": 0}}]);
+    eventually("the offset is stored", || (worker.get("/connectors/in/offsets")["offsets"] == stored).then_some(()));
+    worker.restart(Signal::KILL);
+    database.execute_batch("INSERT INTO events VALUES (4, 1001)").unwrap();
+    worker.put("in", &source);
+    let ids: Vec<String> = broker.consume("shop-events", 4).iter().map(|row| row["Struct{".len()..][..4].to_owned()).collect();
+    assert_eq!(ids, ["id=1", "id=2", "id=3", "id=4"]);
+}
+
+#[test]
+fn a_query_is_read_again_and_again_and_unsafe_configs_are_refused() {
+    let (broker, worker, _database) = start("CREATE TABLE t (n); INSERT INTO t VALUES (1), (2);");
+    let keys = json!({"mode": "bulk", "query": "SELECT sum(n) AS total FROM t;", "topic.prefix": "sums", "poll.interval.ms": 50});
+    worker.put("in", &config("Source", keys));
+    for row in broker.consume("sums", 2) {
+        assert_eq!(serde_json::from_str::<Value>(&row).unwrap()["payload"], json!({"total": 3}));
+    }
+    let refusals = [
+        ("Sink", json!({"topics": "t", "insert.mode": "update"}), "insert.mode=update needs a key"),
+        ("Sink", json!({"topics": "t", "connection.username": "app"}), "connection parameter username"),
+        ("Source", json!({"mode": "timestamp", "timestamp.column.name": "at", "query.suffix": "LIMIT 9"}), "would lose rows"),
+    ];
+    for (role, keys, words) in refusals {
+        let (status, body) = worker.call("PUT", "/connectors/bad/config", Some(&config(role, keys)));
+        assert!(status == 400 && body.to_string().contains(words), "{body}");
+    }
+}

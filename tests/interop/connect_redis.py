@@ -1,0 +1,181 @@
+"""The Redis sink, under both of its class names, on a real Redis."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from harness import Ottla, Suite, free_port, sh, wait_for
+from harness.connect import Worker
+from harness.redis import Redis
+from harness.suite import made_once
+
+TYPED = "com.redis.kafka.connect.RedisSinkConnector"
+PLAIN = "com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector"
+OBJECTS = {
+    "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+    "value.converter.schemas.enable": "false",
+}
+
+
+class Rig:
+    """A server, a broker and a worker. A test names its topics and connectors alike."""
+
+    def __init__(self, suite: Suite) -> None:
+        self.suite, self.redis = suite, Redis(suite, "redis")
+        self.broker = Ottla(suite, "redis-broker", "group.min.session.timeout.ms=100")
+        quick = ["consumer.session.timeout.ms=3000", "consumer.heartbeat.interval.ms=300"]
+        self.worker = Worker(suite, "redis-worker", self.broker, *quick)
+
+    def config(self, topic: str, kind: str, more: dict[str, str] | None = None) -> dict[str, str]:
+        uri = f"redis://:{self.redis.password}@127.0.0.1:{self.redis.port}"
+        keys = {"connector.class": TYPED, "topics": topic, "redis.type": kind, "redis.uri": uri}
+        return keys | {"redis.connection.retry.delay.ms": "100"} | (more or {})
+
+    def tool(self, *words: str, lines: str = "") -> str:
+        ottla = self.suite.tool("ottla")
+        return sh(ottla, *words, "--bootstrap-server", self.broker.bootstrap, input=lines.encode())
+
+    def produce(self, topic: str, *records: str) -> None:
+        """Each record is `KEY VALUE`, where `-` is a null."""
+        lines = "".join(record.replace(" ", "\t", 1) + "\n" for record in records)
+        reader = ["--reader-property", "parse.key=true", "--reader-property", "null.marker=-"]
+        self.tool("console-producer", "--topic", topic, *reader, lines=lines)
+
+    def expect(self, command: str, reply: str, database: int = 0) -> None:
+        def ask() -> str:
+            return " ".join(self.redis.call(*command.split(), database=database))
+
+        try:
+            wait_for(lambda: ask() == reply, command, pause=0.05)
+        except AssertionError:
+            raise AssertionError(f"{command}: {ask()}\n{self.worker.said()[-1000:]}") from None
+
+    def expect_trace(self, name: str, words: str) -> None:
+        trace = self.worker.wait_for_failure(name)
+        assert words in trace, trace
+
+
+@made_once
+def rig_of(suite: Suite) -> Rig:
+    return Rig(suite)
+
+
+def types(rig: Rig) -> None:
+    rig.produce("plain", "a 1", "b 2", "a -", "b -", "b 3", "c 1")
+    hosts = {"redis.hosts": f"127.0.0.1:{rig.redis.port}", "redis.password": rig.redis.password}
+    rig.worker.run("plain", {"connector.class": PLAIN, "topics": "plain", **hosts})
+    for kind in ("STRING", "LIST", "SET", "ZSET"):
+        more = {"redis.keyspace": kind, "redis.key.ttl": "1000", "redis.multiexec": "true"}
+        rig.worker.run(kind, rig.config("plain", kind, more))
+    rig.produce("objects", 'a {"x":1}', 'b {"x":2,"y":"z"}', "a -", 'b {"x":3,"y":null}')
+    for kind in ("HASH", "STREAM"):
+        rig.worker.run(kind, rig.config("objects", kind, OBJECTS))
+    rig.expect("MGET a b c", "3 1", database=1)
+    rig.expect("MGET STRING:a STRING:b STRING:c", "3 1")
+    rig.expect("LRANGE LIST 0 -1", "a b b c")
+    rig.expect("SORT SET ALPHA", "b c")
+    rig.expect("ZRANGE ZSET 0 -1 WITHSCORES", "c 1 b 3")
+    rig.expect("HGETALL objects:b", "x 3")
+    rig.expect("EXISTS objects:a", "0")
+    rig.expect("XLEN objects", "3")
+    assert all(int(rig.redis.call("TTL", key)[0]) > 0 for key in ("STRING:b", "LIST"))
+
+
+def bad_records(rig: Rig) -> None:
+    """A key of another type costs its record. If all records go to that key, the task fails."""
+    rig.redis.call("MSET", "bad:taken", "x", "bad", "x")
+    rig.produce("bad", 'a {"x":1}', 'taken {"x":2}', '- {"x":3}', "b 4", 'c {"x":5}')
+    dead = OBJECTS | {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
+    rig.worker.run("bad", rig.config("bad", "HASH", dead))
+    rig.expect("EXISTS bad:a bad:c", "2")
+    words = ["--topic", "dead", "--from-beginning", "--max-messages", "3", "--timeout-ms", "60000"]
+    assert sorted(rig.tool("console-consumer", *words).split()) == ["4", '{"x":2}', '{"x":3}']
+    for kind, cause in (("STREAM", "WRONGTYPE"), ("JSON", "needs Redis 8")):
+        rig.worker.put(f"bad-{kind}", rig.config("bad", kind, dead))
+        rig.expect_trace(f"bad-{kind}", cause)
+
+
+def logins(rig: Rig) -> None:
+    rig.produce("login", "a 1")
+    rig.redis.call("ACL", "SETUSER", "app", "on", ">app-secret", "~login:*", "+set")
+    app = {"redis.username": "app", "redis.password": "app-secret"}
+    rig.worker.run("app", rig.config("login", "STRING", app))
+    rig.expect("GET login:a", "1")
+    cases = {
+        "WRONGPASS": {"redis.password": "not-this-one"},
+        "NOAUTH": {"redis.uri": f"redis://127.0.0.1:{rig.redis.port}"},
+        "NOPERM": app | {"redis.keyspace": "other", "errors.tolerance": "all"},
+        "fewer replicas": {"redis.wait.replicas": "1", "redis.wait.timeout": "10"},
+    }
+    for at, (cause, more) in enumerate(cases.items()):
+        rig.worker.put(f"login-{at}", rig.config("login", "STRING", more))
+        rig.expect_trace(f"login-{at}", cause)
+    assert "not-this-one" not in rig.worker.said()
+
+
+def tls(rig: Rig) -> None:
+    folder, port = rig.suite.folder("redis-certificates"), free_port()
+    sh(rig.suite.tool("ottla"), "certificates", folder)
+    names = ("server/ca", "server/server", "users/admin/client")
+    authority, node, client = (f"{folder}/{name}.pem" for name in names)
+    files = ["--tls-cert-file", node, "--tls-key-file", node, "--tls-ca-cert-file", authority]
+    redis = Redis(rig.suite, "redis-tls", "--tls-port", str(port), *files)
+    rig.produce("tls", "a 1")
+    keys = {"redis.uri": f"rediss://:{redis.password}@localhost:{port}"}
+    keys |= {"redis.key.cert": client, "redis.key.file": client}
+    rig.worker.put("distrust", rig.config("tls", "STRING", keys))
+    rig.expect_trace("distrust", "redis.cacert")
+    rig.worker.run("tls", rig.config("tls", "STRING", keys | {"redis.cacert": authority}))
+    wait_for(lambda: redis.call("GET", "tls:a") == ["1"], "the key", pause=0.05)
+    redis.stop()
+
+
+def outages(rig: Rig) -> None:
+    """The server restarts, hangs and is full, and then the worker is killed."""
+    config = rig.config("flow", "STRING", {"redis.timeout": "1", "errors.tolerance": "all"})
+    rig.worker.run("flow", config)
+    troubles: list[tuple[Callable[[], object], str, Callable[[], object]]] = [
+        (rig.redis.stop, "cannot connect", rig.redis.start),
+        (rig.redis.freeze, "has not answered within 1000 ms", rig.redis.thaw),
+        (
+            partial(rig.redis.call, "CONFIG", "SET", "maxmemory", "1"),
+            "OOM",
+            partial(rig.redis.call, "CONFIG", "SET", "maxmemory", "0"),
+        ),
+    ]
+    for at, (begin, cause, end) in enumerate(troubles):
+        begin()
+        try:
+            rig.produce("flow", f"{at} x")
+            rig.worker.wait_for_status(
+                "flow", partial(lambda *it: it[0] in str(it[1]), cause), cause
+            )
+        finally:
+            end()
+        rig.expect(f"GET flow:{at}", "x")
+    rig.produce("flow", *(f"{number % 100} {number}" for number in range(100_000)))
+    rig.worker.kill()
+    rig.worker.start()
+    rig.worker.run("flow", config)
+    keys = " ".join(f"flow:{number}" for number in range(100))
+    rig.expect(f"MGET {keys}", " ".join(str(number) for number in range(99_900, 100_000)))
+
+
+def connect_redis(suite: Suite) -> None:
+    used: list[Rig] = []
+
+    def run(test: Callable[[Rig], None]) -> None:
+        used[:] = [rig_of(suite)]
+        try:
+            test(used[0])
+        finally:
+            for name in used[0].worker.ask("GET", "/connectors"):
+                used[0].worker.delete(name)
+
+    for test in (types, bad_records, logins, tls, outages):
+        suite.test(f"connect-redis-{test.__name__.replace('_', '-')}", partial(run, test))
+    for rig in used:
+        rig.worker.stop()
+        rig.broker.stop()
+        rig.redis.stop()
