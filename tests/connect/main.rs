@@ -1,3 +1,9 @@
 //! Kafka Connect on real processes, with the connectors that need no other server.
 
+mod distributed;
 mod fixture;
+#[cfg(feature = "sqlite")]
+mod jdbc;
+mod scripted;
+mod sink_tasks;
+mod source_tasks;

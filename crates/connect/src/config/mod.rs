@@ -1,0 +1,24 @@
+//! The configs of a worker and of its connectors: their keys, their secrets, and their validation.
+
+mod clients;
+mod connector;
+mod connector_keys;
+mod infos;
+mod layout;
+mod references;
+mod secrets;
+#[cfg(test)]
+mod tests;
+mod topic_creation;
+mod validation;
+mod worker;
+mod worker_keys;
+
+pub(crate) use self::clients::{Clients, client_config};
+pub(crate) use self::connector::{ConnectorConfig, Stage, Transform};
+pub(crate) use self::infos::describe;
+pub(crate) use self::references::{Redactor, Resolved};
+pub(crate) use self::secrets::{hide_secrets, restore_secrets};
+pub(crate) use self::topic_creation::TopicCreation;
+pub(crate) use self::validation::{check, validate};
+pub(crate) use self::worker::{Mode, WorkerConfig};
