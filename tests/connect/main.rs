@@ -2,6 +2,8 @@
 
 mod distributed;
 mod fixture;
+#[cfg(feature = "sqlite")]
+mod jdbc;
 mod scripted;
 mod sink_tasks;
 mod source_tasks;
