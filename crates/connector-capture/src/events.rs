@@ -125,6 +125,10 @@ impl Events {
         self.rules.table(id, columns, primary_key, &self.envelope)
     }
 
+    pub fn includes_column(&self, table: &TableId, column: &str) -> Result<bool> {
+        self.rules.columns.includes(&format!("{table}.{column}"))
+    }
+
     /// Reports trouble, unless this task has reported the same before.
     pub fn warn_once(&mut self, message: &str) {
         if self.warned.insert(message.to_owned()) {

@@ -59,12 +59,16 @@ impl Patterns {
     }
 
     pub fn matches(&self, name: &str) -> Result<bool> {
-        for pattern in &self.0 {
+        Ok(self.position(name)?.is_some())
+    }
+
+    fn position(&self, name: &str) -> Result<Option<usize>> {
+        for (index, pattern) in self.0.iter().enumerate() {
             if pattern.is_match(name).map_err(|error| ConnectError::config(format!("a list's regular expression {error}")))? {
-                return Ok(true);
+                return Ok(Some(index));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// The validator of a key that holds such a list.
@@ -112,6 +116,11 @@ impl Filter {
 
     pub fn includes(&self, table: &TableId) -> Result<bool> {
         Ok(self.includes_namespace(&table.namespace)? && self.tables.includes(&table.to_string())?)
+    }
+
+    /// Returns a table's place in `table.include.list`, which is the order of a snapshot.
+    pub fn rank(&self, table: &TableId) -> Result<usize> {
+        Ok(self.tables.include.position(&table.to_string())?.unwrap_or(0))
     }
 
     /// Returns whether a snapshot reads the rows of a table.

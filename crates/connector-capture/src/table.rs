@@ -53,7 +53,7 @@ pub(crate) struct TableRules {
     delimiter: String,
     schema_names: Adjustment,
     field_names: Adjustment,
-    columns: Selection,
+    pub(crate) columns: Selection,
     keys: Vec<Patterns>,
     masks: Vec<(Patterns, Mask)>,
     typed_columns: Patterns,

@@ -61,6 +61,20 @@ pub fn enumeration(allowed: &str) -> Schema {
     logical(Type::String, "data.Enum").with_parameter("allowed", allowed)
 }
 
+/// Returns the schema of a decimal whose scale varies from value to value.
+pub fn variable_decimal() -> Schema {
+    let fields = vec![Field::new("scale", Schema::shared(Type::Int32, false)), Field::new("value", Schema::shared(Type::Bytes, false))];
+    let mut schema = logical(Type::Struct(fields), "data.VariableScaleDecimal");
+    schema.doc = Some("Variable scaled decimal".to_owned());
+    schema
+}
+
+pub fn variable_decimal_value(schema: &SchemaRef, text: &str) -> Converted {
+    let shortest = if text.contains('.') { text.trim_end_matches('0') } else { text };
+    let (unscaled, scale) = decimal(shortest)?.into_bigint_and_exponent();
+    Ok(Struct::new(schema.clone(), vec![Value::Int32(scale as i32), Value::Bytes(unscaled.to_signed_bytes_be().into())]).into())
+}
+
 /// Returns the schema of a shape. Its fields are `wkb` and `srid`.
 pub fn geometry(name: &str) -> Schema {
     let fields = vec![Field::new("wkb", Schema::shared(Type::Bytes, false)), Field::new("srid", Schema::shared(Type::Int32, true))];
@@ -121,7 +135,7 @@ pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
         return Err("is not a finite number, which needs decimal.handling.mode=string or double");
     }
     if digits.len() > 18 {
-        return BigDecimal::from_str(text).map_err(|_| "is not a number");
+        return BigDecimal::from_str(text.trim_end_matches('.')).map_err(|_| "is not a number");
     }
     let unscaled = all().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
     Ok(BigDecimal::new(BigInt::from(if digits.len() < text.len() { -unscaled } else { unscaled }), fraction.len() as i64))

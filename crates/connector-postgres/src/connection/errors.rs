@@ -31,6 +31,11 @@ pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint
     }
 }
 
+/// Returns whether the server has reported this SQLSTATE.
+pub(crate) fn has_code(error: &ConnectError, code: &str) -> bool {
+    error.to_string().contains(&format!("(SQLSTATE {code})"))
+}
+
 pub(crate) fn error_of(error: &tokio_postgres::Error) -> ConnectError {
     if let Some(error) = error.as_db_error() {
         return server_error(error.code().code(), error.message(), error.detail(), error.hint());

@@ -12,7 +12,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
-pub(crate) use self::errors::{error_of, server_error};
+pub(crate) use self::errors::{error_of, has_code, server_error};
 pub(crate) use self::tls::{SslMode, TlsOptions};
 
 /// The kernel gives up a peer that has vanished after about a minute.

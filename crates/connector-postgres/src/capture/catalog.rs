@@ -1,0 +1,146 @@
+//! Asks the catalog about tables, columns and types.
+
+use std::collections::HashMap;
+
+use ottla_connect_api::Result;
+use ottla_connector_capture::TableId;
+
+use super::config::Settings;
+use super::session::{Row, Session};
+use crate::connection::quoted;
+
+pub(super) struct Listed {
+    pub(super) oid: i64,
+    pub(super) id: TableId,
+    pub(super) is_captured: bool,
+    /// The table at the top of its partitions, or else itself.
+    pub(super) root: i64,
+    pub(super) is_logged: bool,
+    /// Without a replica identity, a published table refuses updates and deletes.
+    pub(super) lacks_identity: bool,
+    /// The words after `REPLICA IDENTITY`.
+    pub(super) identity: String,
+}
+
+pub(super) fn sql_name(id: &TableId) -> String {
+    format!("{}.{}", quoted(&id.namespace), quoted(&id.name))
+}
+
+/// Returns the tables that are not the system's, by name.
+pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result<Vec<Listed>> {
+    const QUERY: &str =
+        "SELECT c.oid, nspname, relname, coalesce(pg_partition_root(c.oid)::oid, c.oid), relpersistence = 'p', relreplident,
+          relkind = 'r' AND relreplident <> 'f' AND i.indrelid IS NULL, (SELECT relname FROM pg_class WHERE oid = indexrelid)
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+          LEFT JOIN pg_index i ON indrelid = c.oid AND (indisreplident OR indisprimary AND relreplident = 'd')
+        WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')";
+    let mut tables = Vec::new();
+    for row in session.query(QUERY).await? {
+        let id = TableId::new(row.text(1), row.text(2));
+        let identity = match row.text(5) {
+            "f" => "FULL".to_owned(),
+            "n" => "NOTHING".to_owned(),
+            "i" => format!("USING INDEX {}", quoted(row.text(7))),
+            _ => "DEFAULT".to_owned(),
+        };
+        let (oid, root, is_captured) = (row.number(0), row.number(3), is_captured(settings, &id)?);
+        tables.push(Listed { oid, id, is_captured, root, is_logged: row.flag(4), lacks_identity: row.flag(6), identity });
+    }
+    tables.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+    Ok(tables)
+}
+
+/// As in Debezium, PostGIS's table of coordinate systems counts as the system's.
+pub(super) fn is_captured(settings: &Settings, id: &TableId) -> Result<bool> {
+    Ok(id.name != "spatial_ref_sys" && settings.filter.includes(id)?)
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Attribute {
+    pub(super) name: String,
+    pub(super) type_oid: u32,
+    pub(super) modifier: i32,
+    pub(super) is_required: bool,
+    /// The expression of the default, or nothing.
+    pub(super) default: String,
+    /// The place in the primary key, or else in the best unique index.
+    pub(super) key_place: Option<i64>,
+    /// Whether the log has the column for a deleted row.
+    pub(super) in_identity: bool,
+}
+
+/// Returns the columns of a table as it is now. A dropped one has none.
+pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<Attribute>> {
+    let query = format!(
+        "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, adrelid) END,
+           (SELECT place FROM unnest(indkey::int2[]) WITH ORDINALITY k(number, place) WHERE number = attnum AND place <= indnkeyatts LIMIT 1)
+         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+           LEFT JOIN (SELECT indkey, indnkeyatts FROM pg_index
+             WHERE indrelid = {oid} AND indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
+             ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::name LIMIT 1) i ON true
+         WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
+    );
+    let attribute = |row: &Row| Attribute {
+        name: row.text(0).to_owned(),
+        type_oid: row.number(1) as u32,
+        modifier: row.number(2) as i32,
+        is_required: row.flag(3),
+        default: row.text(4).to_owned(),
+        key_place: Some(row.number(5)).filter(|place| *place > 0),
+        in_identity: false,
+    };
+    Ok(session.query(&query).await?.iter().map(attribute).collect())
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct PgType {
+    pub(super) name: String,
+    pub(super) shape: Shape,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Shape {
+    /// A type of the system or of an extension, which its name identifies.
+    Base,
+    /// The type below it, and that one's modifier.
+    Domain(u32, i32),
+    /// The type of the elements, and the character between them.
+    Array(u32, char),
+    /// The labels, with commas between them.
+    Enum(String),
+    Other,
+}
+
+/// Some types, with those that they are made of.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Types {
+    pub(super) by_oid: HashMap<u32, PgType>,
+    /// The digits that `lc_monetary` puts after the point.
+    pub(super) money_scale: i64,
+}
+
+pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Result<Types> {
+    let oids: Vec<String> = attributes.iter().map(|attribute| attribute.type_oid.to_string()).collect();
+    let query = format!(
+        "WITH RECURSIVE used(id) AS (SELECT unnest('{{{}}}'::oid[])
+           UNION SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END FROM used, pg_type t WHERE t.oid = id)
+         SELECT t.oid, typname, CASE WHEN typinput = 'array_in'::regproc THEN 'a' WHEN typtype = 'r' AND t.oid < 16384 THEN 'b' ELSE typtype::text END,
+           typbasetype, typtypmod, typelem, typdelim,
+           (SELECT string_agg(enumlabel, ',' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid), scale(1::money::numeric)
+         FROM pg_type t WHERE t.oid = ANY (ARRAY(SELECT id FROM used))",
+        oids.join(",")
+    );
+    let mut types = Types::default();
+    for row in session.query(&query).await? {
+        let shape = match row.text(2) {
+            "b" => Shape::Base,
+            "d" => Shape::Domain(row.number(3) as u32, row.number(4) as i32),
+            "a" => Shape::Array(row.number(5) as u32, row.text(6).chars().next().unwrap_or(',')),
+            "e" => Shape::Enum(row.text(7).to_owned()),
+            _ => Shape::Other,
+        };
+        types.by_oid.insert(row.number(0) as u32, PgType { name: row.text(1).to_owned(), shape });
+        types.money_scale = row.number(8);
+    }
+    Ok(types)
+}

@@ -1,0 +1,284 @@
+//! Turns the stream's messages into records, and keeps the position after them.
+//!
+//! After a restart the server sends an unfinished transaction again from its beginning. Its changes
+//! up to the stored one are converted and then dropped, so that the transaction's counts are right.
+//!
+//! Source: `PostgresStreamingChangeEventSource`, `PostgresChangeRecordEmitter`,
+//! `LogicalDecodingMessageMonitor`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ottla_connect_api::{Context, Data, Field, Record, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connector_capture::{Change, Events, Selection, Snapshot, now_nanos};
+
+use super::config::Settings;
+use super::kinds::Forms;
+use super::pgoutput::{Cell, Message, RowChange};
+use super::position::{Lsn, Partial, Position};
+use super::reader::malformed;
+use super::tables::{Captured, Provenance, flavor};
+
+pub(super) struct Changes {
+    pub(super) events: Events,
+    pub(super) forms: Forms,
+    pub(super) position: Position,
+    /// The tables that the stream has described. Those that are not captured have `None`.
+    pub(super) tables: HashMap<u32, Option<Captured>>,
+    provenance: Provenance,
+    /// Whether the open transaction has not got past the position yet.
+    is_repeating: bool,
+    /// The place of the open transaction's last change, and the number of its changes there.
+    seen: (Lsn, u64),
+    prefixes: Selection,
+    message_topic: Arc<str>,
+    /// The schemas of a logical message's key, of its value, and of the `message` in that.
+    message_schemas: [SchemaRef; 3],
+}
+
+impl Changes {
+    pub(super) fn new(settings: &Settings, context: &Context) -> Result<Changes> {
+        let config = &settings.config;
+        let (events, forms) = (Events::new(config, context, flavor())?, Forms::new(config));
+        let named = |name: &str, fields| {
+            SchemaRef::new(Schema::structure(fields).with_name(format!("io.debezium.connector.postgresql.{name}")).with_version(1))
+        };
+        let prefix = Field::new("prefix", Schema::shared(Type::String, true));
+        let block = named("Message", vec![prefix.clone(), Field::new("content", forms.modes.binary.schema().with_optional(true))]);
+        let fields = vec![
+            Field::new("op", Schema::shared(Type::String, false)),
+            Field::new("ts_ms", Schema::shared(Type::Int64, true)),
+            Field::new("source", events.source_schema().clone()),
+            Field::new("transaction", events.transaction_schema().clone()),
+            Field::new("message", block.clone()),
+        ];
+        Ok(Changes {
+            events,
+            forms,
+            position: Position::default(),
+            tables: HashMap::new(),
+            provenance: Provenance { database: settings.database().to_owned(), ..Provenance::default() },
+            is_repeating: false,
+            seen: (Lsn(0), 0),
+            prefixes: Selection::of(config, "message.prefix")?,
+            message_topic: format!("{}.message", config.string("topic.prefix")).into(),
+            message_schemas: [named("MessageKey", vec![prefix]), named("MessageValue", fields), block],
+        })
+    }
+
+    /// Continues from a stored position.
+    pub(super) fn resume(&mut self, position: Position) {
+        (self.position, self.provenance.last_commit) = (position, Some(position.commit));
+    }
+
+    pub(super) fn in_transaction(&self) -> bool {
+        self.provenance.xid.is_some()
+    }
+
+    /// Notes that the server has read its log up to `end`. This moves the position while only other
+    /// tables or databases change.
+    pub(super) fn keepalive(&mut self, end: Lsn) {
+        if !self.in_transaction() {
+            self.position.commit = self.position.commit.max(end);
+        }
+    }
+
+    /// Appends the records of a message. After an error, the position and `out` are as they were.
+    pub(super) fn apply(&mut self, lsn: Lsn, message: Message<'_>, out: &mut Vec<Record>) -> Result<()> {
+        let start = out.len();
+        let kind = match message {
+            Message::Relation(_) | Message::Type => return Ok(()),
+            Message::Origin { lsn, name } => {
+                self.provenance.origin = Some((name.into_owned(), lsn));
+                return Ok(());
+            }
+            Message::Begin { micros, xid, .. } => {
+                self.begin(lsn, micros, xid, out);
+                return Ok(());
+            }
+            Message::Commit { end } => {
+                self.name_transaction(end);
+                self.events.end(self.provenance.micros, out);
+                self.committed(end);
+                return Ok(());
+            }
+            Message::Logical { is_transactional: false, prefix, content } => {
+                (self.provenance.micros, self.provenance.last_commit) = (now_nanos() / 1000, Some(lsn));
+                self.logical(lsn, &prefix, content, out)?;
+                self.committed(lsn);
+                return Ok(());
+            }
+            Message::Logical { prefix, content, .. } => self.logical(lsn, &prefix, content, out).map(|()| "MESSAGE")?,
+            Message::Row { relation, change } => self.row(lsn, relation, change, out)?,
+            Message::Truncate(relations) => {
+                self.name_transaction(lsn);
+                for captured in relations.iter().filter_map(|relation| self.tables.get(relation)?.as_ref()) {
+                    let source = self.provenance.source(&self.events, Some(&captured.table.id), lsn, Snapshot::False);
+                    self.events.change(&captured.table, Change::Truncate, source, out);
+                }
+                "TRUNCATE"
+            }
+        };
+        let xid = self.provenance.xid.ok_or_else(malformed).inspect_err(|_| out.truncate(start))?;
+        self.seen = (lsn, if self.seen.0 == lsn { self.seen.1 + 1 } else { 1 });
+        if let Some(sent) = self.position.partial.filter(|_| self.is_repeating) {
+            if self.seen <= (sent.lsn, sent.count.unwrap_or(0)) {
+                out.truncate(start);
+                return Ok(());
+            }
+            // Debezium gives all records of a change one offset, so only the first is surely sent.
+            if sent.count.is_none() && lsn == sent.lsn && out.len() > start {
+                out.remove(start);
+            }
+            self.is_repeating = false;
+        }
+        self.position.partial = Some(Partial { xid, kind, lsn, count: Some(self.seen.1) });
+        Ok(())
+    }
+
+    fn begin(&mut self, lsn: Lsn, micros: i64, xid: u32, out: &mut Vec<Record>) {
+        (self.provenance.xid, self.provenance.micros, self.position.micros, self.seen) = (Some(xid), micros, micros, (Lsn(0), 0));
+        self.is_repeating = self.position.partial.is_some_and(|partial| partial.xid == xid);
+        if !self.is_repeating {
+            self.position.partial = Some(Partial { xid, kind: "BEGIN", lsn: Lsn(0), count: Some(0) });
+        }
+        if self.events.has_transactions() {
+            let mut repeated = Vec::new();
+            self.events.begin(format!("{xid}:{}", lsn.0), micros, if self.is_repeating { &mut repeated } else { out });
+        }
+    }
+
+    fn committed(&mut self, end: Lsn) {
+        self.position = Position::at(self.position.commit.max(end), self.provenance.micros);
+        (self.provenance.xid, self.provenance.origin, self.provenance.last_commit) = (None, None, Some(end));
+    }
+
+    /// Debezium puts the place of each record into the transaction's id.
+    fn name_transaction(&mut self, lsn: Lsn) {
+        self.events.rename_transaction(|| format!("{}:{}", self.provenance.xid.unwrap_or(0), lsn.0));
+    }
+
+    fn row(&mut self, lsn: Lsn, relation: u32, change: RowChange<'_>, out: &mut Vec<Record>) -> Result<&'static str> {
+        self.name_transaction(lsn);
+        let (kind, rows) = match &change {
+            RowChange::Insert(new) => ("INSERT", [None, Some(new)]),
+            RowChange::Update(old, new) => ("UPDATE", [old.as_ref(), Some(new)]),
+            RowChange::Delete(old) => ("DELETE", [Some(old), None]),
+        };
+        let Some(captured) = self.tables.get_mut(&relation).ok_or_else(malformed)? else { return Ok(kind) };
+        let (events, forms) = (&mut self.events, &self.forms);
+        for row in rows.into_iter().flatten() {
+            captured.admit(row, forms, events)?;
+        }
+        let mut unlogged_keys = captured.table.key_columns.iter().copied().filter(|&index| !captured.attributes[index].in_identity);
+        let change = match change {
+            RowChange::Insert(new) => Change::Create(captured.values(&new.cells, forms, events)?),
+            RowChange::Update(None, new) => Change::Update(None, captured.values(&new.cells, forms, events)?),
+            RowChange::Update(Some(mut old), mut new) => {
+                for (old, new) in old.cells.iter().zip(&mut new.cells) {
+                    if let (Cell::Text(_), Cell::Unchanged) = (old, &new) {
+                        *new = *old;
+                    }
+                }
+                // A key that the old row lacks would look like a change from the key 0.
+                if old.is_partial {
+                    unlogged_keys.for_each(|index| old.cells[index] = new.cells[index]);
+                }
+                Change::Update(Some(captured.values(&old.cells, forms, events)?), captured.values(&new.cells, forms, events)?)
+            }
+            RowChange::Delete(old) => {
+                if old.is_partial && unlogged_keys.next().is_some() {
+                    let id = &captured.table.id;
+                    events.warn_once(&format!(
+                        "deletes in {id} lack their key, which is not in its replica identity: set REPLICA IDENTITY FULL"
+                    ));
+                }
+                Change::Delete(captured.values(&old.cells, forms, events)?)
+            }
+        };
+        let source = self.provenance.source(events, Some(&captured.table.id), lsn, Snapshot::False);
+        events.change(&captured.table, change, source, out);
+        Ok(kind)
+    }
+
+    fn logical(&mut self, lsn: Lsn, prefix: &str, content: &[u8], out: &mut Vec<Record>) -> Result<()> {
+        if self.prefixes.includes(prefix)? {
+            self.name_transaction(lsn);
+            let [key, value, block] = &self.message_schemas;
+            let data = |schema: &SchemaRef, values: Vec<Value>| Data::new(schema.clone(), Struct::new(schema.clone(), values));
+            let message = data(block, vec![prefix.into(), self.forms.modes.binary.value(content.into())]).value;
+            let source = self.provenance.source(&self.events, None, lsn, Snapshot::False);
+            let values = vec!["m".into(), (now_nanos() / 1_000_000).into(), source, self.events.count("LOGICAL_DECODING_MESSAGE"), message];
+            out.push(Record::new(self.message_topic.clone(), data(key, vec![prefix.into()]), data(value, values)));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connector_capture::TableId;
+
+    use super::super::catalog::{Attribute, Types};
+    use super::super::config::config_def;
+    use super::super::pgoutput::Tuple;
+    use super::*;
+
+    fn changes() -> Changes {
+        let keys = ["topic.prefix", "database.hostname", "database.user", "database.dbname"].map(|key| (key, "x"));
+        let properties = keys.into_iter().chain([("provide.transaction.metadata", "true")]).map(|(key, value)| (key.into(), value.into()));
+        let settings = Settings::new(&config_def().parse(&properties.collect()).unwrap()).unwrap();
+        let mut changes = Changes::new(&settings, &Context::new("x", Some(0), |_| {})).unwrap();
+        let id = Attribute { name: "id".into(), is_required: true, key_place: Some(1), in_identity: true, ..Attribute::default() };
+        let table = Captured::new(TableId::new("public", "t"), vec![id], Types::default(), &changes.forms, &mut changes.events);
+        changes.tables.insert(1, Some(table.unwrap()));
+        changes
+    }
+
+    /// Two transactions. The later one began first, and has three rows at one place.
+    fn log(from: Lsn) -> Vec<(u64, Message<'static>)> {
+        let tuple = |id: &'static str| Tuple { cells: vec![Cell::Text(id.as_bytes())], is_partial: false };
+        let insert = |lsn, id| (lsn, Message::Row { relation: 1, change: RowChange::Insert(tuple(id)) });
+        let moved = (25, Message::Row { relation: 1, change: RowChange::Update(Some(tuple("b")), tuple("e")) });
+        let transactions = [(2, 30, vec![insert(20, "a")]), (1, 40, vec![insert(10, "b"), insert(10, "c"), insert(10, "d"), moved])];
+        let mut log = Vec::new();
+        for (xid, commit, rows) in transactions.into_iter().filter(|(_, commit, _)| *commit >= from.0) {
+            log.push((rows[0].0, Message::Begin { commit: Lsn(commit), micros: 0, xid }));
+            log.extend(rows);
+            log.push((commit + 1, Message::Commit { end: Lsn(commit + 1) }));
+        }
+        log
+    }
+
+    /// Returns what some messages give after a position, and the position after them.
+    fn run(from: Position, messages: usize) -> (Vec<String>, Position) {
+        let (mut changes, mut out) = (changes(), Vec::new());
+        changes.resume(from);
+        for (lsn, message) in log(from.commit).into_iter().take(messages) {
+            changes.apply(Lsn(lsn), message, &mut out).unwrap();
+        }
+        let field = |record: &Record, name| record.value.value.get(name).cloned().unwrap_or_default();
+        let show = |it: &Record| format!("{} {} {} {}", it.key.value, field(it, "op"), field(it, "transaction"), field(it, "event_count"));
+        (out.iter().map(show).collect(), Position::from_offset(&changes.position.to_offset()).unwrap().unwrap())
+    }
+
+    #[test]
+    fn two_restarts_at_any_messages_neither_lose_nor_repeat_a_record() {
+        let (all, _) = run(Position::default(), 9);
+        assert_eq!(all.len(), 11);
+        for (first, second) in (0..=9).flat_map(|first| (0..=9).map(move |second| (first, second))) {
+            let (one, position) = run(Position::default(), first);
+            let (two, position) = run(position, second);
+            assert_eq!([one, two, run(position, 9).0].concat(), all, "restarts after {first} and {second}");
+        }
+    }
+
+    #[test]
+    fn after_debezium_only_what_is_surely_sent_is_dropped() {
+        let (all, _) = run(Position::default(), 9);
+        let after =
+            |lsn| run(Position { commit: Lsn(31), partial: Some(Partial { xid: 1, kind: "INSERT", lsn, count: None }), micros: 0 }, 9).0;
+        assert_eq!(after(Lsn(10)), all[5..]);
+        assert_eq!(after(Lsn(25)), all[8..]);
+    }
+}

@@ -1,0 +1,205 @@
+//! Sorts PostgreSQL's types into the kinds that events tell apart, and gives each its schema.
+//!
+//! Source: `PostgresValueConverter.schemaBuilder`, and the JDBC driver's `TypeInfoCache`.
+
+use ottla_connect_api::{Config, Schema, SchemaRef, Type};
+use ottla_connector_capture::Modes;
+use ottla_connector_capture::types::{self, DecimalMode, logical};
+
+use self::Kind::*;
+use super::catalog::{Shape, Types};
+use super::config::placeholder;
+
+/// The length that the JDBC driver gives to a type that has none.
+const UNLIMITED: i64 = i32::MAX as i64;
+/// Domains and arrays do not nest deeper than this in a real database.
+const MAX_DEPTH: usize = 32;
+
+/// The forms that the config chooses for values.
+#[derive(Clone, Debug)]
+pub(super) struct Forms {
+    pub(super) modes: Modes,
+    pub(super) hstore_as_map: bool,
+    pub(super) interval_as_text: bool,
+    pub(super) money_scale: i32,
+    pub(super) includes_unknown: bool,
+    pub(super) placeholder: Vec<u8>,
+}
+
+impl Forms {
+    pub(super) fn new(config: &Config) -> Forms {
+        Forms {
+            modes: Modes::new(config),
+            hstore_as_map: config.string("hstore.handling.mode") == "map",
+            interval_as_text: config.string("interval.handling.mode") == "string",
+            money_scale: config.integer("money.fraction.digits") as i32,
+            includes_unknown: config.boolean("include.unknown.datatypes"),
+            placeholder: placeholder(config.string("unavailable.value.placeholder")).unwrap_or_default(),
+        }
+    }
+}
+
+/// A number in a kind of time is its precision.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Kind {
+    Boolean,
+    Int16,
+    Int32,
+    Int64,
+    Float32,
+    Float64,
+    /// The precision and the scale, if the column has them.
+    Numeric(Option<(i64, i32)>),
+    /// The scale of the server's text.
+    Money(i64),
+    /// The name of the logical type, if there is one.
+    Text(Option<&'static str>),
+    Enum(String),
+    Bytes,
+    Bits(i64),
+    Date,
+    Time(u8),
+    ZonedTime,
+    Timestamp(u8),
+    ZonedTimestamp(u8),
+    Interval,
+    Hstore,
+    Point,
+    /// PostGIS's `Geometry` or `Geography`.
+    Spatial(&'static str),
+    /// pgvector's types, with the kind of their elements.
+    Vector(Box<Kind>),
+    Array(Box<Kind>, char),
+    /// A geometric type other than a point, of which events have the text.
+    Figure,
+    Unknown,
+}
+
+/// A column's type below its domains.
+pub(super) struct Resolved {
+    pub(super) kind: Kind,
+    /// The length and the scale as the JDBC driver reports them.
+    pub(super) size: (i64, i32),
+}
+
+pub(super) fn resolve(types: &Types, oid: u32, modifier: i32) -> Resolved {
+    resolve_below(types, oid, modifier, 0)
+}
+
+fn resolve_below(types: &Types, oid: u32, modifier: i32, depth: usize) -> Resolved {
+    let plain = |kind| Resolved { kind, size: (UNLIMITED, 0) };
+    // A type that has been dropped since the change still has its text.
+    let Some(found) = types.by_oid.get(&oid).filter(|_| depth < MAX_DEPTH) else { return plain(Text(None)) };
+    match &found.shape {
+        Shape::Base => base(&found.name, modifier, types.money_scale),
+        Shape::Domain(below, modifier) => resolve_below(types, *below, *modifier, depth + 1),
+        Shape::Enum(labels) => plain(Enum(labels.clone())),
+        Shape::Other => plain(Unknown),
+        // Debezium has no arrays of these.
+        Shape::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => plain(Unknown),
+        Shape::Array(element, delimiter) => {
+            let element = resolve_below(types, *element, modifier, depth + 1);
+            Resolved { kind: Array(element.kind.into(), *delimiter), size: element.size }
+        }
+    }
+}
+
+fn base(name: &str, modifier: i32, money_scale: i64) -> Resolved {
+    let precision = if modifier & 0xffff <= 6 { modifier as u8 } else { 6 };
+    let timed = |width: i64| (width + [0, 3, 3, 4, 5, 6, 7][usize::from(precision)], precision.into());
+    let length = |overhead: i32| if modifier < overhead { UNLIMITED } else { (modifier - overhead).into() };
+    let (kind, size) = match name {
+        "bool" => (Boolean, (1, 0)),
+        "int2" => (Int16, (5, 0)),
+        "int4" => (Int32, (10, 0)),
+        "int8" => (Int64, (19, 0)),
+        "oid" => (Int64, (10, 0)),
+        "float4" => (Float32, (8, 8)),
+        "float8" => (Float64, (17, 17)),
+        "numeric" if modifier < 4 => (Numeric(None), (131_089, 0)),
+        "numeric" => {
+            // The scale has eleven bits and a sign.
+            let size = (length(4) >> 16, (((modifier - 4) & 0x7ff) ^ 1024) - 1024);
+            (Numeric(Some(size)), size)
+        }
+        "char" => (Text(None), (1, 0)),
+        "varchar" | "bpchar" => (Text(None), (length(4), 0)),
+        "bit" | "varbit" => (Bits(length(0)), (length(0), 0)),
+        "date" => (Date, (13, 0)),
+        "time" => (Time(precision), timed(8)),
+        "timetz" => (ZonedTime, timed(14)),
+        "timestamp" => (Timestamp(precision), timed(22)),
+        "timestamptz" => (ZonedTimestamp(precision), timed(28)),
+        "interval" => (Interval, (49, precision.into())),
+        _ => (unsized_kind(name, money_scale), (UNLIMITED, 0)),
+    };
+    Resolved { kind, size }
+}
+
+fn unsized_kind(name: &str, money_scale: i64) -> Kind {
+    match name {
+        "text" | "name" | "citext" | "isbn" | "inet" | "cidr" | "macaddr" | "macaddr8" => Text(None),
+        "int4range" | "int8range" | "numrange" | "daterange" | "tsrange" | "tstzrange" => Text(None),
+        "json" | "jsonb" => Text(Some("data.Json")),
+        "xml" => Text(Some("data.Xml")),
+        "uuid" => Text(Some("data.Uuid")),
+        "ltree" => Text(Some("data.Ltree")),
+        "tsvector" => Text(Some("data.Tsvector")),
+        "money" => Money(money_scale),
+        "bytea" => Bytes,
+        "hstore" => Hstore,
+        "point" => Point,
+        "line" | "lseg" | "box" | "path" | "polygon" | "circle" => Figure,
+        "geometry" => Spatial("Geometry"),
+        "geography" => Spatial("Geography"),
+        "vector" => Vector(Float64.into()),
+        "halfvec" => Vector(Float32.into()),
+        _ => Unknown,
+    }
+}
+
+impl Kind {
+    /// Returns a required schema without a default, or none if events leave the kind out.
+    pub(super) fn schema(&self, forms: &Forms) -> Option<Schema> {
+        let Modes { decimal, time, binary } = forms.modes;
+        Some(match self {
+            Boolean | Bits(1) => Schema::new(Type::Boolean),
+            Int16 => Schema::new(Type::Int16),
+            Int32 => Schema::new(Type::Int32),
+            Int64 => Schema::new(Type::Int64),
+            Float32 => Schema::new(Type::Float32),
+            Float64 => Schema::new(Type::Float64),
+            Numeric(None) if decimal == DecimalMode::Precise => types::variable_decimal(),
+            Numeric(size) => size.map_or_else(|| decimal.schema(0, 0), |(precision, scale)| decimal.schema(precision, scale)),
+            Money(_) if decimal == DecimalMode::Precise => Schema::decimal(forms.money_scale),
+            Money(_) => decimal.schema(0, 0),
+            Text(None) => Schema::new(Type::String),
+            Text(Some(name)) => logical(Type::String, name),
+            Enum(labels) => types::enumeration(labels),
+            Bytes => binary.schema(),
+            Bits(length) => types::bits(*length),
+            Date => time.date_schema(),
+            Time(precision) => time.time_schema(*precision),
+            ZonedTime => logical(Type::String, "time.ZonedTime"),
+            Timestamp(precision) => time.timestamp_schema(*precision),
+            ZonedTimestamp(_) => logical(Type::String, "time.ZonedTimestamp"),
+            Interval if forms.interval_as_text => logical(Type::String, "time.Interval"),
+            Interval => logical(Type::Int64, "time.MicroDuration"),
+            Hstore if forms.hstore_as_map => {
+                Schema::new(Type::Map(Schema::shared(Type::String, false), Schema::shared(Type::String, true)))
+            }
+            Hstore => logical(Type::String, "data.Json"),
+            Point => types::point(),
+            Spatial(name) => types::geometry(name),
+            Vector(element) => {
+                let name = if **element == Float64 { "data.DoubleVector" } else { "data.FloatVector" };
+                logical(Type::Array(element.schema(forms)?.into()), name)
+            }
+            Array(element, _) => {
+                let is_optional = !matches!(**element, Enum(_));
+                Schema::new(Type::Array(SchemaRef::new(element.schema(forms)?.with_optional(is_optional))))
+            }
+            Figure | Unknown => forms.includes_unknown.then(|| binary.schema())?,
+        })
+    }
+}

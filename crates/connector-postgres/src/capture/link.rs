@@ -1,0 +1,145 @@
+//! The replication connection while it streams: reports to the server, and notices its silence.
+
+use std::time::Duration;
+
+use bytes::BufMut;
+use ottla_connect_api::{ConnectError, Result, SourceBatch};
+use ottla_connector_capture::now_nanos;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::config::Settings;
+use super::outlet::{Outlet, stopped};
+use super::pgoutput::EPOCH_MICROS;
+use super::position::Lsn;
+use super::session::{READ_BYTES, Session, literal};
+use super::slot;
+use crate::connection::{has_code, quoted};
+
+/// The server writes each message by itself. A pause after a short read lets them gather, which
+/// saves most system calls and makes larger batches.
+const GATHERING: Duration = Duration::from_millis(5);
+
+pub(super) struct Link {
+    pub(super) session: Session,
+    /// How far the server has sent.
+    pub(super) received: Lsn,
+    confirmed: Lsn,
+    interval: Duration,
+    next_report: Instant,
+    limit: Duration,
+    last_heard: Instant,
+    is_drained: bool,
+}
+
+impl Link {
+    /// Starts to stream the transactions that were committed from `from` on. With 0, that is all
+    /// that the slot has. `catalog` is an ordinary session.
+    pub(super) async fn open(settings: &Settings, catalog: &mut Session, from: Lsn) -> Result<Link> {
+        slot::when_free(catalog, settings).await?;
+        let mut session = settings.connect_to_replicate().await?;
+        let query = "SELECT setting, current_setting('server_version_num') FROM pg_settings WHERE name = 'wal_sender_timeout'";
+        let facts = session.query_one(query).await?;
+        let messages = if facts.number(1) >= 140_000 { ", messages 'true'" } else { "" };
+        let options = format!("proto_version '1', publication_names {}{messages}", literal(&quoted(settings.publication())));
+        session.begin(&format!("START_REPLICATION SLOT {} LOGICAL {from} ({options})", quoted(settings.slot()))).await?;
+        while session.next().await?.tag != b'W' {}
+
+        // The server would silently start at a later place. Now that the slot is ours, it stays put.
+        let found = slot::look_up(catalog, settings).await?;
+        if let Some(gap) = slot::gap(found.as_ref(), settings, from).filter(|_| from != Lsn(0)) {
+            return Err(slot::lost(&gap, from));
+        }
+        // A busy server answers after half of its own limit at the latest.
+        let servers_limit = Duration::from_millis(u64::try_from(facts.number(0)).ok().filter(|ms| *ms > 0).unwrap_or(60_000));
+        let limit = servers_limit.min(settings.limit);
+        let interval = settings.config.millis("status.update.interval.ms").min(limit / 3);
+        let (confirmed, now) = (found.map_or(Lsn(0), |slot| slot.confirmed), Instant::now());
+        Ok(Link { session, received: confirmed, confirmed, interval, next_report: now, limit, last_heard: now, is_drained: false })
+    }
+
+    /// Confirms what is stored, and asks for a sign of life.
+    async fn report(&mut self, outlet: &mut Outlet) -> Result<()> {
+        self.confirmed = self.confirmed.max(*outlet.stored.borrow_and_update());
+        self.next_report = Instant::now() + self.interval;
+        self.send_status(self.confirmed, true).await
+    }
+
+    /// Answers a keepalive. A server that shuts down asks until all that it has sent is confirmed,
+    /// or is received by a client that confirms nothing. So this answer confirms nothing.
+    pub(super) async fn answer(&mut self) -> Result<()> {
+        self.send_status(Lsn(0), false).await
+    }
+
+    async fn send_status(&mut self, flushed: Lsn, wants_reply: bool) -> Result<()> {
+        let numbers = [self.received.max(flushed).0, flushed.0, flushed.0, (now_nanos() / 1000 - EPOCH_MICROS) as u64];
+        let write = |out: &mut bytes::BytesMut| {
+            out.put_slice(b"d\0\0\0\x26r");
+            numbers.into_iter().for_each(|number| out.put_u64(number));
+            out.put_u8(wants_reply.into());
+            Ok(())
+        };
+        self.session.send(write).await
+    }
+
+    /// Waits for more bytes, but not beyond `deadline`.
+    pub(super) async fn wait(&mut self, outlet: &mut Outlet, deadline: Instant) -> Result<()> {
+        if std::mem::take(&mut self.is_drained) {
+            sleep(GATHERING).await;
+        }
+        if Instant::now() >= self.next_report {
+            self.report(outlet).await?;
+        }
+        tokio::select! {
+            biased;
+            changed = outlet.stored.changed() => self.on_stored(changed.is_ok(), outlet).await,
+            count = self.session.fill() => {
+                (self.is_drained, self.last_heard) = (count? < READ_BYTES / 8, Instant::now());
+                Ok(())
+            }
+            () = sleep_until(deadline.min(self.next_report)) => {
+                if self.last_heard.elapsed() > self.limit { Err(self.session.silent(self.limit)) } else { Ok(()) }
+            }
+        }
+    }
+
+    /// Hands a batch to the worker. However long that takes, the server hears from us.
+    pub(super) async fn deliver(&mut self, batch: SourceBatch, outlet: &mut Outlet, settings: &Settings) -> Result<()> {
+        let (batches, start) = (outlet.batches.clone(), Instant::now());
+        let mut next_probe = start + Duration::from_secs(5);
+        loop {
+            tokio::select! {
+                biased;
+                changed = outlet.stored.changed() => self.on_stored(changed.is_ok(), outlet).await?,
+                permit = batches.reserve() => {
+                    permit.map_err(|_| stopped())?.send(Ok(batch));
+                    // The server had no chance to be heard.
+                    self.last_heard += start.elapsed();
+                    return Ok(());
+                }
+                () = sleep_until(self.next_report) => {
+                    self.report(outlet).await?;
+                    if Instant::now() >= next_probe {
+                        next_probe = Instant::now() + Duration::from_secs(5);
+                        check_not_shutting_down(settings, self.interval).await?;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn on_stored(&mut self, is_running: bool, outlet: &mut Outlet) -> Result<()> {
+        self.report(outlet).await?;
+        if is_running { Ok(()) } else { Err(stopped()) }
+    }
+}
+
+/// A server does not shut down before we have read all that it has sent, and while the worker is
+/// paused we read nothing. Only a new login shows what the server is waiting for.
+async fn check_not_shutting_down(settings: &Settings, limit: Duration) -> Result<()> {
+    match tokio::time::timeout(limit, settings.connect()).await {
+        Ok(Ok(session)) => session.close().await,
+        Ok(Err(error)) if has_code(&error, "57P03") => return Err(ConnectError::retriable(error)),
+        _ => {}
+    }
+    Ok(())
+}

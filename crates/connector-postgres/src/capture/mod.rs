@@ -1,0 +1,88 @@
+//! Change capture in Debezium's format: a snapshot of the tables, and then their changes from a
+//! replication slot. `docs/connect-postgres.md` is the manual.
+//!
+//! `plan` decides where a `task` begins. `snapshot` and `stream` read rows as text through a
+//! `session`, `tables` and `values` convert them, and `changes` keeps the `position`.
+//!
+//! Invariant: the slot is never confirmed beyond an offset that the worker has stored, and a task
+//! never starts beyond its offset unless the config allows that.
+//!
+//! Source: `io.debezium.connector.postgresql`, 3.6.1.
+
+mod catalog;
+mod changes;
+mod config;
+mod kinds;
+mod link;
+mod outlet;
+mod pgoutput;
+mod plan;
+mod position;
+mod publication;
+mod reader;
+mod session;
+mod slot;
+mod snapshot;
+mod stream;
+mod tables;
+mod task;
+mod text;
+mod values;
+
+use ottla_connect_api::{
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result, SourceConnector, SourceTask, async_trait,
+};
+
+use self::config::Settings;
+use self::position::Position;
+use self::task::CaptureTask;
+use crate::connection::has_code;
+
+pub(crate) fn plugin() -> Plugin {
+    Plugin::source("io.debezium.connector.postgresql.PostgresConnector", config::config_def, || Box::new(PostgresConnector))
+}
+
+struct PostgresConnector;
+
+#[async_trait]
+impl Connector for PostgresConnector {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        let mut problems = ottla_connector_capture::problems(config);
+        if config.optional("database.server.name").is_some_and(|name| name != config.string("topic.prefix")) {
+            problems.push(ConfigProblem::new("database.server.name", "topic.prefix has replaced database.server.name. Remove it."));
+        }
+        if problems.is_empty() {
+            match async { plan::connect(&Settings::new(config)?).await }.await {
+                Ok(session) => session.close().await,
+                Err(error) => {
+                    let key = if has_code(&error, "28P01") { "database.password" } else { "database.hostname" };
+                    problems.push(ConfigProblem::new(key, error.to_string()));
+                }
+            }
+        }
+        problems
+    }
+}
+
+#[async_trait]
+impl SourceConnector for PostgresConnector {
+    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+        Ok(Box::new(CaptureTask::start(Settings::new(config)?, &context, &offsets).await?))
+    }
+
+    /// With `always`, each new task reads all rows again.
+    fn supports_exactly_once(&self, config: &Config) -> bool {
+        config.string("snapshot.mode") != "always"
+    }
+
+    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+        let own = position::partition(config.string("topic.prefix"));
+        for (partition, offset) in offsets.iter().filter_map(|(partition, offset)| Some((partition, offset.as_ref()?))) {
+            if *partition != own {
+                return Err(ConnectError::config(format!("the partition must be {}, after topic.prefix", serde_json::Value::Object(own))));
+            }
+            Position::from_offset(offset)?;
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,42 @@
+//! The way from the running capture to the worker, and back.
+
+use ottla_connect_api::{ConnectError, JsonMap, Record, Result, SourceBatch};
+use tokio::sync::{mpsc, watch};
+
+use super::position::{Lsn, Position};
+
+/// A batch ends when the text of its rows has reached this size.
+const BATCH_BYTES: usize = 1 << 20;
+
+pub(super) struct Outlet {
+    /// It holds one batch, so a worker that does not poll makes the capture wait.
+    pub(super) batches: mpsc::Sender<Result<SourceBatch>>,
+    /// The commit of the offset that the worker has stored last.
+    pub(super) stored: watch::Receiver<Lsn>,
+    pub(super) partition: JsonMap,
+    pub(super) max_records: usize,
+}
+
+/// Returns the error that ends a capture whose task has stopped. Nobody sees it.
+pub(super) fn stopped() -> ConnectError {
+    ConnectError::failed("the task has stopped")
+}
+
+impl Outlet {
+    pub(super) fn is_full(&self, records: &[Record], bytes: usize) -> bool {
+        records.len() >= self.max_records || bytes >= BATCH_BYTES
+    }
+
+    pub(super) fn batch(&self, records: Vec<Record>, position: Option<Position>) -> SourceBatch {
+        let mut batch = SourceBatch::default();
+        batch.records = records;
+        if let Some(position) = position {
+            batch.offsets.insert(self.partition.clone(), position.to_offset());
+        }
+        batch
+    }
+
+    pub(super) async fn send(&self, records: Vec<Record>, position: Option<Position>) -> Result<()> {
+        self.batches.send(Ok(self.batch(records, position))).await.map_err(|_| stopped())
+    }
+}

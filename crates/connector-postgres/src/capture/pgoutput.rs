@@ -1,0 +1,187 @@
+//! The messages of a replication stream, in version 1 of pgoutput's protocol. In that version the
+//! server sends whole transactions, in the order of their commits.
+//!
+//! Source: PostgreSQL's manual, "Streaming Replication Protocol" and "Logical Replication Message
+//! Formats".
+
+use std::borrow::Cow;
+
+use ottla_connect_api::Result;
+use ottla_connector_capture::TableId;
+
+use super::position::Lsn;
+use super::reader::{Reader, malformed};
+
+/// PostgreSQL counts microseconds from the year 2000.
+pub(super) const EPOCH_MICROS: i64 = 946_684_800_000_000;
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Streamed<'a> {
+    Message(Lsn, Message<'a>),
+    /// Outside a transaction, the server has sent all that was committed before `end`.
+    Keepalive {
+        end: Lsn,
+        wants_reply: bool,
+    },
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Message<'a> {
+    /// `commit` is where the transaction's commit record begins.
+    Begin {
+        commit: Lsn,
+        micros: i64,
+        xid: u32,
+    },
+    Commit {
+        end: Lsn,
+    },
+    Origin {
+        lsn: Lsn,
+        name: Cow<'a, str>,
+    },
+    Relation(Relation),
+    /// The catalog says more about a type than this message does.
+    Type,
+    Row {
+        relation: u32,
+        change: RowChange<'a>,
+    },
+    Truncate(Vec<u32>),
+    /// What `pg_logical_emit_message` has written.
+    Logical {
+        is_transactional: bool,
+        prefix: Cow<'a, str>,
+        content: &'a [u8],
+    },
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum RowChange<'a> {
+    Insert(Tuple<'a>),
+    /// The old row comes only if the replica identity is full, or has changed.
+    Update(Option<Tuple<'a>>, Tuple<'a>),
+    Delete(Tuple<'a>),
+}
+
+/// A table as it was at the time of the changes that follow.
+#[derive(Debug, PartialEq)]
+pub(super) struct Relation {
+    pub(super) oid: u32,
+    pub(super) id: TableId,
+    /// The letter of `pg_class.relreplident`.
+    pub(super) identity: u8,
+    pub(super) columns: Vec<RelationColumn>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct RelationColumn {
+    pub(super) in_identity: bool,
+    pub(super) name: String,
+    pub(super) type_oid: u32,
+    pub(super) modifier: i32,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Tuple<'a> {
+    pub(super) cells: Vec<Cell<'a>>,
+    /// Whether all but the columns of the replica identity are null.
+    pub(super) is_partial: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Cell<'a> {
+    Null,
+    /// A large value that an update has left as it was.
+    Unchanged,
+    Text(&'a [u8]),
+}
+
+/// Reads the body of a `CopyData`.
+pub(super) fn parse(body: &[u8]) -> Result<Streamed<'_>> {
+    let mut reader = Reader::new(body);
+    let (kind, lsn) = (reader.u8()?, Lsn(reader.u64()?));
+    match kind {
+        b'k' => Ok(Streamed::Keepalive { end: lsn, wants_reply: reader.bytes(9)?[8] != 0 }),
+        b'w' => reader.bytes(16).and_then(|_| message(reader)).map(|message| Streamed::Message(lsn, message)),
+        _ => Err(malformed()),
+    }
+}
+
+fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
+    Ok(match reader.u8()? {
+        b'B' => {
+            Message::Begin { commit: Lsn(reader.u64()?), micros: (reader.u64()? as i64).saturating_add(EPOCH_MICROS), xid: reader.u32()? }
+        }
+        b'C' => Message::Commit { end: Lsn(reader.bytes(9).and_then(|_| reader.u64())?) },
+        b'O' => Message::Origin { lsn: Lsn(reader.u64()?), name: reader.text()? },
+        b'Y' => Message::Type,
+        b'R' => {
+            let (oid, id, identity) = (reader.u32()?, TableId::new(reader.text()?, reader.text()?), reader.u8()?);
+            let mut columns = Vec::new();
+            for _ in 0..reader.u16()? {
+                let (in_identity, name) = (reader.u8()? & 1 == 1, reader.text()?.into_owned());
+                columns.push(RelationColumn { in_identity, name, type_oid: reader.u32()?, modifier: reader.u32()? as i32 });
+            }
+            Message::Relation(Relation { oid, id, identity, columns })
+        }
+        kind @ (b'I' | b'U' | b'D') => {
+            let (relation, (first, tuple)) = (reader.u32()?, tuple(&mut reader)?);
+            let change = match (kind, first) {
+                (b'I', b'N') => RowChange::Insert(tuple),
+                (b'U', b'N') => RowChange::Update(None, tuple),
+                (b'U', b'K' | b'O') => RowChange::Update(Some(tuple), self::tuple(&mut reader)?.1),
+                (b'D', b'K' | b'O') => RowChange::Delete(tuple),
+                _ => return Err(malformed()),
+            };
+            Message::Row { relation, change }
+        }
+        b'T' => {
+            let (count, _options) = (reader.u32()?, reader.u8()?);
+            Message::Truncate((0..count).map(|_| reader.u32()).collect::<Result<_>>()?)
+        }
+        b'M' => Message::Logical { is_transactional: reader.bytes(9)?[0] & 1 == 1, prefix: reader.text()?, content: reader.counted()? },
+        _ => return Err(malformed()),
+    })
+}
+
+fn tuple<'a>(reader: &mut Reader<'a>) -> Result<(u8, Tuple<'a>)> {
+    let (kind, count) = (reader.u8()?, reader.u16()?);
+    let mut cells = Vec::with_capacity(count.into());
+    for _ in 0..count {
+        cells.push(match reader.u8()? {
+            b'n' => Cell::Null,
+            b'u' => Cell::Unchanged,
+            b't' => Cell::Text(reader.counted()?),
+            _ => return Err(malformed()),
+        });
+    }
+    Ok((kind, Tuple { cells, is_partial: kind == b'K' }))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn framed(message: &[u8]) -> Vec<u8> {
+        [b"w", &7u64.to_be_bytes()[..], &[0; 16], message].concat()
+    }
+
+    #[test]
+    fn an_update_of_a_key_has_both_rows_and_no_part_of_it_passes() {
+        let bytes = framed(b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u");
+        let old = Some(Tuple { cells: vec![Cell::Text(b"1"), Cell::Null], is_partial: true });
+        let new = Tuple { cells: vec![Cell::Text(b"2"), Cell::Unchanged], is_partial: false };
+        assert_eq!(parse(&bytes), Ok(Streamed::Message(Lsn(7), Message::Row { relation: 9, change: RowChange::Update(old, new) })));
+        assert!((0..bytes.len()).all(|length| parse(&bytes[..length]).is_err()));
+    }
+
+    proptest! {
+        #[test]
+        fn no_message_panics(kind in prop::sample::select(&b"BCORYIUDTM"[..]), rest in prop::collection::vec(prop::sample::select(&b"\0\0\0\x01\x02NKOtnu\xff"[..]), 0..60)) {
+            let _ = parse(&framed(&[&[kind][..], &rest].concat()));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Decides from the snapshot mode, the stored offset and the slot where a task begins, and makes
+//! what the server lacks for that.
+
+use ottla_connect_api::{ConnectError, Context, Result};
+use ottla_connector_capture::now_nanos;
+
+use super::config::Settings;
+use super::position::{Lsn, Position};
+use super::session::{Session, literal};
+use super::stream::Part;
+use super::{publication, slot};
+
+/// The steps of a task, in their order.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The position that the stream continues.
+    pub(super) resume: Option<Position>,
+    /// A position to store at once, so that the loss of the slot would be noticed.
+    pub(super) first: Option<Position>,
+    pub(super) catch_up: Option<Part>,
+    /// A session whose transaction sees what was committed before this place.
+    pub(super) snapshot: Option<(Session, Lsn)>,
+    pub(super) streams: bool,
+}
+
+/// Logs in as the task will, and checks that the server can do what the config asks.
+pub(super) async fn connect(settings: &Settings) -> Result<Session> {
+    let streams = settings.config.string("snapshot.mode") != "initial_only";
+    let mut session = if streams { settings.connect_to_replicate().await? } else { settings.connect().await? };
+    let facts = session.query_one("SELECT current_setting('server_version_num'), current_setting('wal_level')").await?;
+    let problem = match (facts.number(0), facts.text(1)) {
+        (..120_000, _) => "change capture needs PostgreSQL 12 or later".to_owned(),
+        (..170_000, _) if settings.config.boolean("slot.failover") => "slot.failover needs PostgreSQL 17 or later".to_owned(),
+        (_, level) if streams && level != "logical" => {
+            format!("the server's wal_level is {level}: run ALTER SYSTEM SET wal_level = logical, and restart it")
+        }
+        _ => return Ok(session),
+    };
+    Err(ConnectError::config(problem))
+}
+
+pub(super) async fn make(settings: &Settings, context: &Context, stored: Option<Position>) -> Result<Plan> {
+    let (mode, mut session) = (settings.config.string("snapshot.mode"), connect(settings).await?);
+    if mode == "initial_only" {
+        return snapshot_only(session, stored).await;
+    }
+    let mut found = slot::when_free(&mut session, settings).await?;
+    let is_published = publication::exists(&mut session, settings).await?;
+    let log_end = Lsn::parse(session.query_one("IDENTIFY_SYSTEM").await?.text(2))?;
+
+    let mut resume = stored;
+    if let Some(Position { commit, .. }) = stored {
+        let gap = slot::gap(found.as_ref(), settings, commit)
+            .or_else(|| (!is_published).then(|| format!("the publication {} does not exist", settings.publication())))
+            .or_else(|| (commit > log_end).then(|| format!("the server's log ends at {log_end}, as after a restore from a backup")));
+        match (gap, &found) {
+            (Some(gap), _) if mode == "when_needed" || mode == "always" => {
+                context.warn(&format!("{gap}, so the tables are read again; rows that were deleted meanwhile get no event"));
+                resume = None;
+            }
+            (Some(gap), _) => return Err(slot::lost(&gap, commit)),
+            (None, Some(slot)) if slot.confirmed > commit => {
+                context.warn(&format!("skipping from {commit} to {}, as offset.mismatch.strategy allows", slot.confirmed));
+            }
+            (None, _) => {}
+        }
+    }
+    publication::prepare(&mut session, settings, context).await?;
+    if found.take_if(|slot| slot.is_invalid).is_some() {
+        context.warn(&format!("replacing the replication slot {}, which the server has invalidated", settings.slot()));
+        slot::remove(&mut session, settings).await?;
+    }
+    if let Some(slot) = found.as_mut().filter(|_| !is_published) {
+        // The server cannot decode changes that are older than their publication.
+        context
+            .warn(&format!("the replication slot {} is older than its publication, so its changes until now are skipped", settings.slot()));
+        let advance = format!("SELECT end_lsn FROM pg_replication_slot_advance({}, pg_current_wal_insert_lsn())", literal(settings.slot()));
+        slot.confirmed = Lsn::parse(session.query_one(&advance).await?.text(0))?;
+    }
+
+    let mut plan = Plan { resume, streams: true, ..Plan::default() };
+    if mode == "always" || (resume.is_none() && mode != "no_data" && mode != "never") {
+        let lsn = slot::create(&mut session, settings, found.is_some()).await?;
+        plan.catch_up = match resume {
+            Some(_) => Some(Part::Before(lsn)),
+            None if found.is_some() && (stored.is_some() || !context.exactly_once) => Some(Part::RemovalsBefore(lsn)),
+            None => None,
+        };
+        return Ok(Plan { snapshot: Some((session, lsn)), ..plan });
+    }
+    if resume.is_none() {
+        let lsn = match found {
+            Some(slot) => slot.confirmed,
+            None => slot::create(&mut session, settings, false).await?,
+        };
+        plan.first = Some(Position::at(lsn, now_nanos() / 1000));
+    }
+    session.close().await;
+    Ok(plan)
+}
+
+/// Without a stream there is no need for a slot, which would only keep the log for ever.
+async fn snapshot_only(mut session: Session, stored: Option<Position>) -> Result<Plan> {
+    if stored.is_some() {
+        session.close().await;
+        return Ok(Plan::default());
+    }
+    const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ;
+        SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END";
+    let lsn = Lsn::parse(session.query_one(BEGIN).await?.text(0))?;
+    Ok(Plan { snapshot: Some((session, lsn)), ..Plan::default() })
+}

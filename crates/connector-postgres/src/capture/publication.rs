@@ -1,0 +1,127 @@
+//! Makes the publication, and warns of what it leaves out.
+//!
+//! Source: `PostgresReplicationConnection.initPublication`, `ReplicaIdentityMapper`.
+
+use std::collections::HashSet;
+
+use ottla_connect_api::{ConnectError, Context, Result};
+use ottla_connector_capture::TableId;
+use ottla_wire::common::inert;
+
+use super::catalog::{self, Listed, sql_name};
+use super::config::{Settings, identities};
+use super::session::{Row, Session, literal};
+use crate::connection::quoted;
+
+/// The codes of `skipped.operations` with PostgreSQL's words, in the order of [`look_up`].
+const OPERATIONS: [(&str, &str); 4] = [("c", "insert"), ("u", "update"), ("d", "delete"), ("t", "truncate")];
+
+async fn look_up(session: &mut Session, settings: &Settings) -> Result<Option<Row>> {
+    let columns = "pubinsert, pubupdate, pubdelete, pubtruncate, puballtables, oid";
+    Ok(session.query(&format!("SELECT {columns} FROM pg_publication WHERE pubname = {}", literal(settings.publication()))).await?.pop())
+}
+
+pub(super) async fn exists(session: &mut Session, settings: &Settings) -> Result<bool> {
+    Ok(look_up(session, settings).await?.is_some())
+}
+
+/// It must come before the slot, because the server decodes each change with the catalog of its time.
+pub(super) async fn prepare(session: &mut Session, settings: &Settings, context: &Context) -> Result<()> {
+    set_identities(session, settings).await?;
+    let tables = catalog::tables(session, settings).await?;
+    if let Some(statement) = statement(session, settings, &tables).await? {
+        tracing::info!("running {}", inert::line(&statement));
+        // Another connector may be making the same publication.
+        let ignored = "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL";
+        let block = format!("DO {}", literal(&format!("BEGIN {statement}; {ignored}; END")));
+        let doing = format!("cannot make the publication {} (an administrator can, with CREATE PUBLICATION)", settings.publication());
+        session.query(&block).await.map_err(|error| error.context(doing))?;
+    }
+    warn(session, settings, &tables, context).await
+}
+
+async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()> {
+    let rules = identities(settings.config.string("replica.identity.autoset.values")).map_err(ConnectError::config)?;
+    if rules.is_empty() {
+        return Ok(());
+    }
+    for table in catalog::tables(session, settings).await?.iter().filter(|table| table.is_captured) {
+        for (patterns, identity) in &rules {
+            if patterns.matches(&table.id.to_string())? {
+                if table.identity != *identity {
+                    session.query(&format!("ALTER TABLE {} REPLICA IDENTITY {identity}", sql_name(&table.id))).await?;
+                }
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn is_wanted(settings: &Settings, code: &str) -> bool {
+    !settings.config.list("skipped.operations").iter().any(|skipped| skipped == code)
+}
+
+/// Returns the statement that makes the publication as the config wants it, if one is needed.
+async fn statement(session: &mut Session, settings: &Settings, tables: &[Listed]) -> Result<Option<String>> {
+    let (config, name) = (&settings.config, settings.publication());
+    let (mode, found) = (config.string("publication.autocreate.mode"), look_up(session, settings).await?);
+    let wanted: Vec<&Listed> = tables.iter().filter(|table| table.is_captured && table.is_logged).collect();
+    let list = wanted.iter().map(|table| format!("ONLY {}", sql_name(&table.id))).collect::<Vec<_>>().join(", ");
+    let refusal = |problem: &str| Err(ConnectError::config(format!("publication.autocreate.mode is {mode}, but {problem}")));
+    let target = match (mode, found) {
+        ("filtered", Some(found)) if found.flag(4) => {
+            return refusal(&format!("{name} is for all tables: choose another publication.name"));
+        }
+        ("filtered", Some(found)) => {
+            let members = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {}", found.number(5))).await?;
+            let members: HashSet<i64> = members.iter().map(|row| row.number(0)).collect();
+            let differs = !wanted.is_empty() && members != wanted.iter().map(|table| table.oid).collect();
+            return Ok(differs.then(|| format!("ALTER PUBLICATION {} SET TABLE {list}", quoted(name))));
+        }
+        (_, Some(_)) => return Ok(None),
+        ("disabled", None) => return refusal(&format!("the publication {name} does not exist: make it with CREATE PUBLICATION")),
+        ("filtered", None) if wanted.is_empty() => return refusal("no table matches: check table.include.list, whose names have a schema"),
+        ("filtered", None) => format!(" FOR TABLE {list}"),
+        ("all_tables", None) => " FOR ALL TABLES".to_owned(),
+        _ => String::new(),
+    };
+    // By default truncates are published too, so that a later config can have them.
+    let published = OPERATIONS.iter().filter(|(code, _)| !config.is_set("skipped.operations") || is_wanted(settings, code));
+    let published = published.map(|(_, word)| *word).collect::<Vec<_>>().join(",");
+    let via_root = if config.boolean("publish.via.partition.root") { ", publish_via_partition_root = true" } else { "" };
+    Ok(Some(format!("CREATE PUBLICATION {}{target} WITH (publish = '{published}'{via_root})", quoted(name))))
+}
+
+async fn warn(session: &mut Session, settings: &Settings, tables: &[Listed], context: &Context) -> Result<()> {
+    let name = settings.publication();
+    let Some(found) = look_up(session, settings).await? else { return Ok(()) };
+    let members =
+        session.query(&format!("SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = {}", literal(name))).await?;
+    let members: HashSet<TableId> = members.iter().map(|row| TableId::new(row.text(0), row.text(1))).collect();
+    let report = |mut names: Vec<String>, problem: &str| {
+        if names.len() > 5 {
+            names.splice(5.., ["and more".to_owned()]);
+        }
+        if !names.is_empty() {
+            context.warn(&inert::line(&format!("{problem}: {}", names.join(", "))));
+        }
+    };
+    let names = |keep: &dyn Fn(&Listed) -> bool| tables.iter().filter(|table| keep(table)).map(|table| table.id.to_string()).collect();
+
+    if found.flag(1) || found.flag(2) {
+        let problem =
+            format!("the server refuses updates and deletes in tables of the publication {name} without a primary key or REPLICA IDENTITY");
+        report(names(&|table| table.lacks_identity && members.contains(&table.id)), &problem);
+    }
+    // A partitioned table's changes come under its own name or under those of its partitions.
+    let reached: HashSet<i64> = tables.iter().filter(|table| table.is_captured && members.contains(&table.id)).map(|it| it.root).collect();
+    let problem = format!("the publication {name} has no changes under the names of these captured tables");
+    report(names(&|table| table.is_captured && !reached.contains(&table.root)), &problem);
+    let missing = OPERATIONS.iter().enumerate().filter(|(index, (code, _))| is_wanted(settings, code) && !found.flag(*index));
+    report(missing.map(|(_, (_, word))| (*word).to_owned()).collect(), &format!("the publication {name} does not publish"));
+    if !tables.iter().any(|table| table.is_captured) {
+        context.warn("no table is captured yet: check table.include.list, whose names have a schema, as in public.orders");
+    }
+    Ok(())
+}

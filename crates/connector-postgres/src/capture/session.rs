@@ -1,0 +1,231 @@
+//! A connection in PostgreSQL's simple protocol, in which every value is text.
+//!
+//! tokio-postgres cannot replicate, and a snapshot must be read on the connection that has made the
+//! slot. Text also lets a snapshot and the stream share the code that converts values.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use ottla_connect_api::{ConnectError, Result};
+use ottla_security::internal::Stream;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::frontend;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::reader::Reader;
+use crate::connection::{Options, server_error};
+
+/// The room that a read gets.
+pub(super) const READ_BYTES: usize = 256 << 10;
+
+/// These fix the text of values, and keep a user's own time limits from ending a snapshot. Without
+/// `row_security`, a policy fails a snapshot instead of hiding rows that the stream would show.
+const SETTINGS: [(&str, &str); 10] = [
+    ("client_encoding", "UTF8"),
+    ("DateStyle", "ISO"),
+    ("IntervalStyle", "postgres"),
+    ("TimeZone", "UTC"),
+    ("bytea_output", "hex"),
+    ("extra_float_digits", "3"),
+    ("standard_conforming_strings", "on"),
+    ("statement_timeout", "0"),
+    ("idle_in_transaction_session_timeout", "0"),
+    ("row_security", "off"),
+];
+
+pub(super) struct Frame {
+    pub(super) tag: u8,
+    pub(super) body: BytesMut,
+}
+
+/// A row of a small result. A null is empty.
+pub(super) struct Row(Vec<String>);
+
+impl Row {
+    pub(super) fn text(&self, column: usize) -> &str {
+        self.0.get(column).map_or("", String::as_str)
+    }
+
+    pub(super) fn flag(&self, column: usize) -> bool {
+        self.text(column) == "t"
+    }
+
+    /// A null is 0.
+    pub(super) fn number(&self, column: usize) -> i64 {
+        self.text(column).parse().unwrap_or(0)
+    }
+}
+
+pub(super) struct Session {
+    stream: Box<dyn Stream>,
+    input: BytesMut,
+    server: String,
+    /// How long the server may stay silent while an answer is due.
+    limit: Duration,
+}
+
+impl Session {
+    pub(super) async fn open(options: &Options, replicates: bool, limit: Duration) -> Result<Session> {
+        let login = async {
+            let mut session = Session { stream: options.open().await?, input: BytesMut::new(), server: "the server".to_owned(), limit };
+            session.log_in(options, replicates).await?;
+            Ok(Session { server: options.server(), ..session })
+        };
+        options.within_limit(login).await
+    }
+
+    async fn log_in(&mut self, options: &Options, replicates: bool) -> Result<()> {
+        let names = [("user", &*options.user), ("database", &*options.database), ("application_name", &*options.application_name)];
+        let parameters = names.into_iter().chain(SETTINGS).chain(replicates.then_some(("replication", "database")));
+        self.send(|out| frontend::startup_message(parameters, out)).await?;
+        let missing = || ConnectError::config("the server asks for a password: set database.password");
+        let password = || options.password.as_ref().map(|secret| secret.expose().as_bytes()).ok_or_else(missing);
+        let mut scram: Option<ScramSha256> = None;
+        loop {
+            let frame = self.next().await?;
+            match frame.tag {
+                b'R' => {}
+                b'Z' if scram.is_none() => return Ok(()),
+                b'Z' => return Err(ConnectError::failed("the server has not proved that it knows the password")),
+                _ => continue,
+            }
+            let mut reader = Reader::new(&frame.body);
+            match (reader.u32()?, &mut scram) {
+                (0, _) => {}
+                (3, _) => {
+                    let password = password()?;
+                    self.send(|out| frontend::password_message(password, out)).await?;
+                }
+                (5, _) => {
+                    let hash = md5_hash(options.user.as_bytes(), password()?, reader.u32()?.to_be_bytes());
+                    self.send(|out| frontend::password_message(hash.as_bytes(), out)).await?;
+                }
+                (10, scram) => {
+                    let scram = scram.insert(ScramSha256::new(password()?, ChannelBinding::unsupported()));
+                    self.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)).await?;
+                }
+                (11, Some(scram)) => {
+                    scram.update(reader.rest()).map_err(ConnectError::failed)?;
+                    self.send(|out| frontend::sasl_response(scram.message(), out)).await?;
+                }
+                (12, Some(exchange)) => {
+                    exchange.finish(reader.rest()).map_err(ConnectError::failed)?;
+                    scram = None;
+                }
+                _ => return Err(ConnectError::config("pg_hba.conf asks for a method other than scram-sha-256, md5, password or cert")),
+            }
+        }
+    }
+
+    pub(super) async fn send(&mut self, write: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> Result<()> {
+        let mut out = BytesMut::new();
+        write(&mut out).map_err(ConnectError::config)?;
+        let sent = async {
+            self.stream.write_all(&out).await?;
+            self.stream.flush().await
+        };
+        match tokio::time::timeout(self.limit, sent).await {
+            Ok(result) => result.map_err(|error| self.lost(&error)),
+            Err(_) => Err(self.silent(self.limit)),
+        }
+    }
+
+    /// Returns a message that has arrived whole, or the error that the server reports in it.
+    pub(super) fn buffered(&mut self) -> Result<Option<Frame>> {
+        let Some(&[tag, a, b, c, d]) = self.input.first_chunk() else { return Ok(None) };
+        let length = i32::from_be_bytes([a, b, c, d]);
+        if length < 4 || !tag.is_ascii_alphanumeric() {
+            return Err(ConnectError::failed(format!("{} does not speak PostgreSQL's protocol", self.server)));
+        }
+        let length = length as usize - 4;
+        if self.input.len() < 5 + length {
+            return Ok(None);
+        }
+        self.input.advance(5);
+        let body = self.input.split_to(length);
+        if length > 8 * READ_BYTES {
+            // Otherwise one large row would keep its memory for good.
+            self.input = BytesMut::from(&self.input[..]);
+        }
+        if tag == b'E' { Err(reported(&body)?) } else { Ok(Some(Frame { tag, body })) }
+    }
+
+    /// Waits for more bytes without a time limit, and returns their number. It may be cancelled.
+    pub(super) async fn fill(&mut self) -> Result<usize> {
+        self.input.reserve(READ_BYTES);
+        match self.stream.read_buf(&mut self.input).await {
+            Ok(0) => Err(self.lost(&"the server has closed it")),
+            Ok(count) => Ok(count),
+            Err(error) => Err(self.lost(&error)),
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Frame> {
+        loop {
+            if let Some(frame) = self.buffered()? {
+                return Ok(frame);
+            }
+            tokio::time::timeout(self.limit, self.fill()).await.map_err(|_| self.silent(self.limit))??;
+        }
+    }
+
+    /// Sends statements, whose answers [`Session::next`] returns.
+    pub(super) async fn begin(&mut self, sql: &str) -> Result<()> {
+        self.send(|out| frontend::query(sql, out)).await
+    }
+
+    /// Runs statements, and returns their rows. After an error the session is of no more use.
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<Row>> {
+        self.begin(sql).await?;
+        let mut rows = Vec::new();
+        loop {
+            let frame = self.next().await?;
+            match frame.tag {
+                b'D' => {
+                    let cells = Reader::new(&frame.body).data_row()?;
+                    rows.push(Row(cells.iter().map(|cell| String::from_utf8_lossy(cell.unwrap_or_default()).into_owned()).collect()));
+                }
+                b'Z' => return Ok(rows),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) async fn query_one(&mut self, sql: &str) -> Result<Row> {
+        self.query(sql).await?.pop().ok_or_else(|| ConnectError::failed(format!("{} has returned no row for {sql}", self.server)))
+    }
+
+    /// Says goodbye, so that the server's log has no complaint.
+    pub(super) async fn close(mut self) {
+        let terminate = |out: &mut BytesMut| {
+            frontend::terminate(out);
+            Ok(())
+        };
+        let _ = self.send(terminate).await;
+    }
+
+    fn lost(&self, cause: &dyn std::fmt::Display) -> ConnectError {
+        ConnectError::retriable(format!("the connection to {} is lost: {cause}", self.server))
+    }
+
+    pub(super) fn silent(&self, limit: Duration) -> ConnectError {
+        ConnectError::retriable(format!("{} has not answered for {limit:?}", self.server))
+    }
+}
+
+fn reported(body: &[u8]) -> Result<ConnectError> {
+    let (mut reader, mut fields) = (Reader::new(body), Vec::new());
+    while let kind @ 1.. = reader.u8()? {
+        fields.push((kind, reader.text()?));
+    }
+    let field = |wanted: u8| fields.iter().find(|(kind, _)| *kind == wanted).map(|(_, text)| &**text);
+    Ok(server_error(field(b'C').unwrap_or_default(), field(b'M').unwrap_or_default(), field(b'D'), field(b'H')))
+}
+
+/// Returns a text as SQL reads it, given `standard_conforming_strings`. Unlike the library's form
+/// for backslashes, this one also suits the commands of replication.
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}

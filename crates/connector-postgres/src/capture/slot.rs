@@ -1,0 +1,91 @@
+//! The replication slot: whether it still has our changes, and how one is made.
+
+use std::time::Duration;
+
+use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_capture::now_nanos;
+use tokio::time::Instant;
+
+use super::config::Settings;
+use super::position::Lsn;
+use super::session::{Session, literal};
+use crate::connection::quoted;
+
+pub(super) struct Slot {
+    /// The slot has the transactions that were committed from here on.
+    pub(super) confirmed: Lsn,
+    /// Whether the server has removed log that the slot needs.
+    pub(super) is_invalid: bool,
+    /// The process that streams from it.
+    user: Option<i64>,
+}
+
+pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Result<Option<Slot>> {
+    let name = settings.slot();
+    // Older servers lack some of the columns.
+    let query = format!(
+        "SELECT plugin = 'pgoutput', database = current_database(), coalesce(confirmed_flush_lsn, '0/0'), active_pid,
+           j->>'wal_status' = 'lost' OR j->>'conflicting' = 'true' OR j->>'invalidation_reason' IS NOT NULL
+         FROM pg_replication_slots s, to_jsonb(s) j WHERE slot_name = {}",
+        literal(name)
+    );
+    let Some(row) = session.query(&query).await?.pop() else { return Ok(None) };
+    if !row.flag(0) || !row.flag(1) {
+        let other = if row.flag(0) { "belongs to another database" } else { "does not use pgoutput" };
+        return Err(ConnectError::config(format!("the replication slot {name} {other}: choose another slot.name")));
+    }
+    Ok(Some(Slot { confirmed: Lsn::parse(row.text(2))?, is_invalid: row.flag(4), user: Some(row.number(3)).filter(|pid| *pid != 0) }))
+}
+
+/// Looks the slot up once nobody uses it. The server needs a moment to notice that a task is gone.
+pub(super) async fn when_free(session: &mut Session, settings: &Settings) -> Result<Option<Slot>> {
+    let patience = settings.config.millis("slot.retry.delay.ms").saturating_mul(settings.config.count("slot.max.retries") as u32);
+    let start = Instant::now();
+    loop {
+        match look_up(session, settings).await? {
+            Some(Slot { user: Some(pid), .. }) if start.elapsed() >= patience => {
+                let used = format!("the replication slot {} is in use by the server's process {pid}", settings.slot());
+                return Err(ConnectError::retriable(format!("{used}: give each connector its own slot.name")));
+            }
+            Some(Slot { user: Some(_), .. }) => tokio::time::sleep(Duration::from_millis(100)).await,
+            slot => return Ok(slot),
+        }
+    }
+}
+
+/// Returns why the changes from `wanted` on cannot be had, if that is so.
+pub(super) fn gap(slot: Option<&Slot>, settings: &Settings, wanted: Lsn) -> Option<String> {
+    let name = settings.slot();
+    match slot {
+        None => Some(format!("the replication slot {name} does not exist")),
+        Some(slot) if slot.is_invalid => Some(format!("the server has invalidated the replication slot {name}")),
+        Some(slot) if slot.confirmed > wanted && settings.config.string("offset.mismatch.strategy") == "trust_offset" => {
+            Some(format!("the replication slot {name} has moved on to {}", slot.confirmed))
+        }
+        Some(_) => None,
+    }
+}
+
+pub(super) fn lost(gap: &str, wanted: Lsn) -> ConnectError {
+    let advice = "To read the tables again, set snapshot.mode=when_needed; to go on without the changes, delete the connector's offsets \
+                  and set snapshot.mode=no_data";
+    ConnectError::failed(format!("{gap}, so changes after the stored offset ({wanted}) are lost. {advice}"))
+}
+
+pub(super) async fn remove(session: &mut Session, settings: &Settings) -> Result<()> {
+    session.query(&format!("DROP_REPLICATION_SLOT {}", quoted(settings.slot()))).await.map(drop)
+}
+
+/// Makes the connector's slot, or else one that ends with the session, and returns where it begins.
+/// The session is then in a transaction that sees exactly what was committed before that place.
+pub(super) async fn create(session: &mut Session, settings: &Settings, is_temporary: bool) -> Result<Lsn> {
+    let command = match (is_temporary, settings.config.boolean("slot.failover")) {
+        (true, _) => format!("ottla_snapshot_{} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT", now_nanos()),
+        (false, false) => format!("{} LOGICAL pgoutput USE_SNAPSHOT", quoted(settings.slot())),
+        (false, true) => format!("{} LOGICAL pgoutput (SNAPSHOT 'use', FAILOVER)", quoted(settings.slot())),
+    };
+    session.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
+    tracing::info!("making a replication slot, which waits for the transactions that are open now");
+    let row = session.query_one(&format!("CREATE_REPLICATION_SLOT {command}")).await;
+    Lsn::parse(row.map_err(|error| error.context("cannot make a replication slot, which waits for all open transactions"))?.text(1))
+}

@@ -1,0 +1,153 @@
+//! Reads the rows that exist, in one transaction, as fast as the worker takes them.
+//!
+//! Only the last batch has an offset. So a snapshot that is cut short starts again, and with
+//! exactly-once nobody sees a part of it.
+//!
+//! Source: `RelationalSnapshotChangeEventSource`, `PostgresSnapshotChangeEventSource`.
+
+use std::sync::Arc;
+
+use ottla_connect_api::{ConnectError, Record, Result, Value};
+use ottla_connector_capture::{Change, Snapshot, now_nanos};
+use ottla_wire::common::inert;
+
+use super::catalog::{self, Listed, sql_name};
+use super::changes::Changes;
+use super::config::Settings;
+use super::outlet::Outlet;
+use super::pgoutput::{Cell, Tuple};
+use super::position::{Lsn, Position};
+use super::reader::Reader;
+use super::session::{Session, literal};
+use super::tables::{Captured, Provenance};
+use crate::connection::quoted;
+
+/// Reads all tables in the session's open transaction, which sees what was committed before `lsn`.
+pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, changes: &mut Changes, outlet: &Outlet) -> Result<()> {
+    let mut tables = Vec::new();
+    for table in catalog::tables(&mut session, settings).await? {
+        if table.is_captured && settings.filter.snapshots(&table.id)? {
+            tables.push((settings.filter.rank(&table.id)?, table));
+        }
+    }
+    tables.sort_by_key(|(rank, _)| *rank);
+    let timeout = settings.config.integer("snapshot.lock.timeout.ms");
+    let next_xid = session.query_one(&format!("SET lock_timeout = {timeout}; SELECT txid_snapshot_xmax(txid_current_snapshot())")).await?;
+    if settings.config.string("snapshot.locking.mode") == "shared" {
+        for (_, table) in &tables {
+            session.query(&format!("SELECT FROM {} LIMIT 0", sql_name(&table.id))).await.map_err(|error| failure(error, table))?;
+        }
+    }
+    let (database, micros, xid) = (settings.database().to_owned(), now_nanos() / 1000, Some(next_xid.number(0) as u32));
+    let provenance = Provenance { database, micros, xid, ..Provenance::default() };
+    let mut reading = Reading { session, lsn, provenance, settings, changes, outlet, held: None, records: Vec::new(), bytes: 0 };
+    for (index, (_, table)) in tables.iter().enumerate() {
+        reading.table(table, index == 0).await.map_err(|error| failure(error, table))?;
+    }
+    reading.release(|_| Snapshot::Last);
+    reading.session.close().await;
+    reading.changes.position = Position::at(lsn, micros);
+    outlet.send(reading.records, Some(reading.changes.position)).await
+}
+
+fn failure(error: ConnectError, table: &Listed) -> ConnectError {
+    error.context(inert::line(&format!("in the snapshot of {}", table.id)))
+}
+
+struct Reading<'a> {
+    session: Session,
+    lsn: Lsn,
+    provenance: Provenance,
+    settings: &'a Settings,
+    changes: &'a mut Changes,
+    outlet: &'a Outlet,
+    /// The last row, whose event must say whether another follows.
+    held: Option<(Arc<Captured>, Vec<Value>, Snapshot)>,
+    records: Vec<Record>,
+    bytes: usize,
+}
+
+impl Reading<'_> {
+    async fn table(&mut self, listed: &Listed, is_first: bool) -> Result<()> {
+        let attributes = catalog::attributes(&mut self.session, listed.oid).await?;
+        let types = catalog::types(&mut self.session, &attributes).await?;
+        let mut captured = Arc::new(Captured::new(listed.id.clone(), attributes, types, &self.changes.forms, &mut self.changes.events)?);
+        // The user may have no right to the columns that are left out.
+        let needed: Vec<usize> = (0..captured.attributes.len()).filter(|&index| captured.table.needs(index)).collect();
+        let columns: Vec<String> = needed.iter().map(|&index| quoted(&captured.attributes[index].name)).collect();
+        let select = format!("SELECT {} FROM {}", columns.join(", "), sql_name(&listed.id));
+        let own_query = self.settings.config.originals().get(&format!("snapshot.select.statement.overrides.{}", listed.id));
+        self.check_unchanged(listed).await?;
+        self.session.begin(own_query.unwrap_or(&select)).await?;
+
+        let (mut places, mut count) = (Vec::new(), 0u64);
+        loop {
+            let frame = self.session.next().await?;
+            match frame.tag {
+                b'T' => {
+                    let names = Reader::new(&frame.body).row_description()?;
+                    places = names.iter().map(|name| captured.attributes.iter().position(|it| it.name == *name)).collect();
+                    // A query of the user's may leave required columns out.
+                    if own_query.is_some() {
+                        let cells =
+                            (0..captured.attributes.len()).map(|it| if places.contains(&Some(it)) { Cell::Unchanged } else { Cell::Null });
+                        let row = Tuple { cells: cells.collect(), is_partial: false };
+                        if let Some(captured) = Arc::get_mut(&mut captured) {
+                            captured.admit(&row, &self.changes.forms, &mut self.changes.events)?;
+                        }
+                    }
+                }
+                b'D' => {
+                    let mut cells = vec![Cell::Null; captured.attributes.len()];
+                    for (place, text) in places.iter().zip(Reader::new(&frame.body).data_row()?) {
+                        if let (Some(place), Some(text)) = (place, text) {
+                            cells[*place] = Cell::Text(text);
+                        }
+                    }
+                    let row = captured.values(&cells, &self.changes.forms, &mut self.changes.events)?;
+                    self.release(|mark| if count == 0 && mark != Snapshot::First { Snapshot::LastInTable } else { mark });
+                    let mark = match count {
+                        0 if is_first => Snapshot::First,
+                        0 => Snapshot::FirstInTable,
+                        _ => Snapshot::True,
+                    };
+                    (self.held, count) = (Some((captured.clone(), row, mark)), count + 1);
+                    self.bytes += frame.body.len();
+                    if self.outlet.is_full(&self.records, self.bytes) && !self.records.is_empty() {
+                        self.bytes = 0;
+                        self.outlet.send(std::mem::take(&mut self.records), None).await?;
+                    }
+                }
+                b'Z' => break,
+                _ => {}
+            }
+        }
+        tracing::info!("the snapshot has read {count} rows of {}", inert::line(&listed.id.to_string()));
+        Ok(())
+    }
+
+    /// Locks a table against changes of its definition, and fails if one has come first. After a
+    /// rewrite, such as a change of a column's type, an older transaction would see no rows.
+    async fn check_unchanged(&mut self, listed: &Listed) -> Result<()> {
+        let (name, oid) = (sql_name(&listed.id), listed.oid);
+        let query = format!(
+            "SELECT FROM {name} LIMIT 0;
+             SELECT FROM pg_class WHERE oid = ANY ({oid}::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree({oid})))
+               AND (relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid) OR {}::regclass::oid <> {oid})",
+            literal(&name)
+        );
+        if self.session.query(&query).await?.is_empty() {
+            return Ok(());
+        }
+        Err(ConnectError::retriable(
+            "the table was rewritten meanwhile, so the snapshot starts again; snapshot.locking.mode=shared prevents that",
+        ))
+    }
+
+    fn release(&mut self, mark: impl FnOnce(Snapshot) -> Snapshot) {
+        if let Some((captured, row, held_mark)) = self.held.take() {
+            let source = self.provenance.source(&self.changes.events, Some(&captured.table.id), self.lsn, mark(held_mark));
+            self.changes.events.change(&captured.table, Change::Read(row), source, &mut self.records);
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Follows the slot, and hands its changes to the worker in batches.
+
+use std::time::Duration;
+
+use ottla_connect_api::{ConnectError, Record, Result, Value};
+use tokio::time::Instant;
+
+use super::catalog::{self, Attribute, Types};
+use super::changes::Changes;
+use super::config::Settings;
+use super::link::Link;
+use super::outlet::Outlet;
+use super::pgoutput::{self, Message, Relation, Streamed};
+use super::position::Lsn;
+use super::session::Session;
+use super::tables::{Captured, attributes_then};
+
+/// The least time between batches that only move the offset.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Which part of the stream is wanted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    All,
+    /// What was committed before a snapshot's place.
+    Before(Lsn),
+    /// Of that only deletes and truncates, and no offsets. A snapshot that was cut short may have
+    /// sent rows that are gone now, and the next one would not say so.
+    RemovalsBefore(Lsn),
+}
+
+pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Changes, outlet: &mut Outlet) -> Result<()> {
+    let mut catalog = settings.connect().await?;
+    let link = Link::open(settings, &mut catalog, changes.position.commit).await?;
+    let mut stream = Stream { part, settings, changes, outlet, link, catalog: Some(catalog), records: Vec::new() };
+    let result = stream.run().await;
+    let Stream { link, catalog, mut records, .. } = stream;
+    link.session.close().await;
+    if let Some(catalog) = catalog {
+        catalog.close().await;
+    }
+    // The changes before an error go out, so that the task stops exactly at its cause.
+    let position = keep_wanted(part, &mut records).then_some(changes.position);
+    if !records.is_empty() {
+        outlet.send(records, position).await?;
+    }
+    result
+}
+
+/// Drops the records that are not wanted, and returns whether the others have an offset.
+fn keep_wanted(part: Part, records: &mut Vec<Record>) -> bool {
+    let Part::RemovalsBefore(_) = part else { return true };
+    let is_removal = |value: &Value| value.is_null() || matches!(value.get("op").and_then(Value::as_str), Some("d" | "t"));
+    records.retain(|record| is_removal(&record.value.value));
+    false
+}
+
+struct Stream<'a> {
+    part: Part,
+    settings: &'a Settings,
+    changes: &'a mut Changes,
+    outlet: &'a mut Outlet,
+    link: Link,
+    /// An ordinary session. It is dropped after an error.
+    catalog: Option<Session>,
+    records: Vec<Record>,
+}
+
+impl Stream<'_> {
+    async fn run(&mut self) -> Result<()> {
+        let end = match self.part {
+            Part::All => Lsn(u64::MAX),
+            Part::Before(end) | Part::RemovalsBefore(end) => end,
+        };
+        let (mut sent, mut sent_at) = (self.changes.position, Instant::now());
+        let beat = Some(self.settings.config.millis("heartbeat.interval.ms")).filter(|beat| !beat.is_zero());
+        loop {
+            let (mut bytes, mut is_exhausted) = (0, false);
+            while !self.outlet.is_full(&self.records, bytes) {
+                let Some(frame) = self.link.session.buffered()? else {
+                    is_exhausted = true;
+                    break;
+                };
+                bytes += frame.body.len();
+                match frame.tag {
+                    b'd' => {}
+                    b'c' | b'C' | b'Z' => {
+                        return Err(ConnectError::retriable("PostgreSQL has ended the stream, as it does when it shuts down"));
+                    }
+                    _ => continue,
+                }
+                match pgoutput::parse(&frame.body)? {
+                    Streamed::Keepalive { end: lsn, wants_reply } => {
+                        self.link.received = self.link.received.max(lsn);
+                        self.changes.keepalive(lsn.min(end));
+                        if wants_reply {
+                            self.link.answer().await?;
+                        }
+                    }
+                    Streamed::Message(_, Message::Begin { commit, .. }) if commit >= end => return Ok(()),
+                    Streamed::Message(lsn, Message::Logical { is_transactional: false, .. }) if lsn > end => return Ok(()),
+                    Streamed::Message(_, Message::Relation(relation)) => self.describe(relation).await?,
+                    Streamed::Message(lsn, message) => self.changes.apply(lsn, message, &mut self.records)?,
+                }
+                if self.changes.position.commit >= end {
+                    return Ok(());
+                }
+            }
+            if let Some(heartbeat) = self.changes.events.heartbeat() {
+                self.records.push(heartbeat);
+                // No change depends on the query, so its failure is only reported.
+                if let Err(error) = self.run_action().await {
+                    self.changes.events.warn_once(&format!("heartbeat.action.query has failed: {error}"));
+                }
+            }
+            let position = keep_wanted(self.part, &mut self.records).then_some(self.changes.position);
+            if !self.records.is_empty() || (position.is_some_and(|position| position != sent) && sent_at.elapsed() >= IDLE_INTERVAL) {
+                let room = Vec::with_capacity(self.records.len());
+                let batch = self.outlet.batch(std::mem::replace(&mut self.records, room), position);
+                self.link.deliver(batch, self.outlet, self.settings).await?;
+                (sent, sent_at) = (self.changes.position, Instant::now());
+            }
+            if is_exhausted {
+                self.link.wait(self.outlet, Instant::now() + beat.map_or(IDLE_INTERVAL, |beat| beat.min(IDLE_INTERVAL))).await?;
+            }
+        }
+    }
+
+    async fn describe(&mut self, relation: Relation) -> Result<()> {
+        let mut captured = None;
+        if catalog::is_captured(self.settings, &relation.id)? {
+            let (attributes, types) = match self.look_up(&relation).await {
+                Ok(found) => found,
+                // The server or a firewall may have ended the session while it was idle.
+                Err(_) => self.look_up(&relation).await?,
+            };
+            captured = Some(Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?);
+        }
+        self.changes.tables.insert(relation.oid, captured);
+        Ok(())
+    }
+
+    async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Types)> {
+        let mut session = self.take_catalog().await?;
+        let attributes = attributes_then(relation, &catalog::attributes(&mut session, relation.oid.into()).await?);
+        let types = catalog::types(&mut session, &attributes).await?;
+        self.catalog = Some(session);
+        Ok((attributes, types))
+    }
+
+    async fn take_catalog(&mut self) -> Result<Session> {
+        match self.catalog.take() {
+            Some(session) => Ok(session),
+            None => self.settings.connect().await,
+        }
+    }
+
+    async fn run_action(&mut self) -> Result<()> {
+        if let Some(query) = self.settings.config.optional("heartbeat.action.query") {
+            let mut session = self.take_catalog().await?;
+            session.query(query).await?;
+            self.catalog = Some(session);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! The connector's one task. The capture runs beside the worker's calls, because the server must
+//! hear from it also while the worker does not poll.
+
+use std::time::Duration;
+
+use ottla_connect_api::{ConnectError, Context, ErrorKind, JsonMap, Offsets, Result, SourceBatch, SourceTask, async_trait};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::changes::Changes;
+use super::config::Settings;
+use super::outlet::Outlet;
+use super::plan::{self, Plan};
+use super::position::{self, Lsn, Position};
+use super::snapshot;
+use super::stream::{self, Part};
+
+const POLL_WAIT: Duration = Duration::from_millis(250);
+
+pub(super) struct CaptureTask {
+    batches: mpsc::Receiver<Result<SourceBatch>>,
+    /// Dropping it tells the capture to confirm the last offset, and to end.
+    stored: Option<watch::Sender<Lsn>>,
+    partition: JsonMap,
+    capture: JoinHandle<()>,
+}
+
+impl CaptureTask {
+    /// Returns once the slot exists, so every change after a task is running will be captured.
+    pub(super) async fn start(settings: Settings, context: &Context, offsets: &Offsets) -> Result<CaptureTask> {
+        let partition = position::partition(settings.config.string("topic.prefix"));
+        let stored = offsets.get(&partition).map(Position::from_offset).transpose()?.flatten();
+        let changes = Changes::new(&settings, context)?;
+        let plan = plan::make(&settings, context, stored).await?;
+
+        let (sender, batches) = mpsc::channel(1);
+        let (stored, receiver) = watch::channel(plan.resume.map_or(Lsn(0), |position| position.commit));
+        let max_records = settings.config.count("max.batch.size");
+        let mut outlet = Outlet { batches: sender, stored: receiver, partition: partition.clone(), max_records };
+        let capture = tokio::spawn(async move {
+            match run(plan, &settings, changes, &mut outlet).await {
+                Ok(()) => outlet.batches.closed().await,
+                Err(error) => drop(outlet.batches.send(Err(error)).await),
+            }
+        });
+        Ok(CaptureTask { batches, stored: Some(stored), partition, capture })
+    }
+}
+
+async fn run(plan: Plan, settings: &Settings, mut changes: Changes, outlet: &mut Outlet) -> Result<()> {
+    if let Some(position) = plan.resume {
+        changes.resume(position);
+    }
+    if let Some(position) = plan.first {
+        changes.position = position;
+        outlet.send(Vec::new(), plan.first).await?;
+    }
+    if let Some(part) = plan.catch_up {
+        Box::pin(stream::follow(part, settings, &mut changes, outlet)).await?;
+    }
+    if let Some((session, lsn)) = plan.snapshot {
+        snapshot::take(session, lsn, settings, &mut changes, outlet).await?;
+    }
+    if plan.streams { Box::pin(stream::follow(Part::All, settings, &mut changes, outlet)).await } else { Ok(()) }
+}
+
+#[async_trait]
+impl SourceTask for CaptureTask {
+    async fn poll(&mut self) -> Result<SourceBatch> {
+        match timeout(POLL_WAIT, self.batches.recv()).await {
+            // Another poll would not help. A new task connects again, and starts at the offset.
+            Ok(Some(Err(error))) if error.kind() == ErrorKind::Retriable => Err(ConnectError::failed(error)),
+            Ok(Some(result)) => result,
+            Ok(None) => Err(ConnectError::failed("the capture has ended unexpectedly")),
+            Err(_) => Ok(SourceBatch::default()),
+        }
+    }
+
+    async fn commit(&mut self, stored: &Offsets) -> Result<()> {
+        let position = stored.get(&self.partition).map(Position::from_offset).transpose()?.flatten();
+        if let (Some(position), Some(sender)) = (position, &self.stored) {
+            sender.send_if_modified(|commit| std::mem::replace(commit, position.commit) != position.commit);
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self) {
+        self.stored = None;
+        self.batches.close();
+        let _ = timeout(POLL_WAIT, &mut self.capture).await;
+        self.capture.abort();
+    }
+}
+
+impl Drop for CaptureTask {
+    fn drop(&mut self) {
+        self.capture.abort();
+    }
+}

@@ -1,0 +1,192 @@
+//! Reads the text that PostgreSQL prints for values, under the settings of our sessions.
+
+use ottla_connector_capture::types::{DAY_MICROS, epoch_days};
+
+/// Returns the days since the epoch, of `2024-02-29` or `0044-03-15 BC`.
+pub(super) fn date(text: &str) -> Option<i64> {
+    let (text, is_bc) = era(text);
+    days(text, is_bc)
+}
+
+fn era(text: &str) -> (&str, bool) {
+    text.strip_suffix(" BC").map_or((text, false), |text| (text, true))
+}
+
+fn days(text: &str, is_bc: bool) -> Option<i64> {
+    let mut parts = text.splitn(3, '-');
+    let (year, month, day): (i32, u8, u8) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    Some(epoch_days(if is_bc { 1 - year } else { year }, month, day))
+}
+
+/// Returns the microseconds of `H[:MM[:SS[.FFFFFF]]]`.
+fn clock(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let mut micros = i64::from(fraction.parse::<u32>().ok()?) * 10i64.pow(6u32.checked_sub(fraction.len().try_into().ok()?)?);
+    for (part, unit) in whole.splitn(3, ':').zip([3_600_000_000, 60_000_000, 1_000_000]) {
+        micros = micros.checked_add(i64::from(part.parse::<u32>().ok()?).checked_mul(unit)?)?;
+    }
+    Some(micros)
+}
+
+/// Returns the microseconds since midnight in UTC, of a time with or without an offset. With one,
+/// they may lie in another day.
+pub(super) fn time(text: &str) -> Option<i64> {
+    let Some(at) = text.bytes().position(|byte| byte == b'+' || byte == b'-') else { return clock(text) };
+    let offset = clock(&text[at + 1..])?;
+    clock(&text[..at])?.checked_add(if text[at..].starts_with('-') { offset } else { -offset })
+}
+
+/// Returns the microseconds since the epoch, of a timestamp with or without an offset.
+pub(super) fn timestamp(text: &str) -> Option<i64> {
+    let (text, is_bc) = era(text);
+    let (date, rest) = text.split_once(' ')?;
+    days(date, is_bc)?.checked_mul(DAY_MICROS)?.checked_add(time(rest)?)
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Interval {
+    pub(super) years: i32,
+    pub(super) months: i32,
+    pub(super) days: i32,
+    pub(super) micros: i64,
+}
+
+/// Reads `1 year -2 mons +3 days -04:05:06.7`, of which any part may be missing.
+pub(super) fn interval(text: &str) -> Option<Interval> {
+    let (mut interval, mut words) = (Interval::default(), text.split(' '));
+    while let Some(word) = words.next() {
+        match words.next().map(|unit| unit.trim_end_matches('s')) {
+            Some("year") => interval.years = word.parse().ok()?,
+            Some("mon") => interval.months = word.parse().ok()?,
+            Some("day") => interval.days = word.parse().ok()?,
+            Some(_) => return None,
+            None => interval.micros = clock(word.trim_start_matches(['+', '-']))? * if word.starts_with('-') { -1 } else { 1 },
+        }
+    }
+    Some(interval)
+}
+
+pub(super) fn hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
+    let mut bytes = Vec::with_capacity(text.len() / 2);
+    for pair in text.as_bytes().chunks(2) {
+        bytes.push(digit(pair[0])? << 4 | digit(*pair.get(1)?)?);
+    }
+    Some(bytes)
+}
+
+/// Returns a string of bits as a number: the lowest byte first, and no zeros at the high end.
+pub(super) fn bits(text: &str) -> Vec<u8> {
+    let byte = |bits: &[u8]| bits.iter().fold(0, |byte, bit| byte << 1 | u8::from(*bit == b'1'));
+    text.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect()
+}
+
+/// Takes an item from the front: one in quotes with backslashes, or a bare one up to `end`. A bare
+/// `NULL` is `None`.
+fn item(rest: &mut &str, end: char) -> Option<Option<String>> {
+    let Some(quoted) = rest.strip_prefix('"') else {
+        let (bare, after) = rest.split_at(rest.find(end).unwrap_or(rest.len()));
+        *rest = after;
+        return Some((bare != "NULL").then(|| bare.to_owned()));
+    };
+    let (mut item, mut characters) = (String::new(), quoted.chars());
+    loop {
+        match characters.next()? {
+            '"' => break,
+            '\\' => item.push(characters.next()?),
+            character => item.push(character),
+        }
+    }
+    *rest = characters.as_str();
+    Some(Some(item))
+}
+
+/// Returns the elements of an array, unless it has several dimensions.
+pub(super) fn array(text: &str, delimiter: char) -> Option<Vec<Option<String>>> {
+    // Bounds other than the usual ones come first, as in `[0:1]={4,5}`.
+    let mut rest = text.split_once('{')?.1.strip_suffix('}').filter(|inside| !inside.starts_with('{'))?;
+    let mut items = Vec::new();
+    while !rest.is_empty() {
+        items.push(item(&mut rest, delimiter)?);
+        rest = if rest.is_empty() { rest } else { rest.strip_prefix(delimiter)? };
+    }
+    Some(items)
+}
+
+/// Reads `"a"=>"1", "b"=>NULL`.
+pub(super) fn hstore(mut rest: &str) -> Option<Vec<(String, Option<String>)>> {
+    let mut entries = Vec::new();
+    while !rest.is_empty() {
+        let key = item(&mut rest, '=')??;
+        rest = rest.strip_prefix("=>")?;
+        entries.push((key, item(&mut rest, ',')?));
+        rest = if rest.is_empty() { rest } else { rest.strip_prefix(", ")? };
+    }
+    Some(entries)
+}
+
+/// What a column's default is.
+#[derive(Debug, PartialEq)]
+pub(super) enum DefaultValue {
+    Constant(String),
+    /// A function gives each row its own.
+    Generated,
+}
+
+/// Reads an expression as `pg_get_expr` prints it.
+pub(super) fn default_value(expression: &str) -> Option<DefaultValue> {
+    const CLOCKS: [&str; 5] = ["CURRENT_TIMESTAMP", "CURRENT_TIME", "CURRENT_DATE", "LOCALTIME", "LOCALTIMESTAMP"];
+    let inside = expression.strip_prefix('(').unwrap_or(expression);
+    let after_name = inside.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || it == '_' || it == '.');
+    if CLOCKS.contains(&expression) || (after_name.starts_with('(') && after_name.len() < inside.len()) {
+        return Some(DefaultValue::Generated);
+    }
+    match expression.strip_prefix('\'') {
+        Some(quoted) => Some(DefaultValue::Constant(quoted.rsplit_once('\'')?.0.replace("''", "'"))),
+        None if expression.is_empty() || expression.starts_with("NULL::") || expression.starts_with('(') => None,
+        None => Some(DefaultValue::Constant(expression.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn times_are_read() {
+        assert_eq!(date("0044-03-15 BC"), Some(-735_160));
+        assert_eq!(timestamp("0044-03-15 12:00:00+00 BC"), Some(-63_517_780_800_000_000));
+        assert_eq!(timestamp("294276-12-31 23:59:59"), None);
+        assert_eq!(time("01:00:00.5+05:30"), Some(-16_199_500_000));
+        assert_eq!(interval("-1 years +3 days -100:00:00.25"), Some(Interval { years: -1, months: 0, days: 3, micros: -360_000_250_000 }));
+    }
+
+    #[test]
+    fn defaults_are_told_apart() {
+        assert_eq!(default_value("'it''s'::text"), Some(DefaultValue::Constant("it's".to_owned())));
+        assert_eq!(default_value("(now() + '1 day'::interval)"), Some(DefaultValue::Generated));
+        assert_eq!([default_value("NULL::character varying(3)"), default_value("('a'::text || 'b'::text)")], [None, None]);
+    }
+
+    fn quoted(item: &Option<String>) -> String {
+        item.as_ref().map_or("NULL".to_owned(), |text| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")))
+    }
+
+    proptest! {
+        #[test]
+        fn arrays_and_hstores_keep_their_items(items in prop::collection::vec(prop::option::of(r#"(NULL|[a{},"\\ =>ü]){0,4}"#), 0..5)) {
+            let texts: Vec<String> = items.iter().map(quoted).collect();
+            prop_assert_eq!(array(&format!("{{{}}}", texts.join(",")), ','), Some(items.clone()));
+            let pairs: Vec<String> = texts.iter().map(|text| format!("\"k\"=>{text}")).collect();
+            prop_assert_eq!(hstore(&pairs.join(", ")), Some(items.into_iter().map(|item| ("k".to_owned(), item)).collect()));
+        }
+
+        #[test]
+        fn no_text_panics(text in r#"([-+:. {},"\\'(ü]|=>|[0-9]{1,11}| BC| days){0,12}"#) {
+            let _ = (date(&text), time(&text), timestamp(&text), interval(&text), hex(&text), bits(&text));
+            let _ = (array(&text, ','), hstore(&text), default_value(&text));
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Turns the text of a value into what an event has, and finds defaults and placeholders.
+//!
+//! Source: `PostgresValueConverter`, `PostgresDefaultValueConverter`, `UnchangedToastedPlaceholder`.
+
+use bigdecimal::RoundingMode;
+use ottla_connect_api::{BigDecimal, Bytes, SchemaRef, Struct, Type, Value};
+use ottla_connector_capture::Modes;
+use ottla_connector_capture::types::{self, BinaryMode, Converted, DecimalMode, TimeMode};
+use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::number::double;
+
+use super::kinds::{Forms, Kind};
+use super::text::{self, DefaultValue, Interval};
+
+const UNREADABLE: &str = "is out of the range of its field";
+
+/// The numbers by which the JDBC driver, and so Debezium, means `infinity` and `-infinity`.
+const INFINITE_TIMESTAMPS: [i64; 2] = [9_223_372_036_825_200_000, -9_223_372_036_832_400_000];
+const INFINITE_DAYS: [i32; 2] = [-2_147_472_692, -2_147_472_691];
+
+/// `schema` is that of the field.
+pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str) -> Converted {
+    let Modes { decimal, time, binary } = forms.modes;
+    let infinity = || ["infinity", "-infinity"].iter().position(|word| *word == text);
+    Ok(match kind {
+        Kind::Boolean | Kind::Bits(1) => Value::Boolean(matches!(text, "t" | "true" | "1")),
+        Kind::Int16 => Value::Int16(text.parse().map_err(|_| UNREADABLE)?),
+        Kind::Int32 => Value::Int32(text.parse().map_err(|_| UNREADABLE)?),
+        Kind::Int64 => Value::Int64(text.parse().map_err(|_| UNREADABLE)?),
+        Kind::Float32 => Value::Float32(text.parse().map_err(|_| UNREADABLE)?),
+        Kind::Float64 => Value::Float64(text.parse().map_err(|_| UNREADABLE)?),
+        Kind::Text(_) | Kind::Enum(_) => text.into(),
+        Kind::Numeric(size) => match (decimal, size, text) {
+            (DecimalMode::String, _, "NaN") => "NAN".into(),
+            (DecimalMode::String, _, "Infinity") => "POSITIVE_INFINITY".into(),
+            (DecimalMode::String, _, "-Infinity") => "NEGATIVE_INFINITY".into(),
+            (DecimalMode::Precise, None, _) => types::variable_decimal_value(schema, text)?,
+            _ => decimal.value(text, size.map_or(0, |(_, scale)| scale))?,
+        },
+        Kind::Money(scale) => {
+            // Only the digits and the sign are the same in every locale.
+            let digits: String = text.chars().filter(char::is_ascii_digit).collect();
+            let number = BigDecimal::new(digits.parse().map_err(|_| UNREADABLE)?, *scale);
+            let number = if text.contains(['-', '(']) { -number } else { number };
+            match decimal {
+                DecimalMode::Precise => number.with_scale_round(forms.money_scale.into(), RoundingMode::HalfUp).into(),
+                _ => decimal.value(&number.to_plain_string(), 0)?,
+            }
+        }
+        Kind::Bytes => binary.value(text.strip_prefix("\\x").and_then(text::hex).ok_or(UNREADABLE)?),
+        Kind::Bits(_) => Value::Bytes(text::bits(text).into()),
+        Kind::Date => {
+            let days = infinity().map(|sign| INFINITE_DAYS[sign]).or_else(|| text::date(text)?.try_into().ok());
+            time.date(days.ok_or(UNREADABLE)?)
+        }
+        Kind::Time(precision) => time.time(text::time(text).ok_or(UNREADABLE)?, *precision)?,
+        Kind::ZonedTime => types::zoned_time(text::time(text).ok_or(UNREADABLE)?).into(),
+        Kind::Timestamp(precision) => match infinity() {
+            Some(sign) if time == TimeMode::Nanoseconds => Value::Int64([i64::MAX, i64::MIN][sign]),
+            Some(sign) if time == TimeMode::Connect => Value::Timestamp(INFINITE_TIMESTAMPS[sign] / 1000),
+            Some(sign) => time.timestamp(INFINITE_TIMESTAMPS[sign], *precision)?,
+            None => time.timestamp(text::timestamp(text).ok_or(UNREADABLE)?, *precision)?,
+        },
+        Kind::ZonedTimestamp(_) if infinity().is_some() => text.into(),
+        Kind::ZonedTimestamp(precision) => types::zoned_timestamp(text::timestamp(text).ok_or(UNREADABLE)?, *precision).into(),
+        Kind::Interval => interval(&text::interval(text).ok_or(UNREADABLE)?, forms),
+        Kind::Hstore => hstore(text::hstore(text).ok_or(UNREADABLE)?, forms),
+        Kind::Point => {
+            let (x, y) = text.trim_matches(['(', ')']).split_once(',').ok_or(UNREADABLE)?;
+            types::point_value(schema, x.parse().map_err(|_| UNREADABLE)?, y.parse().map_err(|_| UNREADABLE)?, None)
+        }
+        Kind::Spatial(_) => {
+            let wkb = text::hex(text).ok_or(UNREADABLE)?;
+            let srid = srid(&wkb);
+            Struct::new(schema.clone(), vec![Bytes::from(wkb).into(), srid.into()]).into()
+        }
+        Kind::Vector(element) => {
+            let numbers = text.trim_matches(['[', ']']).split(',');
+            Value::Array(numbers.map(|number| convert(element, schema, forms, number)).collect::<Result<_, _>>()?)
+        }
+        Kind::Array(element, delimiter) => {
+            let Type::Array(schema) = &schema.ty else { return Err(UNREADABLE) };
+            let item = |item: Option<String>| match item {
+                Some(text) => convert(element, schema, forms, &text),
+                None if schema.optional => Ok(Value::Null),
+                None => Err("is an array of an enum with a null in it"),
+            };
+            let items = text::array(text, *delimiter).ok_or("is an array of several dimensions")?;
+            Value::Array(items.into_iter().map(item).collect::<Result<_, _>>()?)
+        }
+        Kind::Figure => binary.value(figure(text).into()),
+        Kind::Unknown => binary.value(text.into()),
+    })
+}
+
+/// Debezium adds in floating point, which can lose a microsecond. Equal events need the same sum.
+fn interval(interval: &Interval, forms: &Forms) -> Value {
+    let Interval { years, months, days, micros } = *interval;
+    let (hours, minutes, micros) = (micros / 3_600_000_000, micros / 60_000_000 % 60, micros % 60_000_000);
+    if forms.interval_as_text {
+        let seconds = BigDecimal::new(micros.into(), 6).normalized().to_plain_string();
+        return format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S").into();
+    }
+    let days = (f64::from(years) * 12.0 + f64::from(months)) * (365.25 / 12.0) + f64::from(days);
+    let seconds = (micros / 1_000_000) as f64 + (micros % 1_000_000) as f64 / 1e6;
+    Value::Int64(((((days * 24.0 + hours as f64) * 60.0 + minutes as f64) * 60.0 + seconds) * 1e6) as i64)
+}
+
+fn hstore(mut entries: Vec<(String, Option<String>)>, forms: &Forms) -> Value {
+    sort_as_map(&mut entries, |(key, _)| key.as_str());
+    if forms.hstore_as_map {
+        return Value::Map(entries.into_iter().map(|(key, value)| (key.into(), value.into())).collect());
+    }
+    serde_json::Value::Object(entries.into_iter().map(|(key, value)| (key, value.into())).collect()).to_string().into()
+}
+
+/// Returns the coordinate system in the header of PostGIS's extended WKB.
+fn srid(wkb: &[u8]) -> Option<i32> {
+    let read = if *wkb.first()? == 1 { i32::from_le_bytes } else { i32::from_be_bytes };
+    let number = |at: usize| wkb.get(at..)?.first_chunk().copied().map(read);
+    number(5).filter(|_| number(1).is_some_and(|kind| kind & 0x2000_0000 != 0))
+}
+
+/// Writes the numbers in a figure as Java does.
+fn figure(text: &str) -> String {
+    const MARKS: [char; 9] = ['(', ')', '[', ']', '{', '}', '<', '>', ','];
+    let piece = |piece: &str| {
+        let (number, mark) = piece.split_at(piece.trim_end_matches(MARKS).len());
+        number.parse().map_or_else(|_| piece.to_owned(), |number| double(number) + mark)
+    };
+    text.split_inclusive(MARKS).map(piece).collect()
+}
+
+/// Converts a text that the server has not printed for the column, so its scale may be another.
+fn constant(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str) -> Option<Value> {
+    let Kind::Numeric(Some((_, scale))) = kind else { return convert(kind, schema, forms, text).ok() };
+    let scaled = types::decimal(text).ok()?.with_scale_round((*scale).into(), RoundingMode::HalfUp);
+    convert(kind, schema, forms, &scaled.to_plain_string()).ok()
+}
+
+/// Returns the default of a column's schema. As in Debezium, only some types have one, and that of
+/// a function is the type's zero.
+pub(super) fn default_of(type_name: &str, kind: &Kind, schema: &SchemaRef, forms: &Forms, expression: &str) -> Option<Value> {
+    let zero = match type_name {
+        "bool" | "bit" | "varbit" | "int2" | "int4" | "int8" | "float4" | "float8" => "0",
+        "numeric" => "0.0",
+        "text" | "varchar" | "bpchar" | "xml" => "",
+        "json" | "jsonb" => "{}",
+        "uuid" => "00000000-0000-0000-0000-000000000000",
+        "date" => "1970-01-01",
+        "time" | "interval" => "00:00:00",
+        "timestamp" | "timestamptz" => "1970-01-01 00:00:00",
+        _ if matches!(kind, Kind::Enum(_)) && expression.starts_with('\'') => "",
+        _ => return None,
+    };
+    let value = match text::default_value(expression)? {
+        DefaultValue::Constant(text) => constant(kind, schema, forms, &text),
+        DefaultValue::Generated => constant(kind, schema, forms, zero),
+    };
+    value.filter(|value| !matches!(value, Value::Struct(_)))
+}
+
+/// Returns what a required field has for a column that a deleted row lacks. Null leaves the choice
+/// to the schema.
+pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Value {
+    let zero = match kind {
+        _ if schema.optional || schema.default.is_some() => None,
+        Kind::Numeric(_) | Kind::Money(_) => Some("0"),
+        Kind::Hstore => Some(""),
+        Kind::Point => Some("(0,0)"),
+        Kind::Spatial(_) => Some("010700000000000000"),
+        _ => None,
+    };
+    zero.and_then(|zero| constant(kind, schema, forms, zero)).unwrap_or_default()
+}
+
+/// Returns what stands for a large value that an update has not changed.
+pub(super) fn unavailable(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Converted {
+    let (bytes, text) = (&forms.placeholder, || String::from_utf8_lossy(&forms.placeholder).into_owned());
+    let numbers = |make: fn(i8) -> Value| Value::Array(bytes.iter().map(|byte| make(*byte as i8)).collect());
+    Ok(match (kind, &schema.ty) {
+        (Kind::Hstore, _) => hstore(vec![(text(), Some(text()))], forms),
+        (Kind::Bytes | Kind::Unknown | Kind::Figure, _) if forms.modes.binary == BinaryMode::Bytes => Value::Bytes(bytes.clone().into()),
+        (_, Type::String) => text().into(),
+        (Kind::Array(element, _), Type::Array(items)) => match (&**element, &items.ty) {
+            (_, Type::Int32) if items.logical().is_none() => numbers(|byte| Value::Int32(byte.into())),
+            (_, Type::Int64) if items.logical().is_none() => numbers(|byte| Value::Int64(byte.into())),
+            (Kind::Text(Some("data.Uuid")), _) => Value::Array(vec![name_uuid(bytes).into()]),
+            _ => Value::Array(vec![unavailable(element, items, forms)?]),
+        },
+        _ => return Err("is large and unchanged, so the log lacks it unless the table has REPLICA IDENTITY FULL"),
+    })
+}
+
+/// Java's `UUID.nameUUIDFromBytes`.
+fn name_uuid(bytes: &[u8]) -> String {
+    use md5::{Digest, Md5};
+    let bits = u128::from_be_bytes(Md5::digest(bytes).into()) & !(0xf << 76 | 0x3 << 62) | (0x3 << 76 | 0x2 << 62);
+    let hex = format!("{bits:032x}");
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shape_names_its_coordinate_system() {
+        let srid_of = |text| srid(&text::hex(text).unwrap());
+        assert_eq!(srid_of("0101000020E6100000000000000000F03F0000000000000040"), Some(4326));
+        assert_eq!(srid_of("0101000000000000000000F03F0000000000000040"), None);
+    }
+}
