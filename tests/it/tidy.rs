@@ -31,7 +31,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("connect-converters", &["connect-api", "schema", "serdes", "wire"]),
     ("connect-transforms", &["connect-api", "connect-converters", "wire"]),
     ("connector-aws", &["connect-api", "connect-converters", "connector-http", "security", "service", "wire"]),
-    ("connector-capture", &["connect-api", "security", "wire"]),
+    ("connector-capture", &["connect-api", "connect-converters", "connect-transforms", "wire"]),
     ("connector-file", &["connect-api", "wire"]),
     ("connector-http", &["connect-api", "connect-converters", "security", "service", "wire"]),
     ("connector-jdbc", &["connect-api", "security", "wire"]),

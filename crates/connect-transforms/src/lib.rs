@@ -12,7 +12,7 @@ mod headers;
 mod insert_field;
 mod mask_field;
 mod predicates;
-mod regex;
+pub mod regex;
 mod reshape;
 mod routers;
 #[cfg(test)]

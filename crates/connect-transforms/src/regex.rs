@@ -5,35 +5,35 @@
 use fancy_regex::Regex;
 use ottla_connect_api::{ConnectError, Result};
 
-pub(crate) struct Pattern {
+pub struct Pattern {
     whole: Regex,
     anywhere: Regex,
 }
 
-pub(crate) struct Replacement(Vec<Piece>);
+pub struct Replacement(Vec<Piece>);
 
 enum Piece {
     Literal(char),
     Group(usize),
 }
 
-pub(crate) fn check(expression: &str) -> Result<(), String> {
+pub fn check(expression: &str) -> Result<(), String> {
     Pattern::new(expression).map(drop)
 }
 
 impl Pattern {
-    pub(crate) fn new(expression: &str) -> Result<Pattern, String> {
+    pub fn new(expression: &str) -> Result<Pattern, String> {
         let compile = |expression: &str| Regex::new(expression).map_err(|error| format!("Invalid regex: {error}"));
         let expression = from_java(expression);
         Ok(Pattern { anywhere: compile(&expression)?, whole: compile(&format!(r"\A(?:{expression})\z"))? })
     }
 
-    pub(crate) fn matches(&self, topic: &str) -> Result<bool> {
+    pub fn matches(&self, topic: &str) -> Result<bool> {
         self.whole.is_match(topic).map_err(|_| too_slow(topic))
     }
 
     /// Returns `None` if the text names a group that is not there, or ends in a lone backslash.
-    pub(crate) fn replacement(&self, text: &str) -> Option<Replacement> {
+    pub fn replacement(&self, text: &str) -> Option<Replacement> {
         let (mut characters, mut pieces) = (text.chars(), Vec::new());
         while let Some(character) = characters.next() {
             pieces.push(match character {
@@ -59,7 +59,7 @@ impl Pattern {
     }
 
     /// The first match may be shorter than the topic, even if the whole topic matches too.
-    pub(crate) fn replace_first(&self, topic: &str, replacement: &Replacement) -> Result<String> {
+    pub fn replace_first(&self, topic: &str, replacement: &Replacement) -> Result<String> {
         let Some(groups) = self.anywhere.captures(topic).map_err(|_| too_slow(topic))? else { return Ok(topic.to_owned()) };
         let found = groups.get(0).map_or(0..0, |found| found.range());
         let mut replaced = topic[..found.start].to_owned();

@@ -6,10 +6,9 @@ use ottla_connect_api::ConfigType::{Boolean, Class, Int, List, Long, Password, S
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem};
 
 use crate::filter::{Patterns, key_columns};
-use crate::names::is_topic_character;
+use crate::names::{Adjustment, is_topic_character};
 use crate::table::mask_rules;
 
-const ADJUSTMENTS: &[&str] = &["none", "avro", "avro_unicode"];
 const TIME_MODES: &[&str] = &["adaptive", "adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];
 const NO_SIGNALS: &str = "signals and incremental snapshots are not supported";
 const RESTARTS: &str = "the worker restarts a failed task, with its own backoff";
@@ -60,8 +59,8 @@ const KEYS: &[ConfigKey] = &[
         "base64-url-safe",
         "hex",
     ]),
-    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(ADJUSTMENTS),
-    ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of fields fit Avro.").default("none").one_of(ADJUSTMENTS),
+    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(Adjustment::NAMES),
+    ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of fields fit Avro.").default("none").one_of(Adjustment::NAMES),
     ConfigKey::new("event.converting.failure.handling.mode", Text, "What a value does that its field cannot hold.")
         .default("warn")
         .one_of(&["fail", "warn", "skip"]),

@@ -10,19 +10,35 @@
 
 mod config;
 mod events;
+mod extract;
 mod filter;
 mod names;
+mod router;
 mod table;
+#[cfg(test)]
+mod tests;
 mod transactions;
 pub mod types;
 
 pub use config::{config_def, problems};
 pub use events::{Change, Events, Flavor, Snapshot, Source, now_nanos};
 pub use filter::{Filter, Patterns, Selection, TableId};
-use ottla_connect_api::Plugin;
+use ottla_connect_api::{ConfigDef, Plugin};
 pub use table::{Column, Table};
 pub use types::Modes;
 
+/// Returns Debezium's transforms.
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    vec![
+        Plugin::transformation(
+            "io.debezium.transforms.ExtractNewRecordState",
+            || ConfigDef::new(extract::KEYS),
+            |config| Ok(Box::new(extract::ExtractNewRecordState::new(config))),
+        ),
+        Plugin::transformation(
+            "io.debezium.transforms.ByLogicalTableRouter",
+            || ConfigDef::new(router::KEYS),
+            |config| Ok(Box::new(router::ByLogicalTableRouter::new(config)?)),
+        ),
+    ]
 }

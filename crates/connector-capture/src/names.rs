@@ -25,6 +25,8 @@ pub(crate) enum Adjustment {
 }
 
 impl Adjustment {
+    pub(crate) const NAMES: &[&str] = &["none", "avro", "avro_unicode"];
+
     pub(crate) fn of(mode: &str) -> Adjustment {
         match mode {
             "avro" => Adjustment::Avro,

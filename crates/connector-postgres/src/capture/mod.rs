@@ -42,6 +42,14 @@ pub(crate) fn plugin() -> Plugin {
     Plugin::source("io.debezium.connector.postgresql.PostgresConnector", config::config_def, || Box::new(PostgresConnector))
 }
 
+/// Gives any bytes to the parsers.
+pub fn fuzz(bytes: &[u8]) {
+    let _ = (pgoutput::parse(bytes), reader::Reader::new(bytes).data_row(), reader::Reader::new(bytes).row_description());
+    let text = String::from_utf8_lossy(bytes);
+    let _ = (text::date(&text), text::time(&text), text::timestamp(&text), text::interval(&text), text::hex(&text));
+    let _ = (text::bits(&text), text::array(&text, ','), text::hstore(&text), text::default_value(&text));
+}
+
 struct PostgresConnector;
 
 #[async_trait]

@@ -1,0 +1,215 @@
+//! `ExtractNewRecordState`, which makes a plain row of a change event.
+//!
+//! Source: `ExtractNewRecordState`, `DefaultDeleteHandlingStrategy`.
+//!
+//! Differs: the two older keys for deletes, which Debezium has removed, still
+//! work, unless the new one is set.
+
+use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
+use ottla_connect_api::{Config, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result};
+use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
+use ottla_connect_converters::schema_cache::SchemaCache;
+
+use crate::events::is_envelope;
+
+const MODE: &str = "delete.tombstone.handling.mode";
+const NO_DROPS: &str = "drop fields with ReplaceField";
+
+pub(crate) const KEYS: &[ConfigKey] = &[
+    ConfigKey::new(MODE, Text, "What becomes of a delete and of its tombstone.").default("tombstone").one_of(&[
+        "drop",
+        "tombstone",
+        "rewrite",
+        "rewrite-with-tombstone",
+        "delete-to-tombstone",
+    ]),
+    ConfigKey::new("delete.handling.mode", Text, "The older key for deletes.").default("drop").one_of(&["drop", "rewrite", "none"]),
+    ConfigKey::new("drop.tombstones", Boolean, "The older key for tombstones.").default("true"),
+    ConfigKey::new("add.fields", List, "Fields of the event to add to the row, such as op, table or source.lsn:position."),
+    ConfigKey::new("add.fields.prefix", Text, "Begins the names of those fields.").default("__"),
+    ConfigKey::new("add.headers", List, "Fields of the event to add as headers."),
+    ConfigKey::new("add.headers.prefix", Text, "Begins the names of those headers.").default("__"),
+    ConfigKey::new("route.by.field", Text, "A column whose value is the record's topic."),
+    ConfigKey::new("replace.null.with.default", Boolean, "Whether rewriting gives a null its field's default.").default("true"),
+    ConfigKey::new("drop.fields.header.name", Text, "A header that lists fields to drop.").fixed(NO_DROPS),
+    ConfigKey::new("drop.fields.from.key", Boolean, "Drops them from the key too.").default("false").fixed(NO_DROPS),
+    ConfigKey::new("drop.fields.keep.schema.compatible", Boolean, "Drops only optional ones.").default("true").fixed(NO_DROPS),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deletes {
+    Drop,
+    /// The value is null, and keeps the row's schema.
+    Null,
+    Tombstone,
+    /// The value is the old row, and every row says in `__deleted` whether it is one.
+    Rewrite,
+}
+
+/// An entry of `add.fields` or `add.headers`.
+struct Reference {
+    block: Option<String>,
+    field: String,
+    name: String,
+}
+
+impl Reference {
+    fn all(config: &Config, key: &str) -> Vec<Reference> {
+        let prefix = config.string(&format!("{key}.prefix"));
+        let parse = |entry: &String| {
+            let (path, name) =
+                entry.split_once(':').map_or((entry.as_str(), entry.replace('.', "_")), |(path, name)| (path, name.to_owned()));
+            let (block, field) = match path.split_once('.') {
+                Some((block, field)) => (Some(block), field),
+                None if ["op", "ts_ms", "ts_us", "ts_ns"].contains(&path) => (None, path),
+                None if ["id", "total_order", "data_collection_order"].contains(&path) => (Some("transaction"), path),
+                None => (Some("source"), path),
+            };
+            Reference { block: block.map(str::to_owned), field: field.to_owned(), name: format!("{prefix}{name}") }
+        };
+        config.list(key).iter().filter(|entry| !entry.is_empty()).map(parse).collect()
+    }
+
+    /// Returns the field in an envelope, unless it has none.
+    fn find(&self, envelope: &Schema) -> Option<Found> {
+        let inner = self.block.as_ref().and_then(|block| {
+            let outer = envelope.index_of(block)?;
+            Some((outer, Some(envelope.fields()[outer].schema.index_of(&self.field)?)))
+        });
+        let (outer, inner) = inner.or_else(|| Some((envelope.index_of(&self.field)?, None)))?;
+        let schema = &envelope.fields()[outer].schema;
+        let mut schema = Schema::clone(inner.map_or(schema, |inner| &schema.fields()[inner].schema));
+        (schema.optional, schema.default) = (true, None);
+        Some(Found { outer, inner, field: Field::new(&self.name, schema) })
+    }
+}
+
+struct Found {
+    outer: usize,
+    inner: Option<usize>,
+    field: Field,
+}
+
+impl Found {
+    fn value(&self, envelope: &[Value]) -> Value {
+        match (self.inner, &envelope[self.outer]) {
+            (None, value) => value.clone(),
+            (Some(inner), Value::Struct(block)) => block.values().get(inner).cloned().unwrap_or_default(),
+            _ => Value::Null,
+        }
+    }
+}
+
+/// What follows from the schema of an envelope.
+struct Layout {
+    before: usize,
+    after: usize,
+    row: SchemaRef,
+    fields: Vec<Found>,
+    headers: Vec<Found>,
+}
+
+pub(crate) struct ExtractNewRecordState {
+    deletes: Deletes,
+    keeps_tombstones: bool,
+    replaces_nulls: bool,
+    fields: Vec<Reference>,
+    headers: Vec<Reference>,
+    route: Option<String>,
+    layouts: SchemaCache<Layout>,
+}
+
+impl ExtractNewRecordState {
+    pub(crate) fn new(config: &Config) -> ExtractNewRecordState {
+        let is_old = !config.is_set(MODE) && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
+        let mode = config.string(if is_old { "delete.handling.mode" } else { MODE });
+        let deletes = match mode {
+            "drop" => Deletes::Drop,
+            "tombstone" | "none" => Deletes::Null,
+            "delete-to-tombstone" => Deletes::Tombstone,
+            _ => Deletes::Rewrite,
+        };
+        ExtractNewRecordState {
+            deletes,
+            keeps_tombstones: if is_old { !config.boolean("drop.tombstones") } else { mode == "rewrite-with-tombstone" },
+            replaces_nulls: deletes == Deletes::Rewrite && config.boolean("replace.null.with.default"),
+            fields: Reference::all(config, "add.fields"),
+            headers: Reference::all(config, "add.headers"),
+            route: config.optional("route.by.field").map(str::to_owned),
+            layouts: SchemaCache::default(),
+        }
+    }
+}
+
+fn layout(envelope: &Schema, deletes: Deletes, fields: &[Reference], headers: &[Reference]) -> Result<Layout> {
+    let place = |name| envelope.index_of(name).ok_or_else(|| ConnectError::data(format!("the change event has no field {name}")));
+    let find = |references: &[Reference]| references.iter().filter_map(|it| it.find(envelope)).collect::<Vec<_>>();
+    let (before, after, fields) = (place("before")?, place("after")?, find(fields));
+    let mut row = Schema::clone(&envelope.fields()[after].schema).with_optional(false);
+    let mut all = row.fields().to_vec();
+    if all != envelope.fields()[before].schema.fields() {
+        return Err(ConnectError::data("before and after of the change event have different fields"));
+    }
+    let deleted = (deletes == Deletes::Rewrite).then(|| Field::new("__deleted", Schema::shared(Type::String, true)));
+    for added in deleted.into_iter().chain(fields.iter().map(|found| found.field.clone())) {
+        if all.iter().any(|field| field.name == added.name) {
+            return Err(ConnectError::config(format!("the row has a field {} already: rename it in add.fields", added.name)));
+        }
+        all.push(added);
+    }
+    row.ty = Type::Struct(all);
+    Ok(Layout { before, after, row: row.into(), fields, headers: find(headers) })
+}
+
+impl Transformation for ExtractNewRecordState {
+    fn apply(&mut self, mut record: Record, _: Option<&Origin>) -> Result<Option<Record>> {
+        let (schema, mut envelope) = match std::mem::take(&mut record.value.value) {
+            Value::Struct(event) if is_envelope(event.schema()) => (event.schema().clone(), event.into_values()),
+            Value::Null => {
+                let delete = |it: &Reference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
+                record.headers.extend(self.headers.iter().filter(|it| it.field == "op").map(delete));
+                return Ok(self.keeps_tombstones.then_some(record));
+            }
+            other => {
+                record.value.value = other;
+                return Ok(Some(record));
+            }
+        };
+        let layout = self.layouts.get(&schema, || layout(&schema, self.deletes, &self.fields, &self.headers))?;
+        let header = |it: &Found| Header { key: it.field.name.clone(), data: Data::new(it.field.schema.clone(), it.value(&envelope)) };
+        record.headers.extend(layout.headers.iter().map(header));
+        let added: Vec<Value> = layout.fields.iter().map(|found| found.value(&envelope)).collect();
+        let is_delete = envelope[layout.after].is_null();
+        // A truncate has neither row.
+        let Value::Struct(row) = std::mem::take(&mut envelope[if is_delete { layout.before } else { layout.after }]) else {
+            return Ok(None);
+        };
+        if let Some(column) = &self.route {
+            match row.get(column) {
+                Some(Value::String(topic)) if !topic.trim().is_empty() => record.topic = topic.as_str().into(),
+                Some(Value::String(_) | Value::Null) => {}
+                _ => {
+                    return Err(ConnectError::config(format!(
+                        "the rows of {} have no text column {column} for route.by.field",
+                        record.topic
+                    )));
+                }
+            }
+        }
+        record.value = match self.deletes {
+            Deletes::Drop if is_delete => return Ok(None),
+            Deletes::Tombstone if is_delete => Data::default(),
+            Deletes::Null if is_delete => Data::new(row.schema().clone(), Value::Null),
+            deletes => {
+                let mut values = row.into_values();
+                for (value, field) in values.iter_mut().zip(layout.row.fields()).filter(|(value, _)| self.replaces_nulls && value.is_null())
+                {
+                    *value = field.schema.default.clone().unwrap_or_default();
+                }
+                values.extend((deletes == Deletes::Rewrite).then(|| is_delete.to_string().into()).into_iter().chain(added));
+                Data::new(layout.row.clone(), Struct::new(layout.row.clone(), values))
+            }
+        };
+        Ok(Some(record))
+    }
+}

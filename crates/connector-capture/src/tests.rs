@@ -1,0 +1,68 @@
+use ottla_connect_api::{ConfigDef, Context, Properties, Record, Schema, Transformation, Type, Value};
+
+use super::*;
+use crate::extract::ExtractNewRecordState;
+
+fn properties(lines: &str) -> Properties {
+    lines.split_whitespace().filter_map(|line| line.split_once('=')).map(|(key, value)| (key.into(), value.into())).collect()
+}
+
+/// Returns the records of changes in a table with the key `id` and the optional text `note`.
+fn records(keys: &str, changes: Vec<Change>) -> ottla_connect_api::Result<Vec<Record>> {
+    let config = config_def().parse(&properties(&format!("topic.prefix=p database.hostname=h database.user=u {keys}")))?;
+    let mut events = Events::new(&config, &Context::new("c", Some(0), |_| {}), Flavor { connector: "x", source_fields: Vec::new() })?;
+    let column = |name: &str, ty, optional| Column {
+        name: name.into(),
+        schema: Some(Schema::shared(ty, optional)),
+        type_name: "t".into(),
+        length: None,
+        scale: None,
+    };
+    let table = events.table(TableId::new("s", "t"), &[column("id", Type::Int32, false), column("note", Type::String, true)], &[0])?;
+    let mut out = Vec::new();
+    for change in changes {
+        let source = events.source(Source { micros: 0, snapshot: Snapshot::False, database: "d", sequence: None }, []);
+        events.change(&table, change, source, &mut out);
+    }
+    Ok(out)
+}
+
+fn row(id: i32) -> Vec<Value> {
+    vec![id.into(), "text".into()]
+}
+
+#[test]
+fn a_changed_key_is_a_delete_a_tombstone_and_a_create() {
+    let out = records("", vec![Change::Update(Some(row(1)), row(2))]).unwrap();
+    let shown = out.iter().map(|it| format!("{} {} {}", it.key.value, it.value.value.get("op").unwrap_or(&Value::Null), it.headers[0].key));
+    let wanted = ["Struct{id=1} d __debezium.newkey", "Struct{id=1} null __debezium.newkey", "Struct{id=2} c __debezium.oldkey"];
+    assert_eq!(shown.collect::<Vec<_>>(), wanted);
+}
+
+#[test]
+fn a_mask_hides_text_and_refuses_what_it_cannot_hide() {
+    let out = records("column.mask.with.2.chars=s.t.note", vec![Change::Create(row(1))]).unwrap();
+    assert_eq!(out[0].value.value.get("after").unwrap().to_string(), "Struct{id=1,note=**}");
+    assert!(records("column.mask.with.2.chars=s.t.id", Vec::new()).unwrap_err().to_string().contains("cannot be masked"));
+}
+
+#[test]
+fn each_mode_of_unwrapping_treats_a_delete_and_its_tombstone_in_its_way() {
+    let cases = [
+        ("", "typed null"),
+        ("delete.tombstone.handling.mode=drop drop.tombstones=false", ""),
+        ("delete.tombstone.handling.mode=delete-to-tombstone", "null"),
+        ("delete.tombstone.handling.mode=rewrite add.fields=op,source.db:base", "Struct{id=1,note=text,__deleted=true,__op=d,__base=d}"),
+        ("delete.tombstone.handling.mode=rewrite-with-tombstone", "Struct{id=1,note=text,__deleted=true} null"),
+        ("drop.tombstones=false", "null"),
+        ("delete.handling.mode=rewrite", "Struct{id=1,note=text,__deleted=true}"),
+        ("delete.handling.mode=none drop.tombstones=false", "typed null null"),
+    ];
+    for (keys, wanted) in cases {
+        let mut transform = ExtractNewRecordState::new(&ConfigDef::new(extract::KEYS).parse(&properties(keys)).unwrap());
+        let input = records("skipped.operations=none", vec![Change::Delete(row(1)), Change::Truncate]).unwrap();
+        let output = input.into_iter().filter_map(|record| transform.apply(record, None).unwrap()).map(|record| record.value);
+        let shown = output.map(|it| if it.value.is_null() && it.schema.is_some() { "typed null".to_owned() } else { it.value.to_string() });
+        assert_eq!(shown.collect::<Vec<_>>().join(" "), wanted, "{keys}");
+    }
+}
