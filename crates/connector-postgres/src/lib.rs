@@ -2,13 +2,16 @@
 //!
 //! PostgreSQL for ottla's Kafka Connect.
 
+mod capture;
 mod connection;
 mod jdbc;
 
+#[doc(hidden)]
+pub use capture::fuzz;
 use ottla_connect_api::Plugin;
 
 pub use crate::jdbc::PostgresDriver;
 
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    vec![capture::plugin()]
 }
