@@ -3,6 +3,7 @@
 
 pub use crate::aws::credentials::AwsCredentials;
 pub use crate::aws::profiles::parse_aws_profiles;
+pub use crate::aws::provider::ServerCredentials;
 pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
 pub use crate::aws::sts::{sts_url, xml_text};
@@ -11,6 +12,7 @@ pub use crate::command::words::split_command;
 pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands};
 pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
+pub use crate::oauth::assertion::sign_jwt;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::no_login::NoLogin;

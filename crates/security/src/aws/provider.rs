@@ -29,14 +29,34 @@ pub(crate) struct Provider {
     sts: StsOptions,
     /// Whether the log, at the level debug, gets the ARN of new credentials.
     logs_caller: bool,
-    runner: Runner,
+    /// Without one, a `credential_process` is refused.
+    runner: Option<Runner>,
     held: Renewing<AwsCredentials>,
+}
+
+/// The credentials of a server's variables or of its usual profile. It runs no `credential_process`.
+pub struct ServerCredentials(Provider);
+
+impl ServerCredentials {
+    /// Nothing is read yet.
+    pub fn usual() -> ServerCredentials {
+        let sts = StsOptions { region: None, uses_fips: false, max_retries: 3, max_backoff: Duration::from_secs(2) };
+        ServerCredentials(Provider { runner: None, ..Provider::new(Identity::Usual, sts, false, Duration::ZERO) })
+    }
+
+    pub fn get(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
+        self.0.credentials(now_ms)
+    }
+
+    pub fn region(&self) -> Result<Option<String>, String> {
+        self.0.region()
+    }
 }
 
 impl Provider {
     /// `process_limit` is how long a `credential_process` may run. Nothing is read yet.
     pub(crate) fn new(identity: Identity, sts: StsOptions, logs_caller: bool, process_limit: Duration) -> Provider {
-        Provider { identity, sts, logs_caller, runner: Runner::new(process_limit), held: Renewing::new("key for AWS") }
+        Provider { identity, sts, logs_caller, runner: Some(Runner::new(process_limit)), held: Renewing::new("key for AWS") }
     }
 
     pub(crate) fn credentials(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
@@ -96,7 +116,8 @@ impl Provider {
 
     async fn run(&self, words: &[String], now_ms: i64) -> Result<AwsCredentials, String> {
         let printed = |what: &str| format!("{} printed {what}", runner::name(words));
-        let credentials = AwsCredentials::of_process(self.runner.output(words).await?.expose()).map_err(printed)?;
+        let runner = self.runner.as_ref().ok_or("a server runs no commands: give it keys or a web identity")?;
+        let credentials = AwsCredentials::of_process(runner.output(words).await?.expose()).map_err(printed)?;
         match credentials.expires_at_ms.filter(|expires_at_ms| *expires_at_ms <= now_ms) {
             Some(at_ms) => Err(printed(&format!("credentials that expired {} s ago: log in again", now_ms.abs_diff(at_ms) / 1000))),
             None => Ok(credentials),

@@ -103,6 +103,15 @@ fn read_template(path: &Path) -> Result<(Object, Object), String> {
     part("header").zip(part("payload")).ok_or_else(|| format!("{} is not JSON with the objects \"header\" and \"payload\"", path.display()))
 }
 
+/// Signs claims with RS256 and the first key of a store in JKS, PKCS12 or PEM. The error follows the
+/// name of the store's file.
+pub fn sign_jwt(store: &[u8], password: Option<&str>, claims: &Value) -> Result<Secret, String> {
+    let der = Store::read(store, password).and_then(|store| store.first_key(password.unwrap_or_default()));
+    let der = der.map_err(|error| error.to_string())?;
+    let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).map_err(|_| "has no RSA key of 2048 to 4096 bits")?;
+    SigningKey::Rsa(key).sign(&json!({"alg": "RS256", "typ": "JWT"}), claims)
+}
+
 pub(super) enum SigningKey {
     Rsa(RsaKeyPair),
     P256(EcdsaKeyPair),

@@ -1,6 +1,6 @@
 //! The tokens of OAUTHBEARER: how a client gets one, and how a broker checks it.
 
-mod assertion;
+pub(crate) mod assertion;
 mod issuer;
 pub mod jwks;
 pub mod jwt;
