@@ -1,0 +1,206 @@
+//! The task of a sink whose requests are not harmless to repeat. It sends batches in the order of
+//! their records, and finds the bad record of a batch by sending each half.
+//!
+//! Invariant: while the task lives, it never repeats a request that the server has accepted.
+
+use async_trait::async_trait;
+use ottla_connect_api::{Context, ErrorKind, Origin, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+
+use crate::bad_records::{OnBadRecord, Stops};
+
+/// A record as it is sent.
+pub struct Item {
+    /// Empty if the receiver has only one.
+    pub url: String,
+    /// Items share a request only if they have the same group and the same URL.
+    pub group: String,
+    /// A deletion has none, and shares its request with no other item.
+    pub body: Option<Vec<u8>>,
+}
+
+#[async_trait]
+pub trait Receiver: Send {
+    /// Returns `None` for a record that is to be skipped.
+    fn prepare(&mut self, record: &SinkRecord) -> Result<Option<Item>>;
+
+    /// Sends one request, with its retries. An error of the kind `Data` blames one of the items.
+    async fn send(&mut self, items: &[Item]) -> Result<()>;
+}
+
+pub struct BatchLimits {
+    pub records: usize,
+    /// A record that is larger is sent alone.
+    pub bytes: usize,
+}
+
+pub struct BatchTask {
+    receiver: Box<dyn Receiver>,
+    limits: BatchLimits,
+    on_error: OnBadRecord,
+    stops: Stops,
+    context: Context,
+    /// The progress of a `put` that has failed, and that the worker may repeat.
+    interrupted: Option<Progress>,
+}
+
+struct Progress {
+    /// The origins of the records that are done, which are the first ones of the `put`.
+    done: Vec<Origin>,
+    rejections: Vec<Rejection>,
+}
+
+impl BatchTask {
+    pub fn new(receiver: Box<dyn Receiver>, limits: BatchLimits, on_error: OnBadRecord, context: Context) -> BatchTask {
+        BatchTask { receiver, limits, on_error, stops: Stops::default(), context, interrupted: None }
+    }
+
+    /// Returns the number of items that can share a request with the first one.
+    fn batch_length(&self, items: &[Item]) -> usize {
+        let (first, mut bytes) = (&items[0], 0);
+        let fits = |item: &&Item| {
+            bytes += item.body.as_ref().map_or(0, Vec::len) + 1;
+            item.body.is_some() && item.url == first.url && item.group == first.group && bytes <= self.limits.bytes
+        };
+        items.iter().take(self.limits.records).take_while(fits).count().max(1)
+    }
+
+    async fn deliver(&mut self, records: &[SinkRecord], progress: &mut Progress) -> Result<()> {
+        let (mut items, mut places, mut unfit) = (Vec::new(), Vec::<usize>::new(), Vec::new());
+        for (index, record) in records.iter().enumerate().skip(progress.done.len()) {
+            if self.stops.holds(record) {
+                continue;
+            }
+            match self.receiver.prepare(record) {
+                Ok(None) => {}
+                Ok(Some(item)) => {
+                    items.push(item);
+                    places.push(index);
+                }
+                Err(error) if error.kind() == ErrorKind::Data => {
+                    unfit.extend(self.on_error.apply(records, index, error, &self.context));
+                    self.stops.add(record, self.on_error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        // The ends of the batches that are being halved. The innermost one comes last.
+        let (mut start, mut ends) = (0, Vec::new());
+        while start < items.len() {
+            let end = ends.pop().unwrap_or_else(|| start + self.batch_length(&items[start..]));
+            match self.receiver.send(&items[start..end]).await {
+                Ok(()) => {}
+                Err(error) if error.kind() != ErrorKind::Data => {
+                    progress.done = records[..places[start]].iter().map(|record| record.origin.clone()).collect();
+                    progress.rejections.extend(unfit.into_iter().filter(|rejection| rejection.index < places[start]));
+                    return Err(error);
+                }
+                Err(_) if end - start > 1 => {
+                    ends.extend([end, start.midpoint(end)]);
+                    continue;
+                }
+                Err(error) => {
+                    progress.rejections.extend(self.on_error.apply(records, places[start], error, &self.context));
+                    self.stops.add(&records[places[start]], self.on_error);
+                    if self.on_error == OnBadRecord::Fail {
+                        (items, places) = items.into_iter().zip(places).filter(|(_, place)| !self.stops.holds(&records[*place])).unzip();
+                        ends.clear();
+                    }
+                }
+            }
+            start = end;
+        }
+        progress.rejections.extend(unfit);
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl SinkTask for BatchTask {
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        let is_repeated = |it: &Progress| records.iter().map(|record| &record.origin).take(it.done.len()).eq(&it.done);
+        let mut progress = self.interrupted.take().filter(is_repeated).unwrap_or(Progress { done: Vec::new(), rejections: Vec::new() });
+        if let Err(error) = self.deliver(records, &mut progress).await {
+            self.interrupted = Some(progress);
+            return Err(error);
+        }
+        progress.rejections.sort_by_key(|rejection| rejection.index);
+        Ok(progress.rejections)
+    }
+
+    async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
+        self.stops.limit(&mut current);
+        Ok(current)
+    }
+
+    async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
+        self.interrupted = None;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use ottla_connect_api::{ConnectError, Data, Record};
+
+    use super::*;
+
+    /// Refuses `x`, cannot prepare `u`, and is away the first time that it gets `w`.
+    struct Picky {
+        accepted: Arc<Mutex<Vec<String>>>,
+        was_away: bool,
+    }
+
+    #[async_trait]
+    impl Receiver for Picky {
+        fn prepare(&mut self, record: &SinkRecord) -> Result<Option<Item>> {
+            match record.record.value.value.to_string() {
+                text if text == "u" => Err(ConnectError::data("unfit")),
+                text => Ok(Some(Item { url: String::new(), group: String::new(), body: Some(text.into_bytes()) })),
+            }
+        }
+
+        async fn send(&mut self, items: &[Item]) -> Result<()> {
+            let text: String = items.iter().map(|item| char::from(item.body.as_ref().unwrap()[0])).collect();
+            if text.contains('w') && !std::mem::replace(&mut self.was_away, true) {
+                return Err(ConnectError::retriable("away"));
+            }
+            if text.contains('x') {
+                return Err(ConnectError::data("bad"));
+            }
+            self.accepted.lock().unwrap().push(text);
+            Ok(())
+        }
+    }
+
+    /// Puts a record for each letter until that succeeds. Capitals are in another partition. It
+    /// returns the requests and the rejections.
+    async fn put(letters: &str, on_error: OnBadRecord) -> (String, Vec<usize>) {
+        let accepted = Arc::default();
+        let receiver = Box::new(Picky { accepted: Arc::clone(&accepted), was_away: false });
+        let mut task = BatchTask::new(receiver, BatchLimits { records: 4, bytes: 100 }, on_error, Context::new("c", None, |_| {}));
+        let record = |(offset, letter): (i64, char)| SinkRecord {
+            record: Record::new("t", Data::default(), Data::schemaless(letter.to_string())),
+            origin: Origin::new(TopicPartition::new("t", letter.is_uppercase().into()), offset),
+        };
+        let records: Vec<SinkRecord> = (0..).zip(letters.chars()).map(record).collect();
+        loop {
+            if let Ok(rejections) = task.put(&records).await {
+                return (accepted.lock().unwrap().join(" "), rejections.iter().map(|it| it.index).collect());
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn only_bad_records_are_rejected_and_nothing_is_sent_twice() {
+        assert_eq!(put("auxbcdwuef", OnBadRecord::Report).await, ("a bc dwef".to_owned(), vec![1, 2, 7]));
+        assert_eq!(put("auxb", OnBadRecord::Ignore).await, ("a b".to_owned(), vec![]));
+    }
+
+    #[tokio::test]
+    async fn a_record_that_fails_the_task_stops_its_own_partition() {
+        assert_eq!(put("abxcDeF", OnBadRecord::Fail).await, ("ab DF".to_owned(), vec![2]));
+        assert_eq!(put("aubC", OnBadRecord::Fail).await, ("aC".to_owned(), vec![1]));
+    }
+}

@@ -1,0 +1,122 @@
+//! Sends a request, and gives each failure the kind that tells the worker what to do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use hyper::header::{HeaderValue, RETRY_AFTER, USER_AGENT};
+use hyper::{HeaderMap, Method, Request, StatusCode};
+use ottla_connect_api::{ConnectError, Result};
+use ottla_security::tls::ClientTls;
+use ottla_service::http_client::{HttpClient, HttpErrorKind, Limits};
+use ottla_wire::common::inert;
+use serde_json::Value;
+
+use crate::url;
+
+/// The most characters of another system's text that a message repeats.
+const MAX_EXCERPT: usize = 400;
+
+#[derive(Clone)]
+pub struct Client(HttpClient);
+
+/// A response, whatever its status is.
+pub struct Reply {
+    pub server: String,
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+}
+
+impl Client {
+    pub fn new(tls: Option<Arc<ClientTls>>, connect_timeout: Duration, response_timeout: Duration) -> Client {
+        Client(HttpClient::new(tls, Limits { connect_timeout, response_timeout, ..Limits::default() }))
+    }
+
+    /// Sends a request once. The error is retriable if the server is away or late.
+    pub async fn send(&self, method: Method, url: &str, mut headers: HeaderMap, body: Bytes) -> Result<Reply> {
+        let url = url::parse(url).map_err(ConnectError::failed)?;
+        let server = url::server(&url);
+        headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("ottla/", env!("CARGO_PKG_VERSION"))));
+        let mut request = Request::new(body);
+        (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, url, headers);
+        match self.0.send(request).await {
+            Ok(response) => {
+                let (head, body) = response.into_parts();
+                Ok(Reply { server, status: head.status, headers: head.headers, body })
+            }
+            Err(error) if matches!(error.kind, HttpErrorKind::Unreachable | HttpErrorKind::TimedOut | HttpErrorKind::Lost) => {
+                Err(ConnectError::retriable(format!("{server}: {error}")))
+            }
+            Err(error) => Err(ConnectError::failed(format!("{server}: {error}"))),
+        }
+    }
+}
+
+impl Reply {
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// Returns the body, or null if it is not JSON.
+    pub fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+
+    /// Returns how many seconds the server has asked to be left alone.
+    pub fn retry_after(&self) -> Option<Duration> {
+        self.header(RETRY_AFTER.as_str())?.parse().ok().map(Duration::from_secs)
+    }
+
+    /// Says who answered what. `detail` is the server's own explanation.
+    pub fn describe(&self, detail: &str) -> String {
+        let Reply { server, status, .. } = self;
+        match excerpt(detail).as_str() {
+            _ if status.is_redirection() && detail.is_empty() => format!("{server} answered {status}, and redirects are not followed"),
+            "" => format!("{server} answered {status}"),
+            detail => format!("{server} answered {status}: {detail}"),
+        }
+    }
+
+    /// Returns the error of a status that is not the fault of a record. `login` names the keys to
+    /// check if the server refuses the connector.
+    pub fn error(&self, detail: &str, login: &str) -> ConnectError {
+        let message = self.describe(detail);
+        match self.status.as_u16() {
+            status if is_passing(status) => ConnectError::retriable(message),
+            401 => ConnectError::failed(format!("{message}; check {login}")),
+            403 => ConnectError::failed(format!("{message}; check {login}, and the rights of that login")),
+            _ => ConnectError::failed(message),
+        }
+    }
+}
+
+/// Returns whether a status means that the server is busy or unwell, so the request may succeed later.
+pub fn is_passing(status: u16) -> bool {
+    matches!(status, 408 | 429 | 500 | 502..)
+}
+
+/// Returns the beginning of a text from outside, as one line that a terminal only shows.
+pub fn excerpt(text: &str) -> String {
+    let text = text.trim();
+    match text.char_indices().nth(MAX_EXCERPT) {
+        Some((end, _)) => format!("{}...", inert::line(&text[..end])),
+        None => inert::line(text).into_owned(),
+    }
+}
+
+/// Returns the value of `Authorization` for a user and a password.
+pub fn basic(user: &str, password: &str) -> HeaderValue {
+    HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))).expect("Base64 is valid in a header")
+}
+
+/// Returns the value of `Authorization` for a token.
+pub fn bearer(token: &str) -> Result<HeaderValue> {
+    HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| ConnectError::failed("the access token cannot be sent in a header"))
+}

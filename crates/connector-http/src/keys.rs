@@ -1,0 +1,63 @@
+//! Short forms for the tables of keys, and for the problems of their values.
+
+use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError};
+
+/// Settings that are ready for use, or the first problem that a config has.
+pub type Checked<T> = Result<T, ConfigProblem>;
+
+pub const NO_PROXY: &str = "connectors use no proxy";
+
+pub const fn text(name: &'static str, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::String, doc)
+}
+
+pub const fn secret(name: &'static str, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::Password, doc)
+}
+
+pub const fn list(name: &'static str, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::List, doc)
+}
+
+pub const fn flag(name: &'static str, default: &'static str, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::Boolean, doc).default(default)
+}
+
+pub const fn number(name: &'static str, default: &'static str, min: i64, doc: &'static str) -> ConfigKey {
+    ConfigKey::new(name, ConfigType::Long, doc).default(default).at_least(min)
+}
+
+/// The first word is the default.
+pub const fn choice(name: &'static str, words: &'static [&'static str], doc: &'static str) -> ConfigKey {
+    text(name, doc).default(words[0]).one_of(words)
+}
+
+/// A key of the original that may only have its default.
+pub const fn lacking(name: &'static str, default: &'static str, reason: &'static str) -> ConfigKey {
+    text(name, "Only the default is supported.").default(default).fixed(reason)
+}
+
+/// Adds the keys that Confluent's commercial connectors require. They say where a licence is kept
+/// and how topics for responses are made, and neither exists here.
+pub fn with_confluent_keys(def: ConfigDef) -> ConfigDef {
+    const UNUSED: &str = "Has no effect, because the connector needs no licence and writes no topic of responses.";
+    const NO_REPORTS: &str = "responses are not written to a topic; errors.deadletterqueue.topic.name gets the records that fail";
+    def.with_prefix("confluent.topic.").with_keys(&[
+        secret("confluent.license", UNUSED),
+        text("reporter.bootstrap.servers", UNUSED),
+        text("reporter.result.topic.replication.factor", UNUSED),
+        text("reporter.error.topic.replication.factor", UNUSED),
+        lacking("reporter.result.topic.name", "", NO_REPORTS),
+        lacking("reporter.error.topic.name", "", NO_REPORTS),
+    ])
+}
+
+/// Returns a problem whose message names its key. It does not repeat the value.
+pub fn problem(key: &str, reason: &str) -> ConfigProblem {
+    ConfigProblem::new(key, format!("Invalid configuration {key}: {reason}"))
+}
+
+/// Returns the error of a task that cannot start.
+pub fn refusal(problem: ConfigProblem) -> ConnectError {
+    ConnectError::config(problem.message)
+}

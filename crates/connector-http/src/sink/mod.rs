@@ -1,0 +1,146 @@
+//! The sink that sends records in the bodies of HTTP requests.
+
+mod oauth;
+mod settings;
+mod template;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use hyper::{Method, StatusCode};
+use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, Plugin, Properties, Result, Value};
+use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
+
+use self::settings::{Format, Settings};
+use crate::bad_records::{null_value, place};
+use crate::batches::{BatchLimits, BatchTask, Item, Receiver};
+use crate::client::{Reply, is_passing};
+use crate::keys::{Checked, refusal};
+
+/// A batch ends at this size, even if it could take more records.
+const MAX_BATCH_BYTES: usize = 16 << 20;
+
+pub(crate) fn plugins() -> Vec<Plugin> {
+    vec![
+        Plugin::sink("io.confluent.connect.http.HttpSinkConnector", settings::confluent_keys, || {
+            Box::new(HttpSink(Settings::of_confluent))
+        }),
+        Plugin::sink("io.aiven.kafka.connect.http.HttpSinkConnector", settings::aiven_keys, || Box::new(HttpSink(Settings::of_aiven))),
+    ]
+}
+
+struct HttpSink(fn(&Config) -> Checked<Settings>);
+
+#[async_trait]
+impl Connector for HttpSink {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        self.0(config).err().into_iter().collect()
+    }
+
+    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+        Ok(vec![Properties::new(); max_tasks])
+    }
+}
+
+#[async_trait]
+impl SinkConnector for HttpSink {
+    async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
+        let settings = self.0(config).map_err(refusal)?;
+        let (limits, on_error) = (BatchLimits { records: settings.batch_size, bytes: MAX_BATCH_BYTES }, settings.on_error);
+        Ok(Box::new(BatchTask::new(Box::new(Endpoint { settings, context: context.clone() }), limits, on_error, context)))
+    }
+}
+
+struct Endpoint {
+    settings: Settings,
+    context: Context,
+}
+
+impl Endpoint {
+    /// Sends a request. If the server refuses a token, it asks for a new one once.
+    async fn request(&mut self, url: &str, body: Option<&Bytes>) -> Result<Reply> {
+        let Settings { client, method, headers, oauth, .. } = &mut self.settings;
+        let mut may_renew = true;
+        loop {
+            let mut headers = headers.clone();
+            if let Some(oauth) = oauth {
+                headers.insert(AUTHORIZATION, oauth.authorization(client).await.map_err(|error| error.context("Cannot get a token"))?);
+            }
+            if body.is_none() {
+                headers.remove(CONTENT_TYPE);
+            }
+            let reply =
+                client.send(body.map_or(Method::DELETE, |_| method.clone()), url, headers, body.cloned().unwrap_or_default()).await?;
+            match oauth {
+                Some(oauth) if reply.status == StatusCode::UNAUTHORIZED && may_renew => oauth.forget(),
+                _ => return Ok(reply),
+            }
+            may_renew = false;
+        }
+    }
+
+    fn error(&self, reply: &Reply) -> ConnectError {
+        match reply.status.as_u16() {
+            400 | 409 | 413 | 422 => ConnectError::data(reply.describe(&reply.text())),
+            404 | 410 | 414 if self.settings.url.depends_on_record() => ConnectError::data(reply.describe("")),
+            // The bodies of these tend to repeat the path or the login.
+            300..=405 => reply.error("", self.settings.login_keys),
+            _ => reply.error(&reply.text(), self.settings.login_keys),
+        }
+    }
+}
+
+#[async_trait]
+impl Receiver for Endpoint {
+    fn prepare(&mut self, given: &SinkRecord) -> Result<Option<Item>> {
+        let (settings, record) = (&self.settings, &given.record);
+        let body = match (&record.value.value, settings.format) {
+            (Value::Null, _) => match settings.on_null.as_str() {
+                "delete" => None,
+                "fail" if settings.format == Format::TextOrJson => return Err(ConnectError::data("the record's value is null")),
+                "fail" => return Err(null_value("ignore or delete")),
+                "log" => {
+                    tracing::info!("Skipped {}, whose value is null", place(given));
+                    return Ok(None);
+                }
+                _ => return Ok(None),
+            },
+            (Value::Bytes(bytes), Format::Text | Format::TextOrJson) => Some(bytes.to_vec()),
+            (value @ Value::String(_), Format::TextOrJson) | (value, Format::Text) => Some(value.to_string().into_bytes()),
+            _ => {
+                let mut json = Vec::new();
+                crate::json::write(&record.value, settings.has_numeric_decimals, &mut json)?;
+                Some(json)
+            }
+        };
+        let group = settings.batch_key.as_ref().filter(|_| body.is_some()).map(|key| key.fill(record)).transpose()?;
+        Ok(Some(Item { url: settings.url.fill_url(record)?, group: group.unwrap_or_default(), body }))
+    }
+
+    async fn send(&mut self, items: &[Item]) -> Result<()> {
+        let [prefix, separator, suffix] = self.settings.framing.each_ref().map(String::as_bytes);
+        let bodies: Option<Vec<&[u8]>> = items.iter().map(|item| item.body.as_deref()).collect();
+        let body = bodies.map(|bodies| Bytes::from([prefix, &bodies.join(separator), suffix].concat()));
+        let mut retries = self.settings.retries;
+        loop {
+            let reply = match self.request(&items[0].url, body.as_ref()).await {
+                Ok(reply) => reply,
+                Err(error) => {
+                    retries.after(error, None, &self.context).await?;
+                    continue;
+                }
+            };
+            let status = reply.status.as_u16();
+            // A deletion that is repeated finds nothing.
+            if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410) && self.settings.url.depends_on_record()) {
+                return Ok(());
+            }
+            let error = self.error(&reply);
+            let listed = self.settings.retried_statuses.as_ref();
+            let is_retried = listed.map_or(is_passing(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
+            if !is_retried || retries.after(ConnectError::retriable(&error), reply.retry_after(), &self.context).await.is_err() {
+                return Err(error);
+            }
+        }
+    }
+}

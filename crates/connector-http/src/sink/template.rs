@@ -1,0 +1,116 @@
+//! Texts with `${topic}`, `${key}` and `${FIELD}`, which each record fills in.
+
+use ottla_connect_api::{ConnectError, Record, Result, Value};
+
+use crate::url;
+
+/// A text, then a variable, and so on. The last part is a text.
+pub(super) struct Template(Vec<String>);
+
+impl Template {
+    pub(super) fn parse(text: &str) -> Result<Template, &'static str> {
+        let mut pieces = text.split("${");
+        let mut parts = vec![pieces.next().unwrap_or_default().to_owned()];
+        for piece in pieces {
+            let (name, after) = piece.split_once('}').filter(|(name, _)| !name.is_empty()).ok_or("expected a name and } after ${")?;
+            // A reference to a secret would otherwise pass for the name of a field.
+            if name.contains(':') {
+                return Err("a reference of the form ${PROVIDER:...} was not replaced: check the worker's config.providers");
+            }
+            parts.extend([name.to_owned(), after.to_owned()]);
+        }
+        Ok(Template(parts))
+    }
+
+    /// Parses a URL whose server no record can change.
+    pub(super) fn parse_url(text: &str) -> Result<Template, &'static str> {
+        let template = Template::parse(text)?;
+        if template.0.len() > 1 && !template.0[0].split_once("://").is_some_and(|(_, rest)| rest.contains(['/', '?'])) {
+            return Err("a variable may only stand in the path or in the query");
+        }
+        url::parse(&template.0.join(""))?;
+        Ok(template)
+    }
+
+    /// Returns whether two records of a topic can give different texts.
+    pub(super) fn depends_on_record(&self) -> bool {
+        self.0.iter().skip(1).step_by(2).any(|name| name != "topic")
+    }
+
+    pub(super) fn fill(&self, record: &Record) -> Result<String> {
+        self.fill_with(record, &|_, value| Ok(value))
+    }
+
+    pub(super) fn fill_url(&self, record: &Record) -> Result<String> {
+        let url = self.fill_with(record, &|name, value| match value.as_str() {
+            // Servers take these for another path even if they are escaped. A deletion could then
+            // hit a whole collection.
+            "" | "." | ".." => Err(ConnectError::data(format!("${{{name}}} is {value:?}, which cannot stand in a URL"))),
+            _ => Ok(url::escape(&value)),
+        })?;
+        url::parse(&url).map_err(|_| ConnectError::data("the record makes the URL too long"))?;
+        Ok(url)
+    }
+
+    fn fill_with(&self, record: &Record, escape: &dyn Fn(&str, String) -> Result<String>) -> Result<String> {
+        let mut text = self.0[0].clone();
+        for pair in self.0[1..].chunks(2) {
+            text += &escape(&pair[0], variable(&pair[0], record)?)?;
+            text += &pair[1];
+        }
+        Ok(text)
+    }
+}
+
+fn variable(name: &str, record: &Record) -> Result<String> {
+    let whole = &record.value.value;
+    let value = match name {
+        "topic" => return Ok(record.topic.to_string()),
+        "key" => Some(&record.key.value),
+        _ => whole.get(name).or_else(|| name.split('.').try_fold(whole, Value::get)),
+    };
+    match value {
+        None | Some(Value::Null) => Err(ConnectError::data(format!("the record has no value for ${{{name}}}"))),
+        Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(ConnectError::data(format!("${{{name}}} is not a single value"))),
+        Some(Value::Bytes(bytes)) => String::from_utf8(bytes.to_vec()).map_err(|_| ConnectError::data(format!("${{{name}}} is not text"))),
+        Some(value) => Ok(value.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::Data;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn url_for(key: &str) -> Result<String> {
+        let value = Value::Map(vec![("a".into(), Value::Map(vec![("b".into(), 7.into())]))]);
+        let record = Record::new("t", Data::schemaless(key), Data::schemaless(value));
+        Template::parse_url("http://h/${topic}/${key}?n=${a.b}").unwrap().fill_url(&record)
+    }
+
+    #[test]
+    fn values_are_escaped_and_cannot_choose_the_server() {
+        assert_eq!(url_for("../a b?ü#").unwrap(), "http://h/t/..%2Fa%20b%3F%C3%BC%23?n=7");
+        assert!(url_for("..").is_err() && url_for("").is_err() && url_for(&"k".repeat(70_000)).is_err());
+        for wrong in ["http://${key}/a", "http://h${key}", "${key}", "http://h/${key", "http://h/${file:/a:b}"] {
+            assert!(Template::parse_url(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_key_stays_one_segment(key in ".{3,20}") {
+            let url = url::parse(&url_for(&key).unwrap()).unwrap();
+            prop_assert_eq!((url.host(), url.path().split('/').count(), url.query()), (Some("h"), 3, Some("n=7")));
+        }
+
+        #[test]
+        fn any_text_is_parsed_or_refused(text in "[${}a:/ü]{0,12}") {
+            if let Ok(template) = Template::parse(&text) {
+                prop_assert_eq!(template.0.len() % 2, 1);
+            }
+        }
+    }
+}
