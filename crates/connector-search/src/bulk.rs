@@ -1,0 +1,118 @@
+//! Sends operations to `_bulk` until each has an outcome.
+
+use std::collections::HashSet;
+
+use hyper::Method;
+use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_http::client::{excerpt, is_passing};
+use serde_json::Value;
+
+use crate::cluster::{Cluster, explain, refusal};
+use crate::operation::{Action, Operation};
+
+const PATH: &str = "/_bulk?filter_path=items.*.status,items.*.error,items.*._index";
+
+/// The types of error that blame a document. Any other one stops the task, so that a closed index or
+/// a full disk does not send every record to the dead letter queue.
+const MALFORMED: [&str; 8] = [
+    "action_request_validation_exception",
+    "document_parsing_exception",
+    "illegal_argument_exception",
+    "mapper_exception",
+    "mapper_parsing_exception",
+    "not_x_content_exception",
+    "strict_dynamic_mapping_exception",
+    "x_content_parse_exception",
+];
+
+/// Parts of the reasons for which `illegal_argument_exception` strikes every document of an index.
+const OF_INDEX: [&str; 4] = ["no write index", "op_type", "pipeline with id", "shards open"];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Written,
+    Malformed(String),
+    /// The document exists, or has a higher version.
+    Conflict {
+        /// The index itself, if the operation has named an alias or a data stream.
+        index: String,
+        version: Option<i64>,
+    },
+}
+
+/// Returns the outcome of each operation.
+pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Result<Vec<Outcome>> {
+    let mut outcomes: Vec<Outcome> = operations.iter().map(|_| Outcome::Written).collect();
+    // The places of the operations that have no outcome yet, and how many of them a request takes.
+    let (mut open, mut limit): (Vec<usize>, _) = ((0..operations.len()).collect(), operations.len());
+    let mut retries = cluster.retries;
+    while !open.is_empty() {
+        let sent = &open[..limit.min(open.len())];
+        let mut body = Vec::new();
+        sent.iter().for_each(|place| operations[*place].write(&mut body));
+        let reply = cluster.send(Method::POST, PATH, "application/x-ndjson", body).await?;
+        if reply.status == 413 {
+            limit = sent.len().div_ceil(2);
+            if sent.len() == 1 {
+                outcomes[open.remove(0)] = Outcome::Malformed(reply.describe("the document is larger than a request may be"));
+            }
+            continue;
+        }
+        if !reply.status.is_success() {
+            return Err(refusal(&reply));
+        }
+        let json = reply.json();
+        let Some(items) = json["items"].as_array().filter(|items| items.len() == sent.len()) else {
+            return Err(ConnectError::failed(reply.describe("the body does not have a result for each document; check connection.url")));
+        };
+        let (mut again, mut delayed, mut busy) = (Vec::new(), HashSet::new(), None);
+        for (&place, item) in sent.iter().zip(items) {
+            let operation = &operations[place];
+            match outcome(operation, item)? {
+                Err(error) => {
+                    busy = Some(error);
+                    delayed.insert(&operation.address);
+                    again.push(place);
+                }
+                // A later write to the same document is repeated too, so that it stays the last.
+                Ok(_) if !operation.address.1.is_empty() && delayed.contains(&operation.address) => again.push(place),
+                Ok(outcome) => outcomes[place] = outcome,
+            }
+        }
+        if let Some(error) = busy {
+            // A cluster that takes some of the documents is only slow.
+            if again.len() < sent.len() {
+                retries = cluster.retries;
+            }
+            retries.after(error, None, &cluster.context).await?;
+        }
+        again.extend_from_slice(&open[sent.len()..]);
+        open = again;
+    }
+    Ok(outcomes)
+}
+
+/// The outer error stops the task. The inner one says why the operation should be sent again.
+fn outcome(operation: &Operation, item: &Value) -> Result<Result<Outcome>> {
+    let result = item.as_object().and_then(|item| item.values().next()).unwrap_or(&Value::Null);
+    let (status, error) = (result["status"].as_u64().and_then(|status| u16::try_from(status).ok()).unwrap_or(0), &result["error"]);
+    if error.is_null() && (matches!(status, 200 | 201) || (status == 404 && operation.action == Action::Delete)) {
+        return Ok(Ok(Outcome::Written));
+    }
+    let (kind, reason) = (error["type"].as_str().unwrap_or_default(), error["reason"].as_str().unwrap_or_default());
+    let message = format!("the index {} refused a document with {status}: {}", operation.address.0, excerpt(&explain(error)));
+    match status {
+        409 if operation.action == Action::Update => Ok(Err(ConnectError::retriable(message))),
+        409 if kind == "version_conflict_engine_exception" => {
+            // The reason begins with the id, which may be any text.
+            let version = reason.rsplit_once("current version [").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok());
+            Ok(Ok(Outcome::Conflict { index: result["_index"].as_str().unwrap_or_default().to_owned(), version }))
+        }
+        400 if kind == "illegal_argument_exception" && OF_INDEX.iter().any(|part| reason.contains(part)) => {
+            Err(ConnectError::failed(message))
+        }
+        400 if MALFORMED.contains(&kind) => Ok(Ok(Outcome::Malformed(message))),
+        _ if is_passing(status) => Ok(Err(ConnectError::retriable(message))),
+        _ => Err(ConnectError::failed(message)),
+    }
+}

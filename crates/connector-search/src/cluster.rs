@@ -1,0 +1,111 @@
+//! Sends requests to one node of a cluster, and turns to the next one when that fails.
+
+use std::io::Write;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use hyper::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
+use hyper::{HeaderMap, Method};
+use ottla_connect_api::{Config, ConnectError, Context, Result};
+use ottla_connector_http::client::{Client, Reply, basic, is_passing};
+use ottla_connector_http::keys::{Checked, problem};
+use ottla_connector_http::retries::Retries;
+use ottla_connector_http::tls::client_tls;
+use ottla_connector_http::url;
+use serde_json::Value;
+
+use crate::settings::Original;
+
+pub(crate) struct Cluster {
+    client: Client,
+    /// The first one is in use.
+    urls: Vec<String>,
+    headers: HeaderMap,
+    compresses: bool,
+    pub(crate) retries: Retries,
+    pub(crate) context: Context,
+}
+
+impl Cluster {
+    pub(crate) fn new(config: &Config, original: Original, context: Context) -> Checked<Cluster> {
+        let urls: Result<Vec<String>, _> = config.list("connection.url").iter().map(|text| url::base(text)).collect();
+        let mut urls = urls.map_err(|reason| problem("connection.url", reason))?;
+        if urls.is_empty() {
+            return Err(problem("connection.url", "expected a URL such as http://localhost:9200"));
+        }
+        let is_confluent = original == Original::Confluent;
+        if is_confluent && config.string("elastic.security.protocol") == "SSL" && urls.iter().any(|url| !url.starts_with("https")) {
+            return Err(problem("connection.url", "with elastic.security.protocol=SSL each URL must begin with https://"));
+        }
+        // The tasks spread over the nodes.
+        let first = context.task.unwrap_or(0) as usize % urls.len();
+        urls.rotate_left(first);
+        let mut headers = HeaderMap::new();
+        match (config.optional("connection.username"), config.optional("connection.password")) {
+            (Some(user), Some(password)) => _ = headers.insert(AUTHORIZATION, basic(user, password)),
+            (None, None) => {}
+            _ => return Err(problem("connection.password", "set it together with connection.username")),
+        }
+        let tls = client_tls(config, if is_confluent { "elastic.https." } else { "connection." }, &[])?;
+        Ok(Cluster {
+            client: Client::new(tls, config.millis("connection.timeout.ms"), config.millis("read.timeout.ms")),
+            // Each node gets a try.
+            retries: Retries::new(config.count("max.retries").max(urls.len() - 1), config.millis("retry.backoff.ms")),
+            urls,
+            headers,
+            compresses: is_confluent && config.boolean("connection.compression"),
+            context,
+        })
+    }
+
+    /// Finds a wrong address or password before the first record arrives. A user may lack the right
+    /// to read the cluster's version, and still be able to write.
+    pub(crate) async fn check_login(&mut self) -> Result<()> {
+        let reply = self.call(Method::GET, "/", None).await?;
+        if reply.status.is_success() || reply.status == 403 { Ok(()) } else { Err(refusal(&reply)) }
+    }
+
+    /// Sends JSON, and returns the first response that is not a passing failure.
+    pub(crate) async fn call(&mut self, method: Method, path: &str, body: Option<&Value>) -> Result<Reply> {
+        self.send(method, path, "application/json", body.map(Value::to_string).unwrap_or_default().into_bytes()).await
+    }
+
+    pub(crate) async fn send(&mut self, method: Method, path: &str, content_type: &'static str, mut body: Vec<u8>) -> Result<Reply> {
+        let mut headers = self.headers.clone();
+        if !body.is_empty() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+            if self.compresses {
+                headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+                body = tokio::task::spawn_blocking(move || gzip(&body)).await.map_err(ConnectError::failed)?;
+            }
+        }
+        let (body, mut retries) = (Bytes::from(body), self.retries);
+        loop {
+            let (error, asked) =
+                match self.client.send(method.clone(), &format!("{}{path}", self.urls[0]), headers.clone(), body.clone()).await {
+                    Ok(reply) if is_passing(reply.status.as_u16()) => (refusal(&reply), reply.retry_after()),
+                    Ok(reply) => return Ok(reply),
+                    Err(error) => (error, None),
+                };
+            self.urls.rotate_left(1);
+            retries.after(error, asked, &self.context).await?;
+        }
+    }
+}
+
+fn gzip(body: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(body).and_then(|()| encoder.finish()).expect("a vector takes any write")
+}
+
+/// Returns the error of a response that has failed as a whole.
+pub(crate) fn refusal(reply: &Reply) -> ConnectError {
+    reply.error(&explain(&reply.json()["error"]), "connection.username and connection.password")
+}
+
+/// Returns the type and the reason of a server's error, and the reason of its cause.
+pub(crate) fn explain(error: &Value) -> String {
+    let parts = [error, &error["type"], &error["reason"], &error["caused_by"]["reason"]];
+    parts.into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(": ")
+}

@@ -1,0 +1,121 @@
+//! Names the index or the data stream of a topic, and makes it with its mapping.
+
+use hyper::Method;
+use ottla_connect_api::{ConnectError, Result, Schema, Type};
+use ottla_connector_http::client::excerpt;
+use ottla_connector_http::url::escape;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, refusal};
+use crate::mapping::mapping;
+use crate::settings::{Naming, Settings};
+
+const MAX_NAME_BYTES: usize = 255;
+const MAX_NAMESPACE_BYTES: usize = 100;
+
+/// Returns the name as the originals make it. A transform can put anything into a topic's name, so
+/// this refuses what a server would read as several indexes, or as a pattern.
+pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
+    let cut = |text: &str, bytes| text[..text.floor_char_boundary(bytes)].to_owned();
+    let index = || {
+        let lower = cut(&topic.to_lowercase(), MAX_NAME_BYTES).replace(':', "_");
+        let name = lower.strip_prefix(['-', '_', '+']).unwrap_or(&lower);
+        if matches!(name, "." | "..") { name.replace('.', "dot") } else { name.to_owned() }
+    };
+    let name = match naming {
+        Naming::Index => index(),
+        Naming::Stream { prefix, namespace } => {
+            prefix.clone() + &cut(&namespace.replace("${topic}", &topic.to_lowercase()), MAX_NAMESPACE_BYTES)
+        }
+        Naming::TemplatedStream { prefix, .. } => prefix.clone() + &index(),
+        Naming::Existing(names) => match names.iter().find(|(mapped, _)| mapped == topic) {
+            Some((_, name)) => name.clone(),
+            None => return Err(ConnectError::config(format!("The topic {} is not mapped to a resource", excerpt(topic)))),
+        },
+    };
+    let is_forbidden = |character: char| character.is_control() || "\\/*?\"<>|,#: ".contains(character);
+    if name.is_empty() || name.contains(is_forbidden) || name.starts_with(['-', '_', '+']) || name == "." || name == ".." {
+        let name = excerpt(&name);
+        return Err(ConnectError::failed(format!("\"{name}\" cannot be the name of an index; rename the topic with RegexRouter")));
+    }
+    Ok(name)
+}
+
+/// Makes an index or a data stream unless it exists. If it has no mapping, it gets that of `schema`.
+pub(crate) async fn prepare(cluster: &mut Cluster, settings: &Settings, name: &str, schema: Option<&Schema>) -> Result<()> {
+    let path = format!("/{}", escape(name));
+    let found = cluster.call(Method::HEAD, &path, None).await?;
+    match (found.status.as_u16(), &settings.naming) {
+        (404, Naming::Existing(_)) => return Err(ConnectError::failed("it does not exist, and a resource that is mapped is not made")),
+        (404, Naming::Index) => create(cluster, &path, None).await?,
+        (404, naming) => {
+            if let Naming::TemplatedStream { template, time_field, .. } = naming {
+                let template = template.clone().unwrap_or_else(|| format!("{name}-connector-data-stream-template"));
+                create_template(cluster, &template, name, time_field).await?;
+            }
+            create(cluster, &format!("/_data_stream{path}"), None).await?;
+        }
+        _ if found.status.is_success() => {}
+        _ => return Err(refusal(&found)),
+    }
+    let Some(schema) = schema.filter(|schema| matches!(schema.ty, Type::Struct(_))) else { return Ok(()) };
+    let path = format!("{path}/_mapping");
+    let current = cluster.call(Method::GET, &path, None).await?;
+    if !current.status.is_success() {
+        return Err(refusal(&current));
+    }
+    // A data stream begins with a mapping of its time field.
+    let own_fields = usize::from(settings.is_stream);
+    let is_mapped = |index: &Value| {
+        let mappings = &index["mappings"];
+        let fields = mappings["properties"].as_object().map_or(0, |fields| fields.len());
+        fields > own_fields || !mappings["dynamic_templates"].is_null() || mappings["dynamic"] == "strict" || mappings["dynamic"] == "false"
+    };
+    let current = current.json();
+    let indexes = || current.as_object().into_iter().flat_map(|indexes| indexes.values());
+    if indexes().any(is_mapped) {
+        return Ok(());
+    }
+    let mut mapping = mapping(schema, settings.has_compact_maps);
+    if let Some(fields) = mapping["properties"].as_object_mut() {
+        fields.retain(|field, _| indexes().all(|index| index["mappings"]["properties"][field].is_null()));
+    }
+    create(cluster, &path, Some(&mapping)).await
+}
+
+async fn create_template(cluster: &mut Cluster, template: &str, stream: &str, time_field: &str) -> Result<()> {
+    let path = format!("/_index_template/{}", escape(template));
+    let found = cluster.call(Method::HEAD, &path, None).await?;
+    if found.status != 404 {
+        return if found.status.is_success() { Ok(()) } else { Err(refusal(&found)) };
+    }
+    let body = json!({"index_patterns": [stream], "priority": 200, "data_stream": {"timestamp_field": {"name": time_field}}});
+    create(cluster, &path, Some(&body)).await
+}
+
+/// Another task may have been faster.
+async fn create(cluster: &mut Cluster, path: &str, body: Option<&Value>) -> Result<()> {
+    let reply = cluster.call(Method::PUT, path, body).await?;
+    match reply.status.is_success() || reply.json()["error"]["type"] == "resource_already_exists_exception" {
+        true => Ok(()),
+        false => Err(refusal(&reply)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_names_one_index_or_none() {
+        for (topic, index) in [("Shop.Orders", "shop.orders"), ("_all", "all"), ("..", "dotdot"), ("a:b", "a_b")] {
+            assert_eq!(name(&Naming::Index, topic).unwrap(), index);
+        }
+        assert_eq!(name(&Naming::Index, &"ü".repeat(200)).unwrap().len(), 254);
+        for topic in ["", "_", "__all", "a,b", "a*", "a/_doc", "a\"b", "a\nb", "<a-{now}>"] {
+            assert!(name(&Naming::Index, topic).is_err(), "{topic}");
+        }
+        let stream = Naming::Stream { prefix: "logs-app-".to_owned(), namespace: "${topic}".to_owned() };
+        assert_eq!(name(&stream, "Web").unwrap(), "logs-app-web");
+    }
+}

@@ -1,0 +1,220 @@
+//! Turns a record into the one or two lines that it has in a bulk request.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use ottla_connect_api::{ConnectError, Data, Origin, Record, Result, SinkRecord, Value};
+use ottla_connector_http::bad_records::null_value;
+use ottla_connector_http::json;
+
+use crate::mapping::{needs_reshaping, reshaped};
+use crate::settings::{Ids, Settings, TIMESTAMP, Time};
+
+/// A longer id would fail the whole request.
+const MAX_ID_BYTES: usize = 512;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Index,
+    /// Adds a document to a data stream.
+    Create,
+    Update,
+    Delete,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    None,
+    /// The write succeeds unless the document has a higher version.
+    Offset(i64),
+    /// The write succeeds only if the document has a lower version.
+    Header(i64),
+}
+
+/// The index and the id of a document.
+pub(crate) type Address = (Arc<str>, String);
+
+#[derive(Clone)]
+pub(crate) struct Operation {
+    pub(crate) action: Action,
+    /// The id is empty if the server chooses it.
+    pub(crate) address: Address,
+    pub(crate) version: Version,
+    pub(crate) document: Vec<u8>,
+    pub(crate) origin: Origin,
+    /// The record's place in its `put`.
+    pub(crate) place: usize,
+}
+
+impl Operation {
+    /// Returns `None` for a record that asks for nothing.
+    pub(crate) fn new(settings: &Settings, index: Arc<str>, given: &SinkRecord, place: usize) -> Result<Option<Operation>> {
+        let SinkRecord { record, origin } = given;
+        let ids = settings.ids_of(&record.topic);
+        let action = match (&record.value.value, settings.on_null.as_str()) {
+            (Value::Null, "fail") => return Err(null_value("ignore or delete")),
+            (Value::Null, "delete") if ids == Ids::Key && !record.key.value.is_null() => Action::Delete,
+            (Value::Null, _) => return Ok(None),
+            _ if settings.is_stream => Action::Create,
+            _ if settings.upserts => Action::Update,
+            _ => Action::Index,
+        };
+        let id = match ids {
+            Ids::Key => id_of_key(&record.key.value)?,
+            // Topics that a transform has given one name have the same offsets.
+            Ids::Position => format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset),
+            Ids::ByServer => String::new(),
+        };
+        let version = match &settings.version_header {
+            _ if ids != Ids::Key || settings.upserts || settings.is_stream => Version::None,
+            Some(header) => Version::Header(version_in(record, header)?),
+            None => Version::Offset(origin.offset),
+        };
+        let mut document = Vec::new();
+        if action != Action::Delete {
+            json::write(document_of(settings, record)?.as_ref(), true, &mut document)?;
+        }
+        Ok(Some(Operation { action, address: (index, id), version, document, origin: origin.clone(), place }))
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        let string = |out: &mut Vec<u8>, before: &str, text: &str| {
+            out.extend_from_slice(before.as_bytes());
+            serde_json::to_writer(out, text).expect("a vector takes any write");
+        };
+        let (opening, before, after) = match self.action {
+            Action::Index => (r#"{"index":{"_index":"#, "}}\n", "\n"),
+            Action::Create => (r#"{"create":{"_index":"#, "}}\n", "\n"),
+            Action::Update => (r#"{"update":{"_index":"#, ",\"retry_on_conflict\":3}}\n{\"doc_as_upsert\":true,\"doc\":", "}\n"),
+            Action::Delete => (r#"{"delete":{"_index":"#, "}}\n", ""),
+        };
+        string(out, opening, &self.address.0);
+        if !self.address.1.is_empty() {
+            string(out, r#","_id":"#, &self.address.1);
+        }
+        match self.version {
+            Version::None => {}
+            Version::Offset(number) => out.extend(format!(r#","version":{number},"version_type":"external_gte""#).bytes()),
+            Version::Header(number) => out.extend(format!(r#","version":{number},"version_type":"external""#).bytes()),
+        }
+        for part in [before.as_bytes(), &self.document, after.as_bytes()] {
+            out.extend_from_slice(part);
+        }
+    }
+}
+
+fn id_of_key(key: &Value) -> Result<String> {
+    let refuse = |what: &str| Err(ConnectError::data(format!("the key is the document's id, but it {what}")));
+    match key {
+        Value::Null => refuse("is null; set key.ignore=true, or make a key with ValueToKey"),
+        Value::String(text) if text.is_empty() => refuse("is empty"),
+        Value::String(text) if text.len() > MAX_ID_BYTES => refuse(&format!("is longer than {MAX_ID_BYTES} bytes")),
+        Value::String(text) => Ok(text.clone()),
+        Value::Struct(_) | Value::Map(_) => refuse("has fields; choose one with ExtractField$Key, or set key.ignore=true"),
+        _ => {
+            key.as_i64().map_or_else(|| refuse("is neither a string nor an integer; check key.converter"), |number| Ok(number.to_string()))
+        }
+    }
+}
+
+fn version_in(record: &Record, name: &str) -> Result<i64> {
+    let version = record.headers.iter().rfind(|header| header.key == name).and_then(|header| match &header.data.value {
+        Value::Bytes(bytes) => str::from_utf8(bytes).ok()?.parse().ok(),
+        value => value.to_string().parse().ok(),
+    });
+    version.filter(|version| *version >= 0).ok_or_else(|| ConnectError::data(format!("the record has no header {name} with a version")))
+}
+
+fn document_of<'a>(settings: &Settings, record: &'a Record) -> Result<Cow<'a, Data>> {
+    let mut data = Cow::Borrowed(&record.value);
+    let is_mapped = !settings.ignores_schema.includes(&record.topic);
+    if let Some(schema) = record.value.schema.as_ref().filter(|schema| is_mapped && needs_reshaping(schema, settings.has_compact_maps)) {
+        data = Cow::Owned(Data::schemaless(reshaped(&data.value, schema, settings.has_compact_maps)));
+    }
+    let is_object = match &data.value {
+        Value::Map(entries) => entries.iter().all(|(key, _)| key.as_str().is_some()),
+        value => matches!(value, Value::Struct(_)),
+    };
+    if !is_object {
+        const ADVICE: &str = "read JSON with JsonConverter, or wrap the value with HoistField";
+        return Err(ConnectError::data(format!("a document is an object, but the record's value has no fields; {ADVICE}")));
+    }
+    let present = |name: &str| record.value.value.get(name).filter(|value| !value.is_null());
+    let time = match &settings.time {
+        Time::Own => return Ok(data),
+        Time::Record if present(TIMESTAMP).is_some() => return Ok(data),
+        Time::Record => record.timestamp.map(Value::Int64),
+        Time::Fields(names) => names.iter().find_map(|name| present(name)).or_else(|| present(TIMESTAMP)).cloned(),
+    };
+    let time = time.ok_or_else(|| ConnectError::data("the record has no time for @timestamp; check data.stream.timestamp.field"))?;
+    let mut entries = match data.into_owned().value {
+        Value::Struct(whole) => {
+            let schema = whole.schema().clone();
+            schema.fields().iter().map(|field| field.name.as_str().into()).zip(whole.into_values()).collect()
+        }
+        Value::Map(entries) => entries,
+        _ => Vec::new(),
+    };
+    entries.retain(|(key, _): &(Value, Value)| key.as_str() != Some(TIMESTAMP));
+    entries.push((TIMESTAMP.into(), time));
+    Ok(Cow::Owned(Data::schemaless(Value::Map(entries))))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::{ErrorKind, Field, Schema, SchemaRef, Struct, TopicPartition, Type};
+
+    use super::*;
+    use crate::mapping::mapping;
+    use crate::settings::of_pairs;
+
+    fn lines(pairs: &[(&str, &str)], key: impl Into<Value>, value: Data) -> Result<String> {
+        let mut record = Record::new("renamed", Data::schemaless(key), value);
+        record.timestamp = Some(99);
+        let given = SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 1), 7) };
+        let mut out = Vec::new();
+        Operation::new(&of_pairs(pairs).unwrap(), "i".into(), &given, 0)?.inspect(|operation| operation.write(&mut out));
+        Ok(String::from_utf8(out).unwrap())
+    }
+
+    fn object() -> Data {
+        Data::schemaless(Value::Map(vec![("a".into(), "x\ny".into())]))
+    }
+
+    #[test]
+    fn each_action_has_its_lines_and_a_key_stays_a_string() {
+        assert_eq!(
+            lines(&[], "k\"}\n", object()).unwrap(),
+            "{\"index\":{\"_index\":\"i\",\"_id\":\"k\\\"}\\n\",\"version\":7,\"version_type\":\"external_gte\"}}\n{\"a\":\"x\\ny\"}\n"
+        );
+        let stream = [("key.ignore", "true"), ("data.stream.type", "logs"), ("data.stream.dataset", "d")];
+        assert_eq!(
+            lines(&stream, 1, object()).unwrap(),
+            "{\"create\":{\"_index\":\"i\",\"_id\":\"t+1+7\"}}\n{\"a\":\"x\\ny\",\"@timestamp\":99}\n"
+        );
+        let deleting = [("write.method", "UPSERT"), ("behavior.on.null.values", "delete")];
+        assert_eq!(lines(&deleting, 1, Data::default()).unwrap(), "{\"delete\":{\"_index\":\"i\",\"_id\":\"1\"}}\n");
+        assert_eq!(lines(&deleting, Value::Null, Data::default()).unwrap(), "");
+    }
+
+    #[test]
+    fn what_would_fail_a_whole_request_fails_its_record() {
+        let long = "k".repeat(513);
+        for (key, value) in [("", object()), (&long, object()), ("k", Data::schemaless("{}")), ("k", Data::default())] {
+            assert_eq!(lines(&[], key, value).unwrap_err().kind(), ErrorKind::Data);
+        }
+    }
+
+    #[test]
+    fn a_document_fits_the_mapping_of_its_schema() {
+        let int = Schema::shared(Type::Int32, false);
+        let fields = vec![Field::new("day", Schema::date()), Field::new("m", Schema::new(Type::Map(int.clone(), int)))];
+        let schema: SchemaRef = Schema::structure(fields).into();
+        let value = Struct::new(schema.clone(), vec![Value::Date(1), Value::Map(vec![(1.into(), 2.into())])]);
+        assert!(lines(&[], 1, Data::new(schema.clone(), value)).unwrap().ends_with("{\"day\":86400000,\"m\":[{\"key\":1,\"value\":2}]}\n"));
+        assert_eq!(
+            mapping(&schema, true).to_string(),
+            r#"{"properties":{"day":{"type":"date"},"m":{"properties":{"key":{"type":"integer"},"value":{"type":"integer"}}}}}"#
+        );
+    }
+}

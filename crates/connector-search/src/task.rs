@@ -1,0 +1,218 @@
+//! Writes the records of each `put`, and decides what a conflict of versions means.
+//!
+//! A document's version is its record's offset. A record meets a higher version in a replay, but also
+//! if its key has moved to another partition, or its topic was made again. The task cannot tell these
+//! apart at once, so the operation waits, and holds back its partition's commit. In a replay, the
+//! record that wrote the higher version follows and makes it obsolete. An operation that nothing has
+//! made obsolete is the latest of its key, and is written with the version that the document has.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use hyper::Method;
+use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_connector_http::client::excerpt;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout};
+
+use crate::bulk::{self, Outcome};
+use crate::cluster::Cluster;
+use crate::index;
+use crate::operation::{Action, Address, Operation, Version};
+use crate::settings::Settings;
+
+/// The longest that operations wait while records keep arriving.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+const MAX_WAITING_BYTES: usize = 32 << 20;
+/// Topics that are named after days come and go.
+const MAX_KNOWN_TOPICS: usize = 10_000;
+
+struct KnownIndex {
+    name: Arc<str>,
+    is_prepared: bool,
+}
+
+pub(crate) struct SearchTask {
+    settings: Settings,
+    cluster: Cluster,
+    indexes: HashMap<Arc<str>, KnownIndex>,
+    /// The latest operation of each document whose version is higher. It has that version now.
+    waiting: HashMap<Address, Operation>,
+    /// Since when operations wait, and how many bytes have been added to them.
+    wait: Option<(Instant, usize)>,
+}
+
+impl SearchTask {
+    pub(crate) fn new(settings: Settings, cluster: Cluster) -> SearchTask {
+        SearchTask { settings, cluster, indexes: HashMap::new(), waiting: HashMap::new(), wait: None }
+    }
+
+    /// Returns a record's operation, after it has made sure that the index exists.
+    async fn operation(&mut self, given: &SinkRecord, place: usize) -> Result<Option<Operation>> {
+        let (settings, record) = (&self.settings, &given.record);
+        if !self.indexes.contains_key(&record.topic) {
+            if self.indexes.len() == MAX_KNOWN_TOPICS {
+                self.indexes.clear();
+            }
+            let name = index::name(&settings.naming, &record.topic)?.into();
+            self.indexes.insert(record.topic.clone(), KnownIndex { name, is_prepared: false });
+        }
+        let known = self.indexes.get_mut(&record.topic).expect("it was just added");
+        let operation = Operation::new(settings, known.name.clone(), given, place)?;
+        if let Some(operation) = operation.as_ref().filter(|_| !known.is_prepared) {
+            let schema = record.value.schema.as_deref().filter(|_| !settings.ignores_schema.includes(&record.topic));
+            let prepared = index::prepare(&mut self.cluster, settings, &known.name, schema).await;
+            prepared.map_err(|error| error.context(format!("Cannot prepare the index {}", known.name)))?;
+            // A deletion has no schema from which to make the mapping.
+            known.is_prepared = operation.action != Action::Delete;
+        }
+        Ok(operation)
+    }
+
+    /// Returns the number of operations that the next request takes.
+    fn batch_length(&self, operations: &[Operation]) -> usize {
+        let mut bytes = 0;
+        let fits = |operation: &&Operation| {
+            bytes += operation.document.len() + operation.address.0.len() + operation.address.1.len() + 100;
+            bytes <= self.settings.batch_bytes
+        };
+        operations.iter().take(self.settings.batch_records).take_while(fits).count().max(1)
+    }
+
+    /// Returns the outcome of each operation.
+    async fn write(&mut self, mut operations: &[Operation]) -> Result<Vec<Outcome>> {
+        let (mut outcomes, limit) = (Vec::new(), self.settings.batch_timeout);
+        let late = |_| ConnectError::retriable(format!("a batch was not written within flush.timeout.ms, {} ms", limit.as_millis()));
+        while !operations.is_empty() {
+            let batch;
+            (batch, operations) = operations.split_at(self.batch_length(operations));
+            outcomes.extend(timeout(limit, bulk::write(&mut self.cluster, batch)).await.map_err(late)??);
+        }
+        Ok(outcomes)
+    }
+
+    fn hold(&mut self, mut operation: Operation, version: Option<i64>) -> Result<()> {
+        let unknown = || ConnectError::failed(format!("the index {} reports a conflict without a version", operation.address.0));
+        operation.version = Version::Offset(version.ok_or_else(unknown)?);
+        self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
+        self.waiting.insert(operation.address.clone(), operation);
+        Ok(())
+    }
+
+    /// Writes the operations that nothing has made obsolete.
+    async fn settle(&mut self) -> Result<()> {
+        // They stay in the map until they are written, so that a failure leaves their commits held.
+        let operations: Vec<Operation> = self.waiting.values().cloned().collect();
+        let outcomes = self.write(&operations).await?;
+        let (index, count) = (operations[0].address.0.clone(), operations.len());
+        self.wait = None;
+        for (operation, outcome) in operations.into_iter().zip(outcomes) {
+            match outcome {
+                Outcome::Written => _ = self.waiting.remove(&operation.address),
+                Outcome::Conflict { version, .. } => self.hold(operation, version)?,
+                // The mapping has changed meanwhile. The next task rejects the record.
+                Outcome::Malformed(message) => return Err(ConnectError::failed(message)),
+            }
+        }
+        self.cluster.context.warn(&format!(
+            "Wrote records over documents whose versions are higher than their offsets ({count}, in {index} for one): \
+             keys have moved between partitions, a topic was made again, or a replay is long"
+        ));
+        Ok(())
+    }
+
+    /// Compares operations with the documents that a data stream already has under their ids, and
+    /// returns those that differ. The others are replays.
+    async fn differing(&mut self, mut existing: Vec<(Operation, String)>) -> Result<Vec<Operation>> {
+        let mut differing = Vec::new();
+        while !existing.is_empty() {
+            // A hundred documents fit into a response.
+            let some: Vec<_> = existing.drain(..existing.len().min(100)).collect();
+            let wanted: Vec<Value> = some.iter().map(|(operation, index)| json!({"_index": index, "_id": operation.address.1})).collect();
+            let found = self.cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?.json();
+            let mut unread = None;
+            for (place, (operation, _)) in some.into_iter().enumerate() {
+                let stored = &found["docs"][place]["_source"];
+                if stored.is_null() {
+                    unread = Some(operation.address.0);
+                } else if serde_json::from_slice::<Value>(&operation.document).ok().as_ref() != Some(stored) {
+                    differing.push(operation);
+                }
+            }
+            if let Some(stream) = unread {
+                self.cluster
+                    .context
+                    .warn(&format!("Took records for replays, because {stream} has their ids and does not show its documents"));
+            }
+        }
+        Ok(differing)
+    }
+}
+
+#[async_trait]
+impl SinkTask for SearchTask {
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        let (context, on_malformed) = (self.cluster.context.clone(), self.settings.on_malformed);
+        let (mut operations, mut rejections, mut existing) = (Vec::new(), Vec::new(), Vec::new());
+        for (place, record) in records.iter().enumerate() {
+            match self.operation(record, place).await {
+                Ok(operation) => operations.extend(operation),
+                Err(error) if error.kind() == ErrorKind::Data => {
+                    rejections.extend(self.settings.on_invalid.apply(records, place, error, &context))
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let outcomes = self.write(&operations).await?;
+        for (operation, outcome) in operations.into_iter().zip(outcomes) {
+            let (index, id) = &operation.address;
+            let conflict = || ConnectError::data(format!("the document {} of {index} exists, or has a higher version", excerpt(id)));
+            match (outcome, self.settings.on_conflict.as_deref()) {
+                (Outcome::Written, _) if self.waiting.is_empty() => {}
+                (Outcome::Written, _) => _ = self.waiting.remove(&operation.address),
+                (Outcome::Malformed(message), _) => {
+                    rejections.extend(on_malformed.apply(records, operation.place, ConnectError::data(message), &context));
+                }
+                (Outcome::Conflict { .. }, Some("fail")) => return Err(ConnectError::failed(conflict())),
+                (Outcome::Conflict { .. }, Some("report")) => rejections.push(Rejection { index: operation.place, error: conflict() }),
+                (Outcome::Conflict { .. }, Some("warn")) => context.warn(&format!("Skipped a record: {}", conflict())),
+                (Outcome::Conflict { index, version }, None) => match operation.version {
+                    Version::Offset(_) => self.hold(operation, version)?,
+                    Version::None => existing.push((operation, index)),
+                    // The user's versions say that the record is out of date.
+                    Version::Header(_) => tracing::debug!("Skipped a record: {}", conflict()),
+                },
+                (Outcome::Conflict { .. }, Some(_)) => tracing::debug!("Skipped a record: {}", conflict()),
+            }
+        }
+        for Operation { address: (stream, id), place, .. } in self.differing(existing).await? {
+            const CAUSES: &str = "a key occurs twice, or the topic was made again";
+            let error = ConnectError::data(format!("the data stream {stream} has another document with the id {}: {CAUSES}", excerpt(&id)));
+            rejections.push(Rejection { index: place, error });
+        }
+        let is_full = |bytes| bytes > MAX_WAITING_BYTES || self.waiting.len() >= self.settings.max_waiting;
+        if self.waiting.is_empty() {
+            self.wait = None;
+        } else if records.is_empty() || self.wait.is_none_or(|(since, bytes)| since.elapsed() > MAX_WAIT || is_full(bytes)) {
+            self.settle().await?;
+        }
+        rejections.sort_by_key(|rejection| rejection.index);
+        Ok(rejections)
+    }
+
+    async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
+        for Operation { origin, .. } in self.waiting.values() {
+            if let Some(offset) = current.get_mut(&*origin.partition) {
+                *offset = origin.offset.min(*offset);
+            }
+        }
+        Ok(current)
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.waiting.retain(|_, operation| !partitions.contains(&operation.origin.partition));
+        Ok(())
+    }
+}
