@@ -1,0 +1,90 @@
+//! Stores objects as files below a directory.
+//!
+//! Invariant: a file has its name only when it is whole, and `write` returns only when the file, its
+//! name and the names of its folders are on the disk.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Component, Path, PathBuf};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ottla_connect_api::{Config, ConfigDef, Context, Result};
+use ottla_connector_http::client::excerpt;
+use ottla_connector_http::keys::{Checked, problem, text};
+
+use crate::objects::{self, Content, Store, blocking};
+
+pub(crate) fn keys() -> ConfigDef {
+    ConfigDef::new(&[text("directory", "The directory below which the files are written. It must exist.").required()])
+        .with_keys(objects::KEYS)
+}
+
+pub(crate) fn open(config: &Config, _context: Context) -> Checked<Box<dyn Store>> {
+    let root = config.optional("directory").ok_or_else(|| problem("directory", "expected a path"))?;
+    Ok(Box::new(Directory(root.into())))
+}
+
+struct Directory(PathBuf);
+
+#[async_trait]
+impl Store for Directory {
+    fn describe(&self, name: &str) -> String {
+        excerpt(&self.0.join(name).to_string_lossy())
+    }
+
+    fn scratch(&self) -> PathBuf {
+        self.0.clone()
+    }
+
+    /// The directory is not made, because it may be a mistake, or a disk that is not mounted.
+    async fn check(&mut self) -> Result<()> {
+        let root = self.0.clone();
+        blocking(move || fs::read_dir(root).map(drop)).await
+    }
+
+    async fn beginning(&mut self, name: &str, bytes: usize) -> Result<Bytes> {
+        let path = self.0.join(name);
+        blocking(move || match File::open(path) {
+            Ok(file) => {
+                let mut beginning = Vec::new();
+                file.take(bytes as u64).read_to_end(&mut beginning).map(|_| beginning.into())
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
+            Err(error) => Err(error),
+        })
+        .await
+    }
+
+    async fn write(&mut self, name: &str, mut content: Content) -> Result<()> {
+        let (root, name) = (self.0.clone(), PathBuf::from(name));
+        blocking(move || write(root, &name, &mut content)).await
+    }
+}
+
+fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result<()> {
+    let is_below = name.components().all(|component| matches!(component, Component::Normal(_)));
+    let (true, Some(parents), Some(file_name)) = (is_below, name.parent(), name.file_name()) else {
+        return Err(io::Error::other("the name leaves the directory"));
+    };
+    // A folder that exists may be new too: another task, or one that was killed, may have made it.
+    for parent in parents {
+        if let Err(error) = fs::create_dir(folder.join(parent))
+            && error.kind() != io::ErrorKind::AlreadyExists
+        {
+            return Err(error);
+        }
+        File::open(&folder)?.sync_all()?;
+        folder.push(parent);
+    }
+    // A replay comes to the same name, and so removes what a task that was killed has left.
+    let unfinished = folder.join(format!(".{}.tmp", file_name.display()));
+    let _ = fs::remove_file(&unfinished);
+    let mut file = io::BufWriter::with_capacity(1 << 16, File::create_new(&unfinished)?);
+    let written = io::copy(content, &mut file).and_then(|_| file.into_inner()?.sync_all());
+    if let Err(error) = written.and_then(|()| fs::rename(&unfinished, folder.join(file_name))) {
+        let _ = fs::remove_file(&unfinished);
+        return Err(error);
+    }
+    File::open(&folder)?.sync_all()
+}

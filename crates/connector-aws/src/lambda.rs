@@ -1,0 +1,159 @@
+//! The sink that calls a function of AWS Lambda with each batch. Source: `Invoke` in the API
+//! Reference of AWS Lambda.
+
+use async_trait::async_trait;
+use hyper::Method;
+use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
+use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
+use ottla_connector_http::bad_records::OnBadRecord;
+use ottla_connector_http::batches::{BatchLimits, BatchTask, Item, Receiver};
+use ottla_connector_http::client::{Reply, excerpt};
+use ottla_connector_http::keys::{Checked, NO_PROXY, choice, lacking, number, problem, refusal, text, with_confluent_keys};
+use ottla_connector_http::retries::Retries;
+use ottla_connector_http::url::escape;
+use ottla_connector_http::{json, tls_keys};
+use ottla_security::internal::ServerCredentials;
+use serde_json::Value;
+
+use crate::service::{self, Call, LOGIN, Service};
+
+/// Lambda's limits, with some room. If they are lower somewhere, a batch is halved.
+const MAX_SYNC_BYTES: usize = 6_000_000;
+const MAX_ASYNC_BYTES: usize = 250_000;
+
+const KEYS: &[ConfigKey] = &[
+    text("aws.lambda.function.name", "The name or the ARN of the function."),
+    text("aws.lambda.function.arn", "The ARN of the function. It counts before the name."),
+    text("aws.lambda.region", "The function's region. The default is that of its ARN, or the worker's."),
+    text("aws.lambda.endpoint.url", "The URL of an endpoint other than AWS's public one."),
+    choice("aws.lambda.invocation.type", &["sync", "async"], "Whether the task waits for the function's result."),
+    number("aws.lambda.batch.size", "20", 1, "The most records in a call."),
+    number("aws.lambda.socket.timeout", "50000", 1, "The time limit of a call, in milliseconds."),
+    number("max.retries", "5", 0, "How often a call is repeated while Lambda is away or busy."),
+    number("retry.backoff.ms", "500", 0, "The pause before the first retry. It doubles with each one."),
+    choice("behavior.on.error", &["fail", "log", "ignore"], "What a record does at which the function fails."),
+    service::provider_key("aws.credentials.provider.class"),
+    lacking("aws.lambda.proxy.url", "", NO_PROXY),
+];
+
+pub(crate) fn keys() -> ConfigDef {
+    with_confluent_keys(ConfigDef::new(KEYS).with_keys(service::KEYS).with_keys(tls_keys!("aws.")))
+}
+
+pub(crate) struct LambdaSink;
+
+#[async_trait]
+impl Connector for LambdaSink {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        Function::new(config, Context::new("", None, |_| {})).err().into_iter().collect()
+    }
+
+    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+        Ok(vec![Properties::new(); max_tasks])
+    }
+}
+
+#[async_trait]
+impl SinkConnector for LambdaSink {
+    async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
+        let function = Function::new(config, context.clone()).map_err(refusal)?;
+        let bytes = if function.waits { MAX_SYNC_BYTES } else { MAX_ASYNC_BYTES };
+        let limits = BatchLimits { records: config.count("aws.lambda.batch.size"), bytes };
+        Ok(Box::new(BatchTask::new(Box::new(function), limits, OnBadRecord::new(config, config.string("behavior.on.error")), context)))
+    }
+}
+
+struct Function {
+    service: Service,
+    path: String,
+    waits: bool,
+    retries: Retries,
+    context: Context,
+}
+
+impl Function {
+    fn new(config: &Config, context: Context) -> Checked<Function> {
+        const REGION: &str = "aws.lambda.region";
+        let name = config.optional("aws.lambda.function.arn").or(config.optional("aws.lambda.function.name"));
+        let name = name.ok_or_else(|| problem("aws.lambda.function.name", "expected the name or the ARN of a function"))?;
+        let region = match config.optional(REGION).or_else(|| name.strip_prefix("arn:")?.split(':').nth(2)) {
+            Some(region) => Some(region.to_owned()),
+            None => ServerCredentials::usual().region().map_err(|reason| problem(REGION, &reason))?,
+        };
+        let region = region.unwrap_or_default();
+        service::check_region(&region).map_err(|reason| problem(REGION, &reason))?;
+        let endpoint = config.optional("aws.lambda.endpoint.url").map_or_else(|| service::endpoint("lambda", &region), str::to_owned);
+        Ok(Function {
+            service: Service::new(
+                config,
+                "lambda",
+                &region,
+                ("aws.lambda.endpoint.url", &endpoint),
+                config.millis("aws.lambda.socket.timeout"),
+            )?,
+            path: format!("/2015-03-31/functions/{}/invocations", escape(name)),
+            waits: config.string("aws.lambda.invocation.type") == "sync",
+            retries: Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms")),
+            context,
+        })
+    }
+}
+
+fn outcome(reply: &Reply) -> Result<()> {
+    let json = || reply.json();
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    if reply.header("x-amz-function-error").is_some() {
+        let (kind, message) = (text(&json()["errorType"]), text(&json()["errorMessage"]));
+        let message = format!("the function failed: {}", excerpt(&format!("{kind}: {message}")));
+        // A function that cannot start, or that has run out of time, says nothing about a record.
+        let is_of_function = kind.is_empty() || ["Runtime.", "Sandbox.", "Extension."].iter().any(|prefix| kind.starts_with(prefix));
+        return Err(if is_of_function { ConnectError::failed(message) } else { ConnectError::data(message) });
+    }
+    if reply.status.is_success() {
+        return Ok(());
+    }
+    let kind = reply.header("x-amzn-errortype").and_then(|kind| kind.split(':').next()).unwrap_or_default();
+    // The further lines of a message repeat the request, with its session token.
+    let message = text(&json()["message"]) + &text(&json()["Message"]);
+    let detail = format!("{kind}: {}", message.lines().next().unwrap_or_default());
+    Err(match reply.status.as_u16() {
+        413 => ConnectError::data(reply.describe(&detail)),
+        400 if kind == "InvalidRequestContentException" => ConnectError::data(reply.describe(&detail)),
+        // The function is being made or changed.
+        409 => ConnectError::retriable(reply.describe(&detail)),
+        _ => reply.error(&detail, LOGIN),
+    })
+}
+
+#[async_trait]
+impl Receiver for Function {
+    fn prepare(&mut self, SinkRecord { record, origin }: &SinkRecord) -> Result<Option<Item>> {
+        let (timestamp, topic) = (Value::from(record.timestamp), Value::from(&*record.topic));
+        let (partition, offset) = (origin.partition.partition, origin.offset);
+        let mut body =
+            format!(r#"{{"payload":{{"timestamp":{timestamp},"topic":{topic},"partition":{partition},"offset":{offset}"#).into_bytes();
+        for (name, data) in [(r#","key":"#, &record.key), (r#","value":"#, &record.value)] {
+            body.extend_from_slice(name.as_bytes());
+            if data.value.is_null() { body.extend_from_slice(b"null") } else { json::write(data, true, &mut body)? }
+        }
+        body.extend_from_slice(b"}}");
+        Ok(Some(Item { url: String::new(), group: format!("{}-{partition}", origin.partition.topic), body: Some(body) }))
+    }
+
+    async fn send(&mut self, items: &[Item]) -> Result<()> {
+        let bodies: Vec<&[u8]> = items.iter().filter_map(|item| item.body.as_deref()).collect();
+        let kind = if self.waits { "RequestResponse" } else { "Event" };
+        let call = Call {
+            headers: vec![("x-amz-invocation-type", kind.to_owned()), ("content-type", "application/json".to_owned())],
+            body: [&b"["[..], &bodies.join(&b','), b"]"].concat().into(),
+            ..Call::new(Method::POST, &self.path)
+        };
+        let mut retries = self.retries;
+        loop {
+            let reply = self.service.send(call.clone()).await;
+            let asked = reply.as_ref().ok().and_then(Reply::retry_after);
+            let Err(error) = reply.and_then(|reply| outcome(&reply)) else { return Ok(()) };
+            retries.after(error, asked, &self.context).await?;
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! Names the folder of each record, and the objects in it:
+//! `TOPICS.DIR/TOPIC/FOLDER/TOPIC+PARTITION+OFFSET.EXTENSION`.
+//!
+//! Invariant: text from a record is always one whole segment of a name, or a part of one.
+
+use std::fmt::Write;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use ottla_connect_api::{Config, ConnectError, Result, SinkRecord, TopicPartition, Value};
+use ottla_connector_http::keys::{Checked, problem};
+use ottla_wire::internal::java::date_format::DateFormat;
+
+/// What file systems allow.
+const MAX_SEGMENT_BYTES: usize = 255;
+/// S3 allows 1,024 bytes, of which the last segment may take 300.
+const MAX_FOLDER_BYTES: usize = 700;
+const HOUR_MS: i64 = 3_600_000;
+
+enum Partitioner {
+    Default,
+    Fields(Vec<String>),
+    Time { duration_ms: i64, format: DateFormat },
+}
+
+enum Extractor {
+    Wallclock,
+    Record,
+    Field(String),
+}
+
+pub(super) struct Layout {
+    topics_dir: String,
+    partitioner: Partitioner,
+    extractor: Extractor,
+    zone: TimeZone,
+    delimiter: String,
+    offset_digits: usize,
+    extension: String,
+}
+
+/// Returns the name of a class without its package.
+pub(super) fn simple_name(class: &str) -> &str {
+    class.rsplit(['.', '$']).next().unwrap_or(class)
+}
+
+impl Layout {
+    pub(super) fn new(config: &Config, extension: String) -> Checked<Layout> {
+        let by_time = |duration_ms: i64, pattern: &str| {
+            let format = joda_format(pattern, config.string("locale")).map_err(|reason| problem("path.format", &reason))?;
+            clean(&format.format(&Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC))).map_err(|reason| problem("path.format", reason))?;
+            Ok(Partitioner::Time { duration_ms, format })
+        };
+        let (fields, duration_ms) = (config.list("partition.field.name"), config.integer("partition.duration.ms"));
+        let partitioner = match simple_name(config.string("partitioner.class")) {
+            "DefaultPartitioner" => Partitioner::Default,
+            "FieldPartitioner" if fields.is_empty() => return Err(problem("partition.field.name", "FieldPartitioner needs it")),
+            "FieldPartitioner" => Partitioner::Fields(fields.to_vec()),
+            "TimeBasedPartitioner" if duration_ms < 1 => return Err(problem("partition.duration.ms", "TimeBasedPartitioner needs it")),
+            "TimeBasedPartitioner" => {
+                by_time(duration_ms, config.optional("path.format").ok_or_else(|| problem("path.format", "it is empty"))?)?
+            }
+            "DailyPartitioner" => by_time(24 * HOUR_MS, "'year'=YYYY/'month'=MM/'day'=dd")?,
+            "HourlyPartitioner" => by_time(HOUR_MS, "'year'=YYYY/'month'=MM/'day'=dd/'hour'=HH")?,
+            _ => {
+                const KNOWN: &str =
+                    "expected DefaultPartitioner, FieldPartitioner, TimeBasedPartitioner, DailyPartitioner or HourlyPartitioner";
+                return Err(problem("partitioner.class", KNOWN));
+            }
+        };
+        let extractor = match simple_name(config.string("timestamp.extractor")).trim_end_matches("TimestampExtractor") {
+            "Wallclock" => Extractor::Wallclock,
+            "Record" => Extractor::Record,
+            "RecordField" => Extractor::Field(config.string("timestamp.field").to_owned()),
+            _ => return Err(problem("timestamp.extractor", "expected Wallclock, Record or RecordField")),
+        };
+        let zone = config.optional("timezone").map_or(Ok(TimeZone::UTC), TimeZone::get);
+        let delimiter = config.string("file.delim").to_owned();
+        // Without a delimiter, partition 11 of the topic a would have the names of partition 1 of a1.
+        if delimiter.is_empty() || delimiter.contains(|character: char| character == '/' || character.is_ascii_digit()) {
+            return Err(problem("file.delim", "expected text without digits and slashes"));
+        }
+        if extension.contains('/') {
+            return Err(problem("format.bytearray.extension", "it must not have a slash"));
+        }
+        Ok(Layout {
+            topics_dir: clean(config.string("topics.dir")).map_err(|reason| problem("topics.dir", reason))?,
+            partitioner,
+            extractor,
+            zone: zone.map_err(|_| problem("timezone", "expected a zone such as UTC or Europe/Berlin"))?,
+            delimiter,
+            offset_digits: config.count("filename.offset.zero.pad.width"),
+            extension,
+        })
+    }
+
+    pub(super) fn is_by_time(&self) -> bool {
+        matches!(self.partitioner, Partitioner::Time { .. })
+    }
+
+    pub(super) fn uses_wallclock(&self) -> bool {
+        matches!(self.extractor, Extractor::Wallclock)
+    }
+
+    /// Returns the time that `timestamp.extractor` gives a record.
+    pub(super) fn time_of(&self, given: &SinkRecord, now_ms: i64) -> Result<i64> {
+        match &self.extractor {
+            Extractor::Wallclock => Ok(now_ms),
+            Extractor::Record => given.record.timestamp.ok_or_else(|| ConnectError::data("the record has no timestamp")),
+            Extractor::Field(name) => {
+                let time_ms = match field(&given.record.value.value, name)? {
+                    Value::Timestamp(ms) => Some(*ms),
+                    Value::Date(days) => Some(i64::from(*days) * 24 * HOUR_MS),
+                    Value::String(text) => self.parse_time(text),
+                    value => value.as_i64(),
+                };
+                time_ms.ok_or_else(|| ConnectError::data(format!("the field {name} holds neither milliseconds nor a time of ISO 8601")))
+            }
+        }
+    }
+
+    fn parse_time(&self, text: &str) -> Option<i64> {
+        let local = || Some(text.parse::<jiff::civil::DateTime>().ok()?.to_zoned(self.zone.clone()).ok()?.timestamp());
+        text.parse::<Timestamp>().ok().or_else(local).map(Timestamp::as_millisecond)
+    }
+
+    /// Returns the folder of a record whose time is `time_ms`.
+    pub(super) fn folder(&self, given: &SinkRecord, time_ms: i64) -> Result<String> {
+        let mut folder = format!("{}/{}", self.topics_dir, segment(&given.record.topic));
+        match &self.partitioner {
+            Partitioner::Default => _ = write!(folder, "/partition={}", given.origin.partition.partition),
+            Partitioner::Fields(names) => {
+                for name in names {
+                    let value = field(&given.record.value.value, name)?;
+                    if !matches!(value, Value::String(_) | Value::Boolean(_) | Value::Null) && value.as_i64().is_none() {
+                        return Err(ConnectError::data(format!("the field {name} is neither a string, an integer nor a boolean")));
+                    }
+                    _ = write!(folder, "/{}", segment(&format!("{name}={value}")));
+                }
+            }
+            Partitioner::Time { duration_ms, format } => {
+                let start =
+                    self.period(time_ms, *duration_ms).ok_or_else(|| ConnectError::data(format!("the time {time_ms} is out of range")))?;
+                folder += "/";
+                folder += &clean(&format.format(&start)).map_err(ConnectError::data)?;
+            }
+        }
+        if folder.len() > MAX_FOLDER_BYTES || folder.split('/').any(|segment| segment.len() > MAX_SEGMENT_BYTES) {
+            return Err(ConnectError::data("the record makes the name of its folder too long"));
+        }
+        Ok(if self.topics_dir.is_empty() { folder.split_off(1) } else { folder })
+    }
+
+    /// Returns the beginning of the period in which a time lies, on the zone's clock.
+    fn period(&self, time_ms: i64, duration_ms: i64) -> Option<jiff::Zoned> {
+        let time = Timestamp::from_millisecond(time_ms).ok()?;
+        let local_ms = time_ms + i64::from(self.zone.to_offset(time).seconds()) * 1000;
+        let start = Timestamp::from_millisecond(local_ms.checked_sub(local_ms.rem_euclid(duration_ms))?).ok()?;
+        TimeZone::UTC.to_datetime(start).to_zoned(self.zone.clone()).ok()
+    }
+
+    /// Returns the first multiple of an interval after `now_ms`, counted from the zone's midnight.
+    pub(super) fn next_on_schedule(&self, now_ms: i64, interval_ms: i64) -> i64 {
+        let midnight_ms = self.period(now_ms, 24 * HOUR_MS).map_or(now_ms, |start| start.timestamp().as_millisecond());
+        let next_ms = (now_ms - (now_ms - midnight_ms).rem_euclid(interval_ms)).saturating_add(interval_ms);
+        let next_day_ms = self.period(midnight_ms + 36 * HOUR_MS, 24 * HOUR_MS).map(|start| start.timestamp().as_millisecond());
+        next_day_ms.filter(|_| interval_ms <= 24 * HOUR_MS).map_or(next_ms, |next_day_ms| next_ms.min(next_day_ms))
+    }
+
+    /// The topic in the name is the one that was read, because no other one has these offsets.
+    pub(super) fn name(&self, folder: &str, partition: &TopicPartition, offset: i64) -> String {
+        let Layout { delimiter, offset_digits, extension, .. } = self;
+        format!("{folder}/{}{delimiter}{}{delimiter}{offset:0offset_digits$}{extension}", segment(&partition.topic), partition.partition)
+    }
+}
+
+fn field<'a>(value: &'a Value, name: &str) -> Result<&'a Value> {
+    let found = value.get(name).or_else(|| name.split('.').try_fold(value, Value::get));
+    found.ok_or_else(|| ConnectError::data(format!("the record's value has no field {name}")))
+}
+
+/// Escapes text from a record as Hive does, so that it is one segment.
+fn segment(text: &str) -> String {
+    match text {
+        "" => return "%".to_owned(),
+        "." | ".." => return text.replace('.', "%2E"),
+        _ => {}
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '/' | '\\' | '%' | '\0'..='\x1f' | '\x7f' => _ = write!(escaped, "%{:02X}", u32::from(character)),
+            _ => escaped.push(character),
+        }
+    }
+    escaped
+}
+
+/// Returns a path of the config without its empty segments.
+fn clean(path: &str) -> Result<String, &'static str> {
+    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+    if segments.iter().any(|segment| matches!(*segment, "." | "..")) { Err("a path must not have . or ..") } else { Ok(segments.join("/")) }
+}
+
+/// Joda's `Y` is the year. Its other letters that Java shares mean the same.
+fn joda_format(pattern: &str, locale: &str) -> Result<DateFormat, String> {
+    let pieces: Vec<&str> = pattern.split('\'').collect();
+    let has_words = pieces.iter().step_by(2).any(|letters| letters.contains("MMM") || letters.contains(['E', 'a', 'G']));
+    if has_words && !locale.is_empty() && !locale.starts_with("en") && locale != "US" {
+        return Err("months and days only have English names: use numbers, or locale=en".to_owned());
+    }
+    let java = |(place, piece): (usize, &&str)| if place % 2 == 0 { piece.replace('Y', "y") } else { (*piece).to_owned() };
+    DateFormat::parse(&pieces.iter().enumerate().map(java).collect::<Vec<_>>().join("'"))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::{ConfigDef, Data, Origin, Record};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn layout(pairs: &[(&str, &str)]) -> Checked<Layout> {
+        let pairs = [("flush.size", "1"), ("format.class", "JsonFormat")].iter().chain(pairs);
+        let config =
+            ConfigDef::new(crate::objects::KEYS).parse(&pairs.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect());
+        Layout::new(&config.unwrap(), ".json".to_owned())
+    }
+
+    fn record(topic: &str, field: &str) -> SinkRecord {
+        let value = Data::schemaless(Value::Map(vec![("f".into(), field.into())]));
+        SinkRecord { record: Record::new(topic, Data::default(), value), origin: Origin::new(TopicPartition::new("t", 3), 0) }
+    }
+
+    fn ms(text: &str) -> i64 {
+        text.parse::<Timestamp>().unwrap().as_millisecond()
+    }
+
+    #[test]
+    fn names_are_those_of_the_original() {
+        let (usual, record) = (layout(&[]).unwrap(), record("t", "2026-12-31T23:59:59+01:00"));
+        assert_eq!(
+            usual.name(&usual.folder(&record, 0).unwrap(), &record.origin.partition, 42),
+            "topics/t/partition=3/t+3+0000000042.json"
+        );
+        let pairs = [
+            ("partitioner.class", "HourlyPartitioner"),
+            ("timestamp.extractor", "RecordField"),
+            ("timestamp.field", "f"),
+            ("topics.dir", ""),
+        ];
+        let hourly = layout(&pairs).unwrap();
+        assert_eq!(hourly.folder(&record, hourly.time_of(&record, 0).unwrap()).unwrap(), "t/year=2026/month=12/day=31/hour=22");
+        assert!(hourly.folder(&record, i64::MAX).is_err() && layout(&[("topics.dir", "a/../..")]).is_err());
+    }
+
+    #[test]
+    fn days_and_schedules_follow_the_zone() {
+        let mut daily = layout(&[("partitioner.class", "DailyPartitioner")]).unwrap();
+        daily.zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        assert_eq!(daily.folder(&record("t", ""), ms("2026-03-29T22:30:00Z")).unwrap(), "topics/t/year=2026/month=03/day=30");
+        assert_eq!(daily.next_on_schedule(ms("2026-01-01T01:00:00Z"), 7 * HOUR_MS), ms("2026-01-01T06:00:00Z"));
+        assert_eq!(daily.next_on_schedule(ms("2026-01-01T21:00:00Z"), 7 * HOUR_MS), ms("2026-01-01T23:00:00Z"));
+    }
+
+    proptest! {
+        #[test]
+        fn a_record_cannot_leave_its_folder(topic in "[./\\\\%a\\x00]{0,4}", value in "[./\\\\%a\\x00]{0,6}") {
+            let layout = layout(&[("partitioner.class", "FieldPartitioner"), ("partition.field.name", "f")]).unwrap();
+            let folder = layout.folder(&record(&topic, &value), 0).unwrap();
+            prop_assert!(clean(&folder) == Ok(folder.clone()) && folder.split('/').count() == 3 && !folder.contains(['\0', '\\']));
+        }
+    }
+}

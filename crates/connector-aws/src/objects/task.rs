@@ -1,0 +1,206 @@
+//! Collects the records of each partition, and writes all its open objects when a rule says so.
+//!
+//! Invariant: a partition's offset is committed only at such a cut. A replay therefore begins at a
+//! cut. If the rules depend on the records alone, it makes the same cuts and the same names again,
+//! and replaces each object by an equal one.
+
+use std::collections::BTreeMap;
+use std::io::{Cursor, Read};
+
+use async_trait::async_trait;
+use jiff::Timestamp;
+use ottla_connect_api::{Config, ConnectError, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_connector_http::bad_records::{OnBadRecord, Stops, null_value};
+
+use super::format::Format;
+use super::layout::Layout;
+use super::spool::Spool;
+use super::store::{Content, Store, blocking};
+
+/// The memory of all open objects of a task. What exceeds it goes to temporary files.
+const MAX_MEMORY_BYTES: usize = 16 << 20;
+/// A partition is cut at this size, which keeps an upload far below S3's 10,000 parts.
+const MAX_OPEN_BYTES: u64 = 4 << 30;
+/// A partition is cut before it has more open objects than this, unless the config says otherwise.
+const MAX_OPEN_OBJECTS: usize = 1000;
+/// How much of an existing object is compared with the one that would replace it.
+const COMPARED_BYTES: usize = 4096;
+
+/// The records of a partition since its last cut.
+struct Open {
+    spool: Spool,
+    first_offset: i64,
+    last_offset: i64,
+    records: usize,
+    bytes: u64,
+    schema: Option<SchemaRef>,
+    first_time_ms: i64,
+    /// When the clock cuts the partition.
+    due_ms: i64,
+}
+
+pub(super) struct ObjectTask {
+    store: Box<dyn Store>,
+    format: Format,
+    layout: Layout,
+    flush_size: usize,
+    interval_ms: Option<i64>,
+    schedule_ms: Option<i64>,
+    cuts_at_new_period: bool,
+    max_objects: usize,
+    skips_nulls: bool,
+    checks_existing: bool,
+    on_bad: OnBadRecord,
+    stops: Stops,
+    open: BTreeMap<TopicPartition, Open>,
+    memory_bytes: usize,
+}
+
+impl ObjectTask {
+    pub(super) fn new(config: &Config, store: Box<dyn Store>, format: Format, layout: Layout) -> ObjectTask {
+        let positive = |key| Some(config.integer(key)).filter(|number| *number > 0);
+        let interval_ms = positive("rotate.interval.ms");
+        ObjectTask {
+            flush_size: config.count("flush.size"),
+            interval_ms,
+            schedule_ms: positive("rotate.schedule.interval.ms"),
+            cuts_at_new_period: interval_ms.is_some() && layout.is_by_time() && config.boolean("rotate.file.on.partition.change"),
+            max_objects: positive("partitioner.max.open.files").map_or(MAX_OPEN_OBJECTS, |number| number as usize),
+            skips_nulls: config.string("behavior.on.null.values") == "ignore",
+            checks_existing: config.boolean("enable.conditional.writes"),
+            on_bad: OnBadRecord::new(config, "fail"),
+            stops: Stops::default(),
+            open: BTreeMap::new(),
+            memory_bytes: 0,
+            store,
+            format,
+            layout,
+        }
+    }
+
+    /// An error of the kind `Data` has changed nothing. `bytes` is a buffer.
+    async fn add(&mut self, given: &SinkRecord, now_ms: i64, bytes: &mut Vec<u8>) -> Result<()> {
+        let (data, partition, offset) = (&given.record.value, &*given.origin.partition, given.origin.offset);
+        if data.value.is_null() {
+            return if self.skips_nulls { Ok(()) } else { Err(null_value("ignore")) };
+        }
+        let time_ms = if self.layout.is_by_time() || self.interval_ms.is_some() { self.layout.time_of(given, now_ms)? } else { now_ms };
+        let folder = self.layout.folder(given, time_ms)?;
+        bytes.clear();
+        self.format.write(data, bytes)?;
+        let ends_before = |open: &Open| {
+            let is_new_object = !open.spool.has(&folder);
+            offset <= open.last_offset
+                || open.schema != data.schema
+                || self.interval_ms.is_some_and(|interval_ms| time_ms.saturating_sub(open.first_time_ms) >= interval_ms)
+                || (is_new_object && (self.cuts_at_new_period || open.spool.object_count() >= self.max_objects))
+        };
+        if self.open.get(partition).is_some_and(ends_before) {
+            self.cut(partition).await?;
+        }
+        if !self.open.contains_key(partition) {
+            let scheduled = self.schedule_ms.map(|interval_ms| self.layout.next_on_schedule(now_ms, interval_ms));
+            let elapsed = self.interval_ms.filter(|_| self.layout.uses_wallclock()).map(|interval_ms| now_ms.saturating_add(interval_ms));
+            let due_ms = scheduled.into_iter().chain(elapsed).min().unwrap_or(i64::MAX);
+            let (spool, schema) = (Spool::default(), data.schema.clone());
+            let open =
+                Open { spool, first_offset: offset, last_offset: offset, records: 0, bytes: 0, schema, first_time_ms: time_ms, due_ms };
+            self.open.insert(partition.clone(), open);
+        }
+        let open = self.open.get_mut(partition).expect("it was just added");
+        self.memory_bytes += open.spool.append(folder, offset, bytes);
+        (open.last_offset, open.records, open.bytes) = (offset, open.records + 1, open.bytes + bytes.len() as u64);
+        if open.records >= self.flush_size || open.bytes >= MAX_OPEN_BYTES {
+            self.cut(partition).await?;
+        }
+        while self.memory_bytes > MAX_MEMORY_BYTES {
+            self.spill().await?;
+        }
+        Ok(())
+    }
+
+    /// Frees the memory of the partition that has most.
+    async fn spill(&mut self) -> Result<()> {
+        let open = self.open.values_mut().max_by_key(|open| open.spool.memory_bytes()).expect("the memory is that of open partitions");
+        let (mut spool, directory) = (std::mem::take(&mut open.spool), self.store.scratch());
+        self.memory_bytes -= spool.memory_bytes();
+        let doing = format!("Cannot keep records in a temporary file in {}", directory.display());
+        open.spool = blocking(move || spool.spill(&directory).map(|()| spool)).await.map_err(|error| error.context(doing))?;
+        Ok(())
+    }
+
+    /// Writes the open objects of a partition. After an error the records are gone from the task, so
+    /// it must fail, and its successor reads them again.
+    async fn cut(&mut self, partition: &TopicPartition) -> Result<()> {
+        let Some(Open { spool, .. }) = self.open.remove(partition) else { return Ok(()) };
+        self.memory_bytes -= spool.memory_bytes();
+        for (folder, first_offset, content) in spool.into_objects() {
+            let name = self.layout.name(&folder, partition, first_offset);
+            let written = self.write(&name, content).await;
+            written.map_err(|error| ConnectError::failed(format!("Cannot write {}: {error}", self.store.describe(&name))))?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, name: &str, mut content: Content) -> Result<()> {
+        let stored = if self.checks_existing { self.store.beginning(name, 2 * COMPARED_BYTES).await? } else { Default::default() };
+        if !stored.is_empty() {
+            let existing = self.format.decompressed(Box::new(Cursor::new(stored)));
+            let (mut old, mut new) = (Vec::new(), Vec::new());
+            // The beginning of a compressed object ends with an error, after the bytes that it has.
+            let _ = existing.take(COMPARED_BYTES as u64).read_to_end(&mut old);
+            (new, content) =
+                blocking(move || content.by_ref().take(COMPARED_BYTES as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
+            if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
+                return Err(ConnectError::failed(
+                    "it exists, and holds other records. If the topic was made again or the config has changed, choose another topics.dir. \
+                     To replace such objects, set enable.conditional.writes=false",
+                ));
+            }
+            content = Box::new(Cursor::new(new).chain(content));
+        }
+        self.store.write(name, self.format.compressed(content)).await
+    }
+}
+
+#[async_trait]
+impl SinkTask for ObjectTask {
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        let now_ms = Timestamp::now().as_millisecond();
+        let due: Vec<TopicPartition> = self.open.iter().filter(|(_, open)| open.due_ms <= now_ms).map(|(key, _)| key.clone()).collect();
+        for partition in &due {
+            self.cut(partition).await?;
+        }
+        let (mut rejections, mut bytes) = (Vec::new(), Vec::new());
+        for (index, record) in records.iter().enumerate() {
+            if self.stops.holds(record) {
+                continue;
+            }
+            match self.add(record, now_ms, &mut bytes).await {
+                Err(error) if error.kind() == ErrorKind::Data => {
+                    rejections.push(Rejection { index, error });
+                    self.stops.add(record, self.on_bad);
+                }
+                added => added?,
+            }
+        }
+        Ok(rejections)
+    }
+
+    async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
+        self.stops.limit(&mut current);
+        for (partition, open) in &self.open {
+            if let Some(offset) = current.get_mut(partition) {
+                *offset = open.first_offset.min(*offset);
+            }
+        }
+        Ok(current)
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        for partition in partitions {
+            self.memory_bytes -= self.open.remove(partition).map_or(0, |open| open.spool.memory_bytes());
+        }
+        Ok(())
+    }
+}

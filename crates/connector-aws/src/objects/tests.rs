@@ -1,0 +1,88 @@
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use ottla_connect_api::{Data, ErrorKind, Origin, Record, SinkOffsets, SinkRecord, TopicPartition, Value};
+use ottla_wire::common::random::Random;
+
+use super::*;
+use crate::directory;
+
+async fn task(root: &Path, pairs: &[(&str, &str)]) -> Box<dyn SinkTask> {
+    let usual = [("directory", root.to_str().unwrap()), ("format.class", "JsonFormat"), ("flush.size", "5")];
+    let properties = usual.iter().chain(pairs).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let config = directory::keys().parse(&properties).unwrap();
+    ObjectSink(directory::open).start_task(&config, Context::new("c", Some(0), |_| {})).await.unwrap()
+}
+
+fn record(partition: i32, offset: i64, value: impl Into<Value>) -> SinkRecord {
+    let mut record = Record::new("t", Data::default(), Data::schemaless(value));
+    record.timestamp = Some(offset * offset);
+    SinkRecord { record, origin: Origin::new(TopicPartition::new("t", partition), offset) }
+}
+
+fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        let name = path.file_name().unwrap().to_string_lossy().into_owned();
+        match path.is_dir() {
+            true => found.extend(files(&path).into_iter().map(|(below, bytes)| (format!("{name}/{below}"), bytes))),
+            false => _ = found.insert(name, fs::read(&path).unwrap()),
+        }
+    }
+    found
+}
+
+#[tokio::test]
+async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
+    let pairs = [
+        ("partitioner.class", "FieldPartitioner"),
+        ("partition.field.name", "f"),
+        ("partitioner.max.open.files", "2"),
+        ("timestamp.extractor", "Record"),
+        ("rotate.interval.ms", "100"),
+        ("behavior.on.null.values", "ignore"),
+        ("s3.compression.type", "gzip"),
+    ];
+    let value = |n: i64| if n % 7 == 3 { Value::Null } else { Value::Map(vec![("f".into(), (n / 3 % 3).into()), ("n".into(), n.into())]) };
+    let records: Vec<SinkRecord> = (0..30).map(|offset| record(0, offset, value(offset))).collect();
+    let (calm, rough) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    task(calm.path(), &pairs).await.put(&records).await.unwrap();
+    let (mut random, mut committed, partition) = (Random::new(1), 0, TopicPartition::new("t", 0));
+    loop {
+        let (mut task, end) = (task(rough.path(), &pairs).await, records.len().min(committed + 1 + random.below(12) as usize));
+        task.put(&records[committed..end]).await.unwrap();
+        if end == records.len() {
+            break;
+        }
+        if random.one_in(2) {
+            committed = task.pre_commit(SinkOffsets::from([(partition.clone(), end as i64)])).await.unwrap()[&partition] as usize;
+        }
+    }
+    assert!(files(calm.path()).len() > 8);
+    assert_eq!(files(rough.path()), files(calm.path()));
+}
+
+#[tokio::test]
+async fn a_topic_that_was_made_again_does_not_replace_the_old_files() {
+    for compression in ["none", "gzip"] {
+        let (root, pairs) = (tempfile::tempdir().unwrap(), [("flush.size", "1"), ("s3.compression.type", compression)]);
+        task(root.path(), &pairs).await.put(&[record(0, 0, "old")]).await.unwrap();
+        let before = files(root.path());
+        let error = task(root.path(), &pairs).await.put(&[record(0, 0, "new")]).await.unwrap_err();
+        assert!(error.kind() == ErrorKind::Failed && error.to_string().contains("holds other records"), "{error}");
+        assert_eq!(files(root.path()), before);
+    }
+}
+
+#[tokio::test]
+async fn records_that_exceed_the_memory_come_back_in_order() {
+    let root = tempfile::tempdir().unwrap();
+    let mut task = task(root.path(), &[("format.class", "ByteArrayFormat"), ("format.bytearray.separator", "")]).await;
+    let value = |offset: i64| offset.to_string().repeat(2 << 20);
+    for offset in 0..5 {
+        task.put(&[0, 1, 2].map(|partition| record(partition, offset, value(offset)))).await.unwrap();
+    }
+    let (files, expected) = (files(root.path()), (0..5).map(value).collect::<String>());
+    assert!(files.len() == 3 && files.values().all(|bytes| bytes == expected.as_bytes()));
+}

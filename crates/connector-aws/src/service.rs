@@ -1,0 +1,151 @@
+//! Signs and sends the requests to one service of AWS.
+//!
+//! Invariant: credentials come from the config, the worker's variables, its profile or its web
+//! identity. No command runs, and no metadata address is asked.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::HeaderValue;
+use hyper::{HeaderMap, Method};
+use jiff::Timestamp;
+use ottla_connect_api::{Config, ConfigKey, ConnectError, Result};
+use ottla_connector_http::client::{Client, Reply};
+use ottla_connector_http::keys::{Checked, problem, secret, text};
+use ottla_connector_http::tls::client_tls;
+use ottla_connector_http::url;
+use ottla_security::internal::{AwsCredentials, ServerCredentials, SignedRequest, Signer, sts_url};
+use ottla_security::secret::Secret;
+use ring::digest::{SHA256, digest};
+
+pub(crate) const LOGIN: &str = "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) const KEYS: &[ConfigKey] = &[
+    text("aws.access.key.id", "The id of the access key. Without it, the worker's AWS credentials count."),
+    secret("aws.secret.access.key", "The secret of the access key."),
+    secret("aws.session.token", "The token of a temporary access key."),
+];
+
+/// Returns a key such as `s3.credentials.provider.class`.
+pub(crate) const fn provider_key(name: &'static str) -> ConfigKey {
+    text(name, "Only the default chain is supported.").check(|class| match class.rsplit('.').next() {
+        Some("DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider") => Ok(()),
+        _ => Err("remove it, and set aws.access.key.id, or the worker's AWS_PROFILE or AWS_WEB_IDENTITY_TOKEN_FILE".to_owned()),
+    })
+}
+
+/// Returns AWS's own endpoint. The region must have passed [`check_region`].
+pub(crate) fn endpoint(service: &str, region: &str) -> String {
+    sts_url(Some(region), false).replacen("sts", service, 1)
+}
+
+/// Refuses text that would change the meaning of a host name.
+pub(crate) fn check_region(region: &str) -> Result<(), String> {
+    let is_valid = !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if is_valid { Ok(()) } else { Err("expected a region such as eu-west-1".to_owned()) }
+}
+
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub(crate) method: Method,
+    /// Its segments are escaped.
+    pub(crate) path: String,
+    pub(crate) query: Vec<(&'static str, String)>,
+    /// The names are in lower case.
+    pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) body: Bytes,
+}
+
+impl Call {
+    pub(crate) fn new(method: Method, path: &str) -> Call {
+        Call { method, path: path.to_owned(), query: Vec::new(), headers: Vec::new(), body: Bytes::new() }
+    }
+}
+
+pub(crate) struct Service {
+    client: Client,
+    keys: Option<AwsCredentials>,
+    of_worker: ServerCredentials,
+    scope: Arc<Scope>,
+}
+
+struct Scope {
+    name: &'static str,
+    region: String,
+    server: String,
+    /// The path of the endpoint's URL, without a last slash.
+    prefix: String,
+}
+
+impl Service {
+    /// `endpoint` is the value of `key`, or else AWS's own.
+    pub(crate) fn new(
+        config: &Config,
+        name: &'static str,
+        region: &str,
+        (key, endpoint): (&str, &str),
+        timeout: Duration,
+    ) -> Checked<Service> {
+        let endpoint = url::base(endpoint).and_then(|base| url::parse(&base)).map_err(|reason| problem(key, reason))?;
+        let keys = match ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"].map(|key| config.optional(key)) {
+            [Some(id), Some(secret), token] => Some(AwsCredentials {
+                access_key_id: id.to_owned(),
+                secret_access_key: Secret::new(secret),
+                session_token: token.map(Secret::new),
+                expires_at_ms: None,
+            }),
+            [None, None, None] => None,
+            _ => return Err(problem("aws.secret.access.key", "set it together with aws.access.key.id")),
+        };
+        let prefix = endpoint.path().trim_end_matches('/').to_owned();
+        Ok(Service {
+            client: Client::new(client_tls(config, "aws.", &[])?, CONNECT_TIMEOUT, timeout),
+            keys,
+            of_worker: ServerCredentials::usual(),
+            scope: Arc::new(Scope { name, region: region.to_owned(), server: url::server(&endpoint), prefix }),
+        })
+    }
+
+    /// Sends a request once.
+    pub(crate) async fn send(&self, call: Call) -> Result<Reply> {
+        let now_ms = Timestamp::now().as_millisecond();
+        let credentials = match &self.keys {
+            Some(keys) => keys.clone(),
+            None => {
+                self.of_worker.get(now_ms).await.map_err(|problem| ConnectError::failed(format!("No aws.access.key.id, and {problem}")))?
+            }
+        };
+        let (scope, method, body) = (Arc::clone(&self.scope), call.method.clone(), call.body.clone());
+        // To hash a part takes tens of milliseconds.
+        let signed = tokio::task::spawn_blocking(move || scope.sign(call, &credentials, now_ms));
+        let (url, headers) = signed.await.map_err(ConnectError::failed)??;
+        self.client.send(method, &url, headers, body).await
+    }
+}
+
+impl Scope {
+    fn sign(&self, call: Call, credentials: &AwsCredentials, now_ms: i64) -> Result<(String, HeaderMap)> {
+        let Call { method, path, query, mut headers, body } = call;
+        let path = format!("{}{path}", self.prefix);
+        let fields = url::form(&query.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>());
+        let url = format!("{}{path}{}{fields}", self.server, if fields.is_empty() { "" } else { "?" });
+        headers.push(("host", self.server.rsplit('/').next().unwrap_or_default().to_owned()));
+        // S3 signs the path as it is sent. All other services escape it once more.
+        let canonical = if self.name == "s3" {
+            headers.push(("x-amz-content-sha256", digest(&SHA256, &body).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()));
+            path
+        } else {
+            path.replace('%', "%25")
+        };
+        let request = SignedRequest { method: method.as_str(), path: &canonical, query, headers: headers.clone(), body: &body };
+        headers.extend(Signer { credentials, region: &self.region, service: self.name, now_ms }.sign(request));
+        let mut map = HeaderMap::new();
+        for (name, value) in headers {
+            let invalid = |_| ConnectError::config(format!("A setting has characters that the header {name} cannot hold"));
+            map.insert(name, HeaderValue::from_str(&value).map_err(invalid)?);
+        }
+        Ok((url, map))
+    }
+}
