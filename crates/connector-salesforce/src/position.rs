@@ -1,0 +1,64 @@
+//! How far an object has been read, in the order of its rows' times and ids.
+
+use jiff::Timestamp;
+use ottla_connect_api::{ConnectError, JsonMap, Result};
+
+use crate::keys::is_name;
+
+/// The last row that was read. Without an id, all rows of this time are still to be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub(crate) time: Timestamp,
+    pub(crate) id: Option<String>,
+}
+
+/// Salesforce ignores the case of an object's name, so a change of it must not begin again.
+pub(crate) fn partition(object: &str) -> JsonMap {
+    JsonMap::from_iter([("object".to_owned(), object.to_lowercase().into())])
+}
+
+impl Position {
+    pub(crate) fn of_offset(offset: &JsonMap) -> Result<Position> {
+        let time = offset.get("time").and_then(|time| time.as_str()?.parse().ok());
+        let id = offset.get("id").map(|id| id.as_str().filter(|id| is_name(id)));
+        match (time, id) {
+            (Some(time), None | Some(Some(_))) if offset.len() == 1 + usize::from(id.is_some()) => {
+                Ok(Position { time, id: id.flatten().map(str::to_owned) })
+            }
+            _ => Err(ConnectError::config(r#"Expected an offset such as {"time":"2026-01-31T12:00:00Z"}, with or without an "id""#)),
+        }
+    }
+
+    pub(crate) fn to_offset(&self) -> JsonMap {
+        let fields = [("time", Some(self.time.to_string())), ("id", self.id.clone())];
+        fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.into()))).collect()
+    }
+
+    /// Returns the condition of the rows after this one. Its first part lets Salesforce use the
+    /// field's index.
+    pub(crate) fn condition(&self, field: &str) -> String {
+        match (self.time, &self.id) {
+            (time, Some(id)) => format!("{field} >= {time:.3} AND ({field} > {time:.3} OR Id > '{id}')"),
+            (time, None) => format!("{field} >= {time:.3}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_offset_is_read_back_and_cannot_change_a_query() {
+        let read = |offset: serde_json::Value| Position::of_offset(offset.as_object().unwrap());
+        let position = read(json!({"time": "2026-01-31T12:00:00.000+0100", "id": "001A"})).unwrap();
+        assert_eq!(position.condition("T"), "T >= 2026-01-31T11:00:00.000Z AND (T > 2026-01-31T11:00:00.000Z OR Id > '001A')");
+        assert_eq!(Position::of_offset(&position.to_offset()), Ok(position));
+        let time = "2026-01-31T12:00:00Z";
+        for wrong in [json!({}), json!({"time": 1}), json!({"time": time, "id": "a' OR"}), json!({"time": time, "Id": "a"})] {
+            assert!(read(wrong).is_err());
+        }
+    }
+}

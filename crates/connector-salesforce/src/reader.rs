@@ -1,0 +1,176 @@
+//! Queries an object page by page, from the oldest change to the newest.
+//!
+//! Each page is a query of its own that begins after the last row, so there is no cursor that could
+//! expire, and a new task continues exactly where an offset points.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use ottla_connect_api::{Config, ConnectError, Context, Data, ErrorKind, Offsets, Record, Result, Schema, SourceBatch, Type, Value};
+use ottla_connector_http::client::Reply;
+use ottla_connector_http::retries::Retries;
+use ottla_connector_http::url::escape;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use crate::keys;
+use crate::object::Object;
+use crate::position::{self, Position};
+use crate::session::{Session, error_code, refusal};
+
+/// The most rows in a response of Salesforce.
+const MAX_ROWS: usize = 2000;
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+
+pub(crate) struct Reader {
+    session: Session,
+    config: Config,
+    context: Context,
+    topic: Arc<str>,
+    /// The object, and Salesforce's time when it was asked for its description.
+    object: Option<(Object, Timestamp)>,
+    position: Option<Position>,
+}
+
+impl Reader {
+    /// Finds a wrong login or object at once. If the org is at its limit, `run` waits for that to end.
+    pub(crate) async fn start(config: &Config, session: Session, context: Context, offsets: &Offsets) -> Result<Reader> {
+        let since = config.optional("salesforce.since").and_then(|day| day.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok());
+        let stored = offsets.get(&position::partition(config.string("salesforce.object"))).map(Position::of_offset).transpose()?;
+        let position = stored.or(since.map(|day| Position { time: day.timestamp(), id: None }));
+        let topic = keys::topic(config).map_err(ottla_connector_http::keys::refusal)?.into();
+        let mut reader = Reader { session, config: config.clone(), context, topic, object: None, position };
+        let reply = reader.session.get(&reader.describe_path()).await?;
+        if !is_at_limit(&reply) {
+            reader.take_description(&reply)?;
+        }
+        Ok(reader)
+    }
+
+    /// Sends batches until the task is gone, or an error must fail it.
+    pub(crate) async fn run(mut self, batches: mpsc::Sender<Result<SourceBatch>>) {
+        loop {
+            let page = self.next_page().await;
+            let is_fatal = page.as_ref().is_err_and(|error| error.kind() != ErrorKind::Retriable);
+            let has_more = matches!(page, Ok((_, true)));
+            if batches.send(page.map(|(batch, _)| batch)).await.is_err() || is_fatal {
+                return;
+            }
+            if !has_more {
+                sleep(self.config.millis("poll.interval.ms")).await;
+            }
+        }
+    }
+
+    fn describe_path(&self) -> String {
+        format!("/sobjects/{}/describe", self.config.string("salesforce.object"))
+    }
+
+    /// Returns whether the object has changed.
+    fn take_description(&mut self, reply: &Reply) -> Result<bool> {
+        if !reply.status.is_success() {
+            return Err(refusal(reply));
+        }
+        let new = Object::new(self.config.string("salesforce.object"), &reply.json())?;
+        // Converters recognize a schema by its address.
+        let unchanged = self.object.take().map(|(old, _)| old).filter(|old| *old == new);
+        let has_changed = unchanged.is_none();
+        self.object = Some((unchanged.unwrap_or(new), self.session.now()));
+        Ok(has_changed)
+    }
+
+    async fn describe(&mut self) -> Result<bool> {
+        let reply = self.get(&self.describe_path()).await?;
+        self.take_description(&reply)
+    }
+
+    /// Sends a request when the org's limit allows it, and repeats it while Salesforce is away.
+    async fn get(&mut self, path: &str) -> Result<Reply> {
+        let (backoff, percent) =
+            (self.config.millis("salesforce.api.limit.backoff.ms"), self.config.count("salesforce.api.usage.max.percent"));
+        let (mut retries, mut failing_since) = (Retries::new(usize::MAX, FIRST_PAUSE), None);
+        loop {
+            if let Some((used, limit)) = self.session.usage.filter(|(used, limit)| *used as f64 * 100.0 > *limit as f64 * percent as f64) {
+                let pause = backoff.as_millis();
+                self.context
+                    .warn(&format!("The org has used {used} of its {limit} requests, which is over {percent} %; pausing for {pause} ms"));
+                sleep(backoff).await;
+            }
+            let error = match self.session.get(path).await {
+                Ok(reply) if is_at_limit(&reply) => {
+                    self.context.warn(&format!("The org has reached its limit of requests; trying again in {} ms", backoff.as_millis()));
+                    self.session.usage = None;
+                    sleep(backoff).await;
+                    continue;
+                }
+                Ok(reply) if !reply.status.is_success() && refusal(&reply).kind() == ErrorKind::Retriable => refusal(&reply),
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            if failing_since.get_or_insert_with(Instant::now).elapsed() >= self.config.millis("request.max.retries.time.ms") {
+                return Err(error);
+            }
+            retries.after(error, None, &self.context).await?;
+        }
+    }
+
+    /// Returns the next rows, and whether more may follow at once.
+    async fn next_page(&mut self) -> Result<(SourceBatch, bool)> {
+        loop {
+            let Some((object, described)) = &self.object else {
+                self.describe().await?;
+                continue;
+            };
+            let before = self.session.now().checked_sub(self.config.millis("salesforce.delay.ms")).unwrap_or(Timestamp::UNIX_EPOCH);
+            let (query, limit) = object.query(self.position.as_ref(), before, self.config.count("batch.max.rows").min(MAX_ROWS));
+            let described = *described;
+            let reply = self.get(&format!("/queryAll?q={}", escape(&query))).await?;
+            if !reply.status.is_success() {
+                if error_code(&reply) == "INVALID_FIELD" && self.describe().await? {
+                    continue;
+                }
+                return Err(refusal(&reply));
+            }
+            let json = reply.json();
+            let rows = json["records"].as_array().ok_or_else(|| ConnectError::failed(reply.describe("the response has no records")))?;
+            let page = self.batch(rows);
+            // A row that is younger than the description may have a field that the query lacks.
+            let may_be_stale =
+                |(_, last): &(_, Option<Position>)| last.as_ref().is_some_and(|last| described.as_second() - last.time.as_second() < 2);
+            if page.as_ref().map_or(true, may_be_stale) && self.describe().await? {
+                continue;
+            }
+            let (batch, last) = page?;
+            let has_more = last.is_some() && (rows.len() >= limit || json["done"] == false);
+            self.position = last.or(self.position.take());
+            return Ok((batch, has_more));
+        }
+    }
+
+    /// Returns the records of rows, and the position of the last one.
+    fn batch(&self, rows: &[serde_json::Value]) -> Result<(SourceBatch, Option<Position>)> {
+        let (object, _) = self.object.as_ref().expect("rows come from the query of an object");
+        let (mut batch, mut last) = (SourceBatch::default(), None);
+        for row in rows {
+            let (position, fields) = object.row(row)?;
+            let key = Data::new(Schema::shared(Type::String, false), position.id.clone());
+            let is_deleted = fields.get("IsDeleted") == Some(&Value::Boolean(true));
+            batch.records.push(Record::new(self.topic.clone(), key.clone(), Data::new(object.schema.clone(), fields)));
+            if is_deleted && self.config.boolean("tombstones.on.delete") {
+                batch.records.push(Record::new(self.topic.clone(), key, Data::default()));
+            }
+            last = Some(position);
+        }
+        if let Some(last) = &last {
+            batch.offsets.insert(position::partition(self.config.string("salesforce.object")), last.to_offset());
+        }
+        Ok((batch, last))
+    }
+}
+
+fn is_at_limit(reply: &Reply) -> bool {
+    reply.status == 403 && error_code(reply) == "REQUEST_LIMIT_EXCEEDED"
+}
