@@ -1,5 +1,7 @@
 //! Kafka Connect on real processes, with the connectors that need no other server.
 
+#[cfg(feature = "aws")]
+mod directory;
 mod distributed;
 mod fixture;
 mod scripted;

@@ -1,0 +1,185 @@
+"""The HTTP sink, under both of its class names, on scripted servers."""
+
+import base64
+import contextlib
+import json
+import ssl
+import threading
+from urllib.parse import parse_qsl
+
+from harness import Suite, sh
+from harness.web import PLAIN_JSON, Response, Rig, Scripted, dead_letters, run_tests
+
+CONFLUENT = "io.confluent.connect.http.HttpSinkConnector"
+AIVEN = "io.aiven.kafka.connect.http.HttpSinkConnector"
+
+
+@contextlib.contextmanager
+def receiver(refuse=lambda request: False, tls=None):
+    """Gives a server and the requests that it has accepted. `refuse` returns False to accept one."""
+    accepted = []
+
+    def answer(request):
+        refusal = refuse(request)
+        if refusal is not False:
+            return refusal
+        accepted.append(request)
+        return Response(204)
+
+    server = Scripted(answer, tls)
+    try:
+        yield server, accepted
+    finally:
+        server.stop()
+
+
+def config(topic, url, *more):
+    keys = {"connector.class": CONFLUENT, "topics": topic, "http.api.url": url}
+    keys["retry.backoff.ms"] = "20"
+    for others in more:
+        keys |= others
+    return keys
+
+
+def bodies(requests):
+    return lambda: [request.body.decode() for request in requests]
+
+
+def basic(login):
+    return "Basic " + base64.b64encode(login.encode()).decode()
+
+
+def batches(rig):
+    rig.produce("rows", [("a/b ü", {"n": 1}), ("..?", {"n": 2}), ("a/b ü", None), ("c", {"n": 3})])
+    with receiver() as (server, got):
+        keys = {"request.body.format": "json", "batch.max.size": "2", "headers": "X-A: 1|X-B:b:c"}
+        keys |= {"confluent.topic.bootstrap.servers": "unused:9092", "confluent.license": ""}
+        rig.worker.run("arrays", config("rows", server.url + "/in?t=${topic}", PLAIN_JSON, keys))
+        rig.expect(bodies(got), ['[{"n":1},{"n":2}]', '[{"n":3}]'])
+        assert (got[0].method, got[0].path) == ("POST", "/in?t=rows")
+        assert got[0].headers.items() >= {"x-a": "1", "x-b": "b:c", "content-type": "application/json"}.items()
+    with receiver() as (server, got):
+        keys = {"request.method": "PUT", "behavior.on.null.values": "delete", "batch.max.size": "9"}
+        rig.worker.run("each", config("rows", server.url + "/items/${key}", keys))
+        expected = ["PUT /items/a%2Fb%20%C3%BC", "PUT /items/..%3F", "DELETE /items/a%2Fb%20%C3%BC", "PUT /items/c"]
+        rig.expect(lambda: [f"{it.method} {it.path}" for it in got], expected)
+    with receiver() as (server, got):
+        keys = {"connector.class": AIVEN, "topics": "rows", "http.url": server.url, "batching.enabled": "true"}
+        keys |= {"http.authorization.type": "static", "http.headers.authorization": "Token t"}
+        rig.worker.run("lines", keys | PLAIN_JSON | {"errors.tolerance": "all"})
+        rig.expect(bodies(got), ['{"n":1}\n{"n":2}\n{"n":3}\n'])
+        assert got[0].headers["authorization"] == "Token t"
+
+
+def bad_records(rig):
+    rig.produce("picky", [(None, value) for value in ["a", "b", "BAD", "c", "d", "BAD", "e"]])
+    with receiver(lambda it: b"BAD" in it.body and Response(422, b"no \x1b[31m")) as (server, got):
+        keys = config("picky", server.url, {"batch.max.size": "4"})
+        rig.worker.put("picky", keys)
+        rig.expect_failure("picky", "422 Unprocessable Entity: no \\u001b[31m")
+        rig.expect_committed("picky", 2)
+        rig.worker.put("picky", keys | dead_letters("picky"))
+        rig.expect_committed("picky", 7)
+        assert ",".join(bodies(got)()) == "a,b,c,d,e"
+        assert rig.consume("picky-dead", 2) == ["BAD", "BAD"]
+
+
+def logins(rig):
+    rig.produce("guarded", [(None, "a")])
+    with receiver(lambda it: it.headers.get("authorization") != basic("u:s3cret") and Response(401)) as (server, got):
+        keys = config("guarded", server.url + "/hook/t0ken", {"auth.type": "BASIC", "connection.user": "u"})
+        # A wrong password skips no record, whatever the keys for errors say.
+        keys |= {"errors.tolerance": "all", "behavior.on.error": "ignore"}
+        rig.worker.put("basic", keys | {"connection.password": "wr0ng"})
+        rig.expect_failure("basic", "401 Unauthorized; check connection.user and connection.password")
+        rig.worker.put("basic", keys | {"connection.password": "s3cret"})
+        rig.expect(bodies(got), ["a"])
+        rig.worker.delete("basic")
+    tokens = []
+
+    def guard(request):
+        if request.path != "/token":
+            return request.headers.get("authorization") != f"Bearer {tokens[-1]}" and Response(401)
+        form = dict(parse_qsl(request.body.decode()))
+        in_form = (form.get("client_id"), form.get("client_secret")) == ("id", "s3cret&")
+        if not in_form and request.headers.get("authorization") != basic("id:s3cret&"):
+            return Response(401, {"error": "invalid_client", "echo": form})
+        assert (form["grant_type"], form["scope"]) == ("client_credentials", "a b")
+        tokens.append(f"t0ken{len(tokens)}")
+        return Response(200, {"access_token": tokens[-1], "expires_in": 3600})
+
+    with receiver(guard) as (server, got):
+        keys = {"auth.type": "OAUTH2", "oauth2.token.url": server.url + "/token", "oauth2.client.id": "id"}
+        keys = config("guarded", server.url, keys, {"oauth2.client.scope": "a b"})
+        rig.worker.put("oauth", keys | {"oauth2.client.secret": "wr0ng", "oauth2.client.auth.mode": "url"})
+        rig.expect_failure("oauth", "invalid_client")
+        rig.worker.put("oauth", keys | {"oauth2.client.secret": "s3cret&"})
+        rig.produce("guarded", [(None, "b")])
+        rig.expect(bodies(got), ["a", "b"])
+        assert len(tokens) == 1
+        tokens.append("another")
+        rig.produce("guarded", [(None, "c")])
+        rig.expect(bodies(got), ["a", "b", "c"])
+    assert not [secret for secret in ("s3cret", "wr0ng", "t0ken") if secret in rig.worker.said()]
+
+
+def tls(rig):
+    folder = rig.suite.folder("http-certificates")
+    sh(rig.suite.tool("ottla"), "certificates", folder)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=f"{folder}/server/ca.pem")
+    context.load_cert_chain(f"{folder}/server/server.pem")
+    context.verify_mode = ssl.CERT_REQUIRED
+    rig.produce("secured", [(None, "a")])
+    with receiver(tls=context) as (server, got):
+        rig.worker.put("secured", config("secured", server.url))
+        rig.expect_failure("secured", "certificate")
+        keys = {"https.ssl.truststore.type": "PEM", "https.ssl.keystore.type": "PEM"}
+        keys["https.ssl.truststore.location"] = f"{folder}/users/admin/ca.pem"
+        keys["https.ssl.keystore.location"] = f"{folder}/users/admin/client.pem"
+        missing = {"https.ssl.keystore.location": f"{folder}/missing"}
+        assert "ssl.keystore.location" in rig.worker.refusal("secured", config("secured", server.url, keys, missing))
+        rig.worker.put("secured", config("secured", server.url, keys))
+        rig.expect(bodies(got), ["a"])
+
+
+def outages(rig):
+    released = threading.Event()
+    faults = [Response(503), Response(429, headers={"Retry-After": "1"}), None, "hang"]
+    faults.append(Response(307, headers={"Location": "/elsewhere"}))
+
+    def unwell(_):
+        fault = faults.pop(0) if faults else False
+        return (released.wait() and None) if fault == "hang" else fault
+
+    rig.produce("shaky", [(None, "a")])
+    with receiver(unwell) as (server, got):
+        keys = {"http.request.timeout.ms": "2000", "max.retries": "4", "errors.tolerance": "all"}
+        rig.worker.put("shaky", config("shaky", server.url, keys))
+        rig.expect(bodies(got), ["a"])
+        released.set()
+        for words in ("503 Service", "trying again in 1000 ms", "no response within", "not followed"):
+            assert words in rig.worker.said(), words
+        server.stop()
+        rig.produce("shaky", [(None, "b")])
+        rig.expect_failure("shaky", "connection refused")
+        server.start()
+        rig.expect(lambda: list(dict.fromkeys(bodies(got)())), ["a", "b"])
+        assert {request.path for request in got} == {"/"}
+
+
+def kills(rig):
+    total = 3000 * rig.suite.kills
+    rig.produce("flow", [(None, number) for number in range(total)])
+    with receiver() as (server, got):
+        keys = config("flow", server.url, PLAIN_JSON, {"request.body.format": "json", "batch.max.size": "5"})
+        rig.worker.put("flow", keys)
+        for _ in range(rig.suite.kills):
+            before = len(got)
+            rig.expect(lambda before=before: len(got) > before or got and str(total - 1) in bodies(got)()[-1], True)
+            rig.kill_and_start("flow", keys)
+        rig.expect_committed("flow", total)
+        assert list(dict.fromkeys(n for it in got for n in json.loads(it.body))) == list(range(total))
+
+
+def connect_http(suite: Suite) -> None:
+    run_tests(suite, "connect-http", lambda: Rig(suite, "http"), batches, bad_records, logins, tls, outages, kills)
