@@ -54,7 +54,6 @@ pub fn plugins() -> Vec<Plugin> {
     binary!("ByteArray" Bytes, "Boolean" Boolean, "Short" Int16, "Integer" Int32, "Long" Int64, "Float" Float32, "Double" Float64);
     let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
     plugins.push(Plugin::header_converter(class, ConfigDef::default, |_| Ok(Box::new(SimpleHeaderConverter))));
-    plugins.extend(registry::plugins());
     plugins
 }
 
