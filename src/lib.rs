@@ -58,6 +58,7 @@
 //! | how a client is held to its quota | `broker/quota/`, then `broker/dispatch.rs` |
 //! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
 //! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
+//! | when a connector's offsets are stored | `crates/connect-api/src/lib.rs`, then `crates/connect/src/worker/` |
 //! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
 //! | what a short command means | `crates/tools/src/short/` |
 //! | why a copy has no duplicates | `crates/record-tools/src/relay/topic_sink.rs` |
@@ -74,6 +75,11 @@
 //! | `crates/tools` | `tools` |
 //! | `crates/record-tools` | none: it holds the tools that do work for each record |
 //! | `crates/registry` | not re-exported: the Schema Registry |
+//! | `crates/connect-cli` | none: it holds `ottla connect` |
+//! | `crates/connector-*` | none: each holds the connectors for one system, or what several of them share |
+//! | `crates/connect` | not re-exported: the worker of Kafka Connect |
+//! | `crates/connect-transforms`, `crates/connect-converters` | not re-exported: what a record passes between a connector and a topic |
+//! | `crates/connect-api` | `connect` |
 //! | `crates/serdes` | `serdes` |
 //! | `crates/schema` | not re-exported: Avro, Protobuf and JSON Schema; pure |
 //! | `crates/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |

@@ -37,7 +37,7 @@ def first_pipeline(suite):
         page = Page(suite, "connect.md", {"5432": str(postgres.port), "9200": str(search.port), "=secret": f"={PASSWORD}"})
         assert len(page.blocks) == 6, "the page has a block that this test does not know"
         broker = f"localhost:{free_port()}"
-        page.env["KAFKA_BOOTSTRAP_SERVER"] = broker
+        page.env["KAFKA_BOOTSTRAP_SERVERS"] = broker
         serve = f"exec {page.blocks[0].strip()}={page.port} --listen {broker}"
         suite.start(["bash", "-c", serve], f"{page.dir}.log", page.env)
         wait_for(lambda: "connect ready" in Path(f"{page.dir}.log").read_text(), "the worker")
