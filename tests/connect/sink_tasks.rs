@@ -58,6 +58,26 @@ fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
 }
 
 #[test]
+fn restarts_over_a_dead_letter_that_cannot_be_written_do_not_write_its_neighbours_again_and_again() {
+    for bad in [r#""bad""#, "{no json"] {
+        let stage = Stage::new(&[]);
+        stage.script().judge = Some(rejects_bad());
+        stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=10"]);
+        stage.broker.produce("in", &[r#""a""#, bad, r#""b""#]);
+        stage.create(json!({
+            "topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all",
+            "errors.deadletterqueue.topic.name": "dead",
+        }));
+        stage.wait_until("it has restarted", |script| script.starts > 3);
+        assert_eq!(stage.script().written, ["a", "b", "a"]);
+        stage.broker.tool(&["configs", "--alter", "--topic", "dead", "--delete-config", "max.message.bytes"]);
+        wait_for_commit(&stage, 3);
+        assert_eq!(stage.script().written, ["a", "b", "a", "b"]);
+        assert_eq!(stage.broker.consume("dead", 1), [bad]);
+    }
+}
+
+#[test]
 fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
     for (judge, before, after) in [(refuses_batches_with_bad(), "a", "a bad b"), (rejects_bad(), "a b", "a b bad b")] {
         let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);

@@ -29,6 +29,7 @@ pub(super) struct DeadLetters {
     task: Option<TaskId>,
     reporter: Arc<Reporter>,
     unconfirmed: Vec<Delivery>,
+    pub(super) has_failed: bool,
 }
 
 impl DeadLetters {
@@ -53,6 +54,7 @@ impl DeadLetters {
             task: config.values.boolean("errors.deadletterqueue.context.headers.enable").then(|| id.clone()),
             reporter: run.reporter.clone(),
             unconfirmed: Vec::new(),
+            has_failed: false,
         }))
     }
 
@@ -81,7 +83,8 @@ impl DeadLetters {
         }
         let (key, value, timestamp) = (raw.key.as_deref(), raw.value.as_deref(), Some(raw.timestamp).filter(|timestamp| *timestamp >= 0));
         let record = ProducerRecord { topic: &self.topic, partition: None, timestamp, key, value, headers: &headers };
-        let delivery = self.producer.send(record).await.map_err(|error| self.unwritten(&error))?;
+        let sent = self.producer.send(record).await;
+        let delivery = sent.map_err(|error| self.unwritten(&error))?;
         self.unconfirmed.push(delivery);
         Ok(())
     }
@@ -94,7 +97,8 @@ impl DeadLetters {
         Ok(())
     }
 
-    fn unwritten(&self, error: &ClientError) -> ConnectError {
+    fn unwritten(&mut self, error: &ClientError) -> ConnectError {
+        self.has_failed = true;
         ConnectError::failed(format!("cannot write a bad record to the dead letter queue {}, so it stays unread: {error}", self.topic))
     }
 }

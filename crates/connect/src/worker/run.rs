@@ -50,6 +50,8 @@ pub(super) struct History {
     pub(super) has_failed: bool,
     /// The records over which a sink has failed.
     pub(super) bad_records: Vec<Origin>,
+    /// Whether a sink has failed because it could not write a dead letter.
+    pub(super) lacks_dead_letter: bool,
     /// Whether the next run of a source writes records again that the last one has written.
     pub(super) repeats_records: bool,
     /// Whether another task has taken this one's place.

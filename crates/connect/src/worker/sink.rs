@@ -59,6 +59,8 @@ pub(super) async fn run(
         errors: Errors::new(&config.values, run.reporter.clone()),
         class: config.plugin.class,
         starts_at_earliest: client.string("auto.offset.reset").is_some_and(|reset| reset.eq_ignore_ascii_case("earliest")),
+        first_records: None,
+        is_stepping: false,
         history,
     };
     let result = match guarded(sink.work().map(Ok)).await.unwrap_or_else(Halt::Failed) {
@@ -68,6 +70,7 @@ pub(super) async fn run(
         Halt::Ending | Halt::Rebalanced => sink.member.hand_over(&consumer, &consumer.assignment()).await,
     };
     sink.history.is_zombie = sink.member.is_fenced;
+    sink.history.lacks_dead_letter = sink.member.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed);
     sink.member.task.stop().await;
     // This commits nothing, so it has nothing to report.
     let _ = consumer.close(LEAVE_LIMIT).await;
@@ -107,6 +110,10 @@ struct Sink<'a> {
     errors: Errors,
     class: &'static str,
     starts_at_earliest: bool,
+    /// When this run got its first records. Joining the group may take longer than a commit interval.
+    first_records: Option<Instant>,
+    /// Whether each record is put alone, and none after a dead letter before the brokers have that.
+    is_stepping: bool,
     history: &'a mut History,
 }
 
@@ -121,13 +128,13 @@ fn partition_of(raw: &ConsumerRecord) -> TopicPartition {
 impl Sink<'_> {
     async fn work(&mut self) -> Halt {
         let interval = self.run.shared.config.values().millis("offset.flush.interval.ms");
-        let began = Instant::now();
-        let mut last_commit = began;
+        let mut last_commit = Instant::now();
         loop {
             self.member.taken.clear();
             // After a failure each batch is committed. If the task fails at the same place again,
             // it then writes no more than one batch twice.
-            let is_careful = self.history.has_failed && began.elapsed() < interval;
+            let is_careful = self.history.has_failed && self.first_records.is_none_or(|moment| moment.elapsed() < interval);
+            self.is_stepping = is_careful && self.history.lacks_dead_letter;
             let until_commit = if is_careful { Duration::ZERO } else { interval.saturating_sub(last_commit.elapsed()) };
             let step = match self.run.control.order() {
                 Order::End(_) => return Halt::Ending,
@@ -210,6 +217,7 @@ impl Sink<'_> {
             }
             return Ok(());
         }
+        self.first_records.get_or_insert_with(Instant::now);
         self.run.uses_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
         if !self.starts_at_earliest {
             self.commit_beginnings(&batch.raw).await?;
@@ -262,6 +270,9 @@ impl Sink<'_> {
         let mut ranges = self.first_ranges(records);
         let mut tries = Tries::default();
         while let Some(range) = ranges.pop() {
+            if self.is_stepping {
+                self.advance(batch, places[range.start]).await?;
+            }
             let bad = |error| StageError { stage: "TASK_PUT", class: self.class, error };
             match self.member.task.put(&records[range.clone()]).await {
                 Ok(rejections) => {
@@ -293,7 +304,8 @@ impl Sink<'_> {
     /// alone, or else a task that rejects it would write its neighbours again at each restart.
     fn first_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
         let (mut ranges, mut end) = (Vec::new(), records.len());
-        for place in (0..records.len()).rev().filter(|place| self.history.bad_records.contains(&records[*place].origin)) {
+        for place in (0..records.len()).rev().filter(|place| self.is_stepping || self.history.bad_records.contains(&records[*place].origin))
+        {
             ranges.extend([place + 1..end, place..place + 1]);
             end = place;
         }
@@ -327,8 +339,15 @@ impl Sink<'_> {
         let mut origin = Origin::new(partition_of(raw), raw.offset);
         origin.timestamp_type = raw.timestamp_type;
         let is_new = !self.history.bad_records.contains(&origin);
+        if self.is_stepping {
+            self.member.current.insert(partition_of(raw), raw.offset);
+            self.member.commit(self.consumer).await?;
+        }
         if let Some(dead_letters) = self.member.dead_letters.as_mut().filter(|_| is_new) {
             dead_letters.send(raw, failure).await?;
+            if self.is_stepping {
+                dead_letters.confirm().await?;
+            }
         }
         let ConsumerRecord { topic, partition, offset, timestamp, timestamp_type, .. } = raw;
         let details = || {
