@@ -43,6 +43,38 @@ fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
 }
 
 #[test]
+fn tolerance_skips_no_record_for_a_mistake_in_a_config() {
+    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+    play(&stage, &[(&["a"], Some(1))]);
+    stage.create(json!({
+        "errors.tolerance": "all", "transforms": "r", "transforms.r.type": "RegexRouter", "transforms.r.regex": "out",
+        "transforms.r.replacement": "my topic",
+    }));
+    assert!(stage.trace().contains("Topic name is invalid: 'my topic'"));
+    assert!(stage.offset().is_null());
+
+    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+    stage.broker.tool(&[
+        "topics",
+        "--create",
+        "--topic",
+        "out",
+        "--config",
+        "segment.bytes=1048576",
+        "--config",
+        "max.message.bytes=4000000",
+    ]);
+    let half = "x".repeat(600_000);
+    play(&stage, &[(&[&half, &half], Some(2))]);
+    stage.create(json!({
+        "errors.tolerance": "all", "producer.override.batch.size": "1500000", "producer.override.max.request.size": "4000000",
+        "producer.override.linger.ms": "1000",
+    }));
+    assert!(stage.trace().contains("cannot write to out"));
+    assert!(stage.offset().is_null());
+}
+
+#[test]
 fn a_task_that_hangs_is_given_up() {
     let stage = Stage::new(&[("task.shutdown.graceful.timeout.ms", "100")]);
     stage.script().steps.push_back(Step::Hang);

@@ -93,9 +93,12 @@ impl<'a> Writer<'a> {
     fn check(&mut self, mut encoded: Encoded) -> Result<Encoded, StageError> {
         let refuse = |reason| Err(StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: ConnectError::data(reason) });
         if self.valid_topic.as_ref() != Some(&encoded.topic) {
-            if let Err(reason) = topic_name::validate(&encoded.topic) {
-                return refuse(reason);
-            }
+            // A config makes the name, so tolerating it would skip all records of a file or a table.
+            topic_name::validate(&encoded.topic).map_err(|reason| StageError {
+                stage: "KAFKA_PRODUCE",
+                class: PRODUCER,
+                error: ConnectError::config(format!("{reason}. Change the connector's topic, or rename it with the transform RegexRouter")),
+            })?;
             self.valid_topic = Some(encoded.topic.clone());
         }
         encoded.timestamp = encoded.timestamp.filter(|timestamp| *timestamp != -1);
@@ -160,7 +163,9 @@ impl<'a> Writer<'a> {
     /// Differs: Java then skips after any error, such as a missing right to write.
     pub(super) fn undelivered(&mut self, topic: &str, error: &ClientError) -> Result<()> {
         let is_bad = match error.code() {
-            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidTimestamp) => true,
+            // The producer splits a batch that is too large as a message, but not one that is too large
+            // for a segment, so `RecordListTooLarge` also strikes good records.
+            Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp) => true,
             // A broker refuses the good records in the batch of a bad one with the same code.
             Some(ErrorCode::InvalidRecord) => !error.to_string().contains("others in its batch"),
             _ => false,
