@@ -99,7 +99,12 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
                 resolved.push_str(reference);
                 continue;
             }
-            match look_up(providers, reference) {
+            // Aliases become the names of keys, which a validation shows.
+            let found = match key.as_str() {
+                "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; write it out")),
+                _ => look_up(providers, reference),
+            };
+            match found {
                 Ok(secret) => {
                     redactor.add(&secret, reference);
                     resolved.push_str(&secret);

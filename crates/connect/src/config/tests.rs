@@ -139,6 +139,8 @@ async fn a_result_shows_references_and_no_secret() {
         (format!("url=http://u:{inside}@h pin=hunter2"), format!("http://u:{inside}@h does not answer")),
         ("url=http://u:hunter2@h".to_owned(), "http://u:[hidden]@h does not answer".to_owned()),
         ("pim=hunter2 admin.override.ssl.key.password=hunter2".to_owned(), "Did you mean pin?".to_owned()),
+        (format!("transforms={inside}"), "an alias cannot come from".to_owned()),
+        (format!("predicates={inside}"), "an alias cannot come from".to_owned()),
         (format!("pin={outside}"), "has no such value".to_owned()),
     ] {
         let result = validate(&worker, &plugins(), &properties(&format!("{SINK} {more}"))).await.expect("a result").to_json().to_string();
