@@ -1,4 +1,4 @@
-//! A standalone worker's file of offsets, and the references and URLs in a connector's config.
+//! A standalone worker's file of offsets, a connector's file, and the references and URLs in a connector's config.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -32,6 +32,9 @@ pub(crate) fn complete(properties: &mut Properties, is_standalone: bool) {
         for (key, name) in TOPICS {
             default(key, &format!("{}-{name}", group.trim()));
         }
+        // These topics get a record every few seconds from each task, which needs no more partitions.
+        default("offset.storage.partitions", "1");
+        default("status.storage.partitions", "1");
         // This is the value in Kafka's sample file. It also keeps the lag in a status recent.
         default("offset.flush.interval.ms", "10000");
     }

@@ -8,6 +8,7 @@ mod changes;
 mod client;
 mod dead_letters;
 mod defaults;
+mod explained;
 mod lag;
 mod options;
 mod plugins;

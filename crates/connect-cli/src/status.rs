@@ -5,12 +5,13 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, one_line};
-use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, or_missing, print_json};
+use ottla_cli::output::{self, Cut, Format, MISSING, TableCell, Tone, or_missing, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
 use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};
+use crate::explained::Explained;
 use crate::lag;
 
 /// The states with the most urgent first. A connector is shown with the first that a part of it has.
@@ -114,46 +115,35 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
     } else if connectors.is_empty() {
         session.warn(format_args!("{} has no connectors; 'ottla connect create FILE' adds one", client.url));
     } else {
-        overview(&connectors, &lags).print(session)?;
+        overview(session, &connectors, &lags).print(session)?;
         if !names.is_empty() {
             writeln!(session.out)?;
-            details(&connectors).print(session)?;
+            details(session, &connectors).print(session)?;
         }
     }
     Ok(Exit::SUCCESS)
 }
 
-fn overview(connectors: &[Connector], lags: &BTreeMap<String, i64>) -> Table {
-    let mut table = Table::new([
-        output::text("CONNECTOR").cut(Cut::Middle),
-        output::text("TYPE").optional(),
-        output::text("STATE"),
-        output::number("TASKS"),
-        output::number("LAG"),
-        output::text("LAST ERROR").whole(),
-    ]);
+fn overview(session: &Session, connectors: &[Connector], lags: &BTreeMap<String, i64>) -> Explained {
+    let name = output::text("CONNECTOR").cut(Cut::Middle);
+    let columns = [name, output::text("TYPE").optional(), output::text("STATE"), output::number("TASKS"), output::number("LAG")];
+    let mut table = Explained::new(session, &columns, "LAST ERROR");
     for it in connectors {
         let running = it.tasks().iter().filter(|task| task["state"] == "RUNNING").count();
         let tasks = format!("{running}/{}", it.tasks().len().max(items(&it.info["tasks"]).len()));
         let lag = lags.get(it.name()).map_or_else(|| if it.info["type"] == "sink" { "?" } else { MISSING }.to_owned(), i64::to_string);
-        let error = or_missing(&it.last_error());
-        table.row([it.name().into(), text(&it.info["type"]).into(), state_cell(it.state()), tasks.into(), lag.into(), error.into()]);
+        table.row(vec![it.name().into(), text(&it.info["type"]).into(), state_cell(it.state()), tasks.into(), lag.into()], it.last_error());
     }
     table
 }
 
-fn details(connectors: &[Connector]) -> Table {
-    let mut table = Table::new([
-        output::text("CONNECTOR").cut(Cut::Middle),
-        output::number("TASK"),
-        output::text("STATE"),
-        output::text("WORKER").optional(),
-        output::text("LAST ERROR").whole(),
-    ]);
+fn details(session: &Session, connectors: &[Connector]) -> Explained {
+    let columns = [output::text("CONNECTOR").cut(Cut::Middle), output::number("TASK"), output::text("STATE"), output::text("WORKER")];
+    let mut table = Explained::new(session, &columns, "LAST ERROR");
     for it in connectors {
         for part in it.parts().filter(|part| !part.is_null()) {
-            let (task, error) = (or_missing(&part["id"].as_i64()), or_missing(&last_error(part)));
-            table.row([it.name().into(), task.into(), state_cell(text(&part["state"])), text(&part["worker_id"]).into(), error.into()]);
+            let (task, state) = (or_missing(&part["id"].as_i64()), state_cell(text(&part["state"])));
+            table.row(vec![it.name().into(), task.into(), state, text(&part["worker_id"]).into()], last_error(part));
         }
     }
     table

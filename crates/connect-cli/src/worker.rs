@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use ottla_cli::args::Options;
-use ottla_cli::connect::properties_file;
+use ottla_cli::connect::{environment_unless_compat, properties_file};
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
 use ottla_cli::help::KAFKA_VERSION;
 use ottla_cli::session::Session;
@@ -100,6 +100,9 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     let on_port = options.parsed::<u16>("port")?.map(|port| format!("{scheme}://localhost:{port}"));
     all.extend(options.value("listeners")?.map(str::to_owned).or(on_port).map(|urls| ("listeners".to_owned(), urls)));
     all.extend(options.value("bootstrap-server")?.map(|servers| ("bootstrap.servers".to_owned(), servers.to_owned())));
+    if let Some(servers) = environment_unless_compat(session) {
+        all.entry("bootstrap.servers".to_owned()).or_insert(servers);
+    }
     for text in options.values("override") {
         let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
         let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;

@@ -20,9 +20,10 @@ pub use herder::fuzz;
 pub use rest::{DEFAULT_PORT, NewConnector, encoded};
 pub use server::{Server, Settings};
 
-/// Reads any bytes as a file of offsets, and as a value in a connector's config.
+/// Reads any bytes as a file of offsets, as a connector's file, and as a value in its config.
 #[doc(hidden)]
 pub fn fuzz_worker(bytes: &[u8]) {
     worker::fuzz(bytes);
+    let _ = NewConnector::of_file(bytes);
     config::fuzz(&String::from_utf8_lossy(bytes));
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, excerpt};
-use ottla_cli::output::{self, Format, MISSING, Table, print_json};
+use ottla_cli::output::{self, Format, MISSING, print_json};
 use ottla_cli::session::Session;
 use ottla_client::ConsumerRecord;
 use ottla_wire::common::inert::shell_word;
@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::queue::{HEADERS_KEY, Queue, header};
 use crate::client::Client;
+use crate::explained::Explained;
 use crate::status::cause;
 
 /// Further causes count as one, so that messages which quote their records cannot fill the memory.
@@ -72,15 +73,10 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         session.warn(format_args!("no dead letters of '{}' wait in {}", queue.connector, queue.topic));
         return Ok(());
     };
-    let mut table =
-        Table::new([output::number("COUNT"), output::text("STAGE"), output::text("LAST AT").optional(), output::text("CAUSE").whole()]);
+    let mut table = Explained::new(session, &[output::number("COUNT"), output::text("STAGE"), output::text("LAST AT")], "CAUSE");
     for it in causes {
-        table.row([
-            it.count.into(),
-            it.stage.as_str().into(),
-            format!("{}:{}", it.partition, it.offset).into(),
-            it.message.as_str().into(),
-        ]);
+        let place = format!("{}:{}", it.partition, it.offset);
+        table.row(vec![it.count.into(), it.stage.as_str().into(), place.into()], Some(it.message.clone()));
     }
     table.print(session)?;
     if session.format() == Format::Table && !session.quiet() {

@@ -63,15 +63,13 @@ impl<'a> Call<'a> {
         self.request.headers().get(name)?.to_str().ok()
     }
 
-    /// Returns the body, which must not claim to be anything but JSON.
+    /// Returns the body, which must say that it is JSON.
     pub(super) fn body(&self) -> Result<&'a [u8]> {
         let is_json = |text: &str| text.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json");
-        match self.request.headers().get(CONTENT_TYPE) {
-            Some(kind) if !kind.to_str().is_ok_and(is_json) => Err(Refusal::Status(
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "HTTP 415 Unsupported Media Type: send the header Content-Type: application/json".to_owned(),
-            )),
-            _ => Ok(self.request.body()),
+        if self.header(CONTENT_TYPE.as_str()).is_some_and(is_json) {
+            return Ok(self.request.body());
         }
+        let message = "HTTP 415 Unsupported Media Type: send the header Content-Type: application/json";
+        Err(Refusal::Status(StatusCode::UNSUPPORTED_MEDIA_TYPE, message.to_owned()))
     }
 }

@@ -19,6 +19,7 @@ mod routes;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request, StatusCode};
 use ottla_connect_api::Properties;
 use ottla_security::secret::Secret;
@@ -135,7 +136,8 @@ impl Serving {
             true => (Method::PUT, format!("/connectors/{}/config", encoded(&connector.name)), serde_json::json!(connector.config)),
             false => (Method::POST, "/connectors".to_owned(), connector.to_json()),
         };
-        let request = Request::builder().method(method).uri(path).body(Bytes::from(body.to_string()));
+        let request =
+            Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json").body(Bytes::from(body.to_string()));
         let response = self.api.answer(request.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?).await;
         if response.status().is_success() { Ok(()) } else { Err((response.status(), error::message_of(&response))) }
     }

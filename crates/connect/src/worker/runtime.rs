@@ -189,7 +189,8 @@ impl Worker {
     /// Returns whether the connector knows the form of the offsets.
     async fn modify(&self, config: &ConnectorConfig, client_id: &str, changes: Option<OffsetChanges>) -> Result<bool> {
         let Factory::Source(make) = &config.plugin.factory else {
-            return modify_sink_offsets(&connect_admin(config, client_id).await?, &config.clients().group(), changes).await.map(|()| false);
+            // A sink has no way to begin anywhere but at the offsets of its group.
+            return modify_sink_offsets(&connect_admin(config, client_id).await?, &config.clients().group(), changes).await.map(|()| true);
         };
         check_primitive(changes.as_deref().unwrap_or_default())?;
         let mut store = self.shared.offsets.of(config, client_id).await?;
