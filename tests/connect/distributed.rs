@@ -168,11 +168,9 @@ fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
     let broker = Broker::start();
     broker.tool(&["topics", "--create", "--topic", "deleted"]);
     broker.tool(&["topics", "--create", "--topic", "split", "--partitions", "2", "--config", "cleanup.policy=compact"]);
-    let dir = tempfile::tempdir().expect("a directory");
     for (topic, reason) in [("deleted", "has cleanup.policy=delete"), ("split", "has 2 partitions")] {
-        let properties = format!("bootstrap.servers={}\nlisteners=http://127.0.0.1:0\nconfig.storage.topic={topic}\n", broker.address);
-        std::fs::write(dir.path().join("worker.properties"), properties).expect("written");
-        let output = ottla(&["connect", "worker.properties"]).current_dir(dir.path()).output().expect("it runs");
+        let mut command = ottla(&["connect", "--bootstrap-server", &broker.address, "--override", "listeners=http://127.0.0.1:0"]);
+        let output = command.args(["--override", &format!("config.storage.topic={topic}")]).output().expect("it runs");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(1) && errors.contains(reason), "{errors}");
     }

@@ -78,12 +78,13 @@ class Pipes:
 def change_through(worker, pipes):
     """Makes each connector's worker, wherever it is, send task configs and a fencing to the leader."""
     for topic in pipes.topics:
-        name, size = f"from-{topic}", str(len(pipes.lines))
+        # After a full batch, Java's file source keeps the other lines until its file grows.
+        name, size = f"from-{topic}", str(2000 + len(pipes.lines))
         worker.ask("PATCH", path_of(name, "config"), {"batch.size": size})
 
         def has_new_tasks(name=name, size=size):
             tasks = worker.attempt("GET", path_of(name, "tasks"))
-            return tasks and tasks[0]["config"]["batch.size"] == size
+            return tasks and tasks[0]["config"].get("batch.size") == size
 
         wait_for(has_new_tasks, f"new task configs of {name}", pause=0.1)
     pipes.check()
