@@ -95,10 +95,14 @@ impl TopicLog {
         };
         let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER)?;
         let consumer = Consumer::new(&consumer).await.map_err(|error| read_failure(&name, error))?;
+        // The consumer would log a line for each partition whose beginning it looks up.
+        let positions = list_offsets(&admin, &partitions, OffsetSpec::Earliest).await.map_err(failed)?;
         consumer.assign(partitions.iter().cloned());
-        consumer.seek_to_beginning(&[]).map_err(|error| read_failure(&name, error))?;
+        for (partition, position) in partitions.iter().zip(&positions) {
+            consumer.seek(partition, *position).map_err(|error| read_failure(&name, error))?;
+        }
         let shared = Arc::new(Shared::default());
-        shared.progress.send_modify(|progress| progress.positions = vec![0; count]);
+        shared.progress.send_modify(|progress| progress.positions = positions);
         let reader = tokio::spawn(follow(name.clone(), consumer, partitions.clone(), Arc::clone(&shared), apply));
         Ok(TopicLog { name, partitions, admin, producer, shared, reader })
     }
@@ -110,14 +114,8 @@ impl TopicLog {
     /// Waits until `apply` has all that was written before this call. It also waits for the end of
     /// transactions that are open now, so callers limit its time.
     pub(crate) async fn read_to_end(&self) -> Result<()> {
-        // The last stable offset would hide what was committed behind an open transaction.
-        let wanted = self.partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
-        let mut listed = self.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;
-        let mut ends = Vec::new();
-        for partition in &self.partitions {
-            let end = listed.remove(partition).unwrap_or(Err(ErrorCode::UnknownTopicOrPartition.into()));
-            ends.push(end.map_err(|error| failure(format_args!("cannot find the end of the topic {}", self.name), &error))?.offset);
-        }
+        let ends = list_offsets(&self.admin, &self.partitions, OffsetSpec::Latest).await;
+        let ends = ends.map_err(|error| failure(format_args!("cannot find the end of the topic {}", self.name), &error))?;
         let is_at_end = |progress: &Progress| progress.positions.iter().zip(&ends).all(|(position, end)| position >= end);
         let mut progress = self.shared.progress.subscribe();
         self.shared.watched.notify_one();
@@ -173,6 +171,13 @@ async fn partition_count(cluster: &Cluster, name: &str) -> Result<usize, ClientE
             Err(error) => attempts.pause(error).await?,
         }
     }
+}
+
+/// The end includes open transactions, because records behind one may have been committed.
+async fn list_offsets(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Vec<i64>, ClientError> {
+    let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
+    let mut listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;
+    partitions.iter().map(|partition| Ok(listed.remove(partition).ok_or(ErrorCode::UnknownTopicOrPartition)??.offset)).collect()
 }
 
 fn read_failure(topic: &str, error: ConsumerError) -> ConnectError {
