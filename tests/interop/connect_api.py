@@ -22,6 +22,9 @@ SINK_OFFSET = {"partition": {"kafka_topic": "lines", "kafka_partition": 0}, "off
 VALIDATE = "/connector-plugins/FileStreamSink/config/validate"
 #: Ours words these refusals differently, so only their statuses are compared.
 OWN_WORDS = "own words"
+#: Apache's standalone worker answers these unlike its distributed one, which ours follows in both modes.
+UNLIKE_DISTRIBUTED = ("PUT /connectors/none/stop", "POST /connectors/none/restart", "POST /connectors/none/tasks/0/restart",
+                      "POST /connectors/source/tasks/7/restart")
 
 
 def settled(name, state, tasks):
@@ -206,12 +209,13 @@ def as_apaches(suite, mode):
         name = f"connect-api-{mode}-{kind.__name__}"
         broker = Ottla(suite, f"{name}-broker")
         worker = kind(suite, name, broker, group="api" if mode == "distributed" else None)
-        wait_for(lambda: worker.attempt("GET", "/health"), "a healthy worker", pause=0.1)
+        wait_for(lambda worker=worker: worker.attempt("GET", "/health"), "a healthy worker", pause=0.1)
         answers.append(play(worker))
         actions_work(suite, broker, worker)
         worker.stop()
         broker.stop()
-    found = [line for (place, apaches), (_, ours) in zip(*answers) for line in differences(apaches, ours, place)]
+    unlike = UNLIKE_DISTRIBUTED if mode == "standalone" else ()
+    found = [line for (place, apaches), (_, ours) in zip(*answers) if place not in unlike for line in differences(apaches, ours, place)]
     assert not found, f"{len(found)} differences:\n    " + "\n    ".join(found)
     suite.note(f"{len(answers[0])} requests")
 
@@ -266,4 +270,4 @@ def secured(suite):
 def connect_api(suite):
     suite.test("connect-api-secured", lambda: secured(suite))
     for mode in ("distributed", "standalone"):
-        suite.test(f"connect-api-{mode}-as-apaches", lambda: as_apaches(suite, mode))
+        suite.test(f"connect-api-{mode}-as-apaches", lambda mode=mode: as_apaches(suite, mode))
