@@ -2,10 +2,12 @@
 
 #[cfg(feature = "aws")]
 mod directory;
+mod commands;
 mod distributed;
 mod fixture;
 #[cfg(feature = "sqlite")]
 mod jdbc;
+mod rest;
 mod scripted;
 mod sink_tasks;
 mod source_tasks;
