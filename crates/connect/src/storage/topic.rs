@@ -47,6 +47,11 @@ impl InternalTopic {
         let mut configs = self.configs.clone();
         configs.retain(|key, _| !["partitions", "replication.factor", "topic"].contains(&key.as_str()));
         configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
+        // No other replica would have a config after a power cut. Offsets are not synced, because
+        // they could then outlast the records before them.
+        if replicas == 1 && self.key == "config.storage.topic" {
+            configs.entry("flush.messages".to_owned()).or_insert_with(|| "1".to_owned());
+        }
         let topic = NewTopic {
             name: name.clone(),
             num_partitions: Some(self.partitions).filter(|count| *count > 0),
