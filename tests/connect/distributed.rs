@@ -170,6 +170,9 @@ fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
     broker.tool(&["topics", "--create", "--topic", "split", "--partitions", "2", "--config", "cleanup.policy=compact"]);
     for (topic, reason) in [("deleted", "has cleanup.policy=delete"), ("split", "has 2 partitions")] {
         let mut command = ottla(&["connect", "--bootstrap-server", &broker.address, "--override", "listeners=http://127.0.0.1:0"]);
+        for property in ["group.id=g", "offset.storage.topic=offsets", "status.storage.topic=status"] {
+            command.args(["--override", property]);
+        }
         let output = command.args(["--override", &format!("config.storage.topic={topic}")]).output().expect("it runs");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(1) && errors.contains(reason), "{errors}");
@@ -197,4 +200,23 @@ fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
     worker.ask("PUT", "/connectors/b/resume", None);
     sources.assert_each_line_arrives_once(&broker);
     assert_eq!(worker.call("GET", "/health", None).0, 200);
+}
+
+#[test]
+fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_commit() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    broker.tool(&["topics", "--create", "--topic", "left", "--partitions", "1", "--config", "cleanup.policy=compact"]);
+    let (lines, records) = (dir.path().join("lines"), dir.path().join("records"));
+    let mut config = source("a", &lines);
+    config["name"] = json!("a");
+    let (known, unknown) = (json!({"properties": config}), json!({"properties": {"name": "b", "connector.class": "com.example.Other"}}));
+    let text = format!("connector-a\t{known}\ncommit-a\t{{\"tasks\":1}}\ntask-a-0\t{known}\nother\tnot JSON\nconnector-b\t{unknown}\n");
+    std::fs::write(&lines, "one\n").and(std::fs::write(&records, text)).expect("written");
+    let mut producer = ottla(&["console-producer", "--bootstrap-server", &broker.address, "--topic", "left"]);
+    output_of(producer.args(["--reader-property", "parse.key=true"]).stdin(std::fs::File::open(&records).expect("opened")));
+    let topics = ["config.storage.topic=left", "offset.storage.topic=offsets", "status.storage.topic=status"];
+    let worker = Worker::distributed(&broker, &[&topics[..], &["group.id=g"]].concat());
+    assert_eq!(broker.consume("a", 1), ["one"]);
+    let failed = worker.wait_for_status("b", |status| status["connector"]["state"] == "FAILED");
+    assert!(failed["connector"]["trace"].to_string().contains("com.example.Other"), "{failed}");
 }
