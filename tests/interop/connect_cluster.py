@@ -52,7 +52,9 @@ class Pipes:
             if not all(status and status["tasks"] for status in statuses):
                 return None
             tasks = {(it["state"], it["worker_id"]) for each in statuses for it in each["tasks"]}
-            connectors = {(it["connector"]["state"], it["connector"]["worker_id"]) for it in statuses}
+            connectors = {
+                (it["connector"]["state"], it["connector"]["worker_id"]) for it in statuses
+            }
             return tasks if tasks == connectors else None
 
         wanted = {("RUNNING", f"127.0.0.1:{worker.port}") for worker in workers}
@@ -68,15 +70,23 @@ class Pipes:
                 return sink.exists() and sink.read_text().endswith(f"{self.lines[-1]}\n")
 
             wait_for(is_complete, f"the last line in {sink}", 120, pause=0.1)
-            assert list(dict.fromkeys(sink.read_text().splitlines())) == self.lines, f"{sink} differs"
-            words = ["--bootstrap-server", self.broker.bootstrap, "--topic", topic, "--from-beginning"]
+            assert list(dict.fromkeys(sink.read_text().splitlines())) == self.lines, (
+                f"{sink} differs"
+            )
+            words = [
+                "--bootstrap-server",
+                self.broker.bootstrap,
+                "--topic",
+                topic,
+                "--from-beginning",
+            ]
             words += ["--isolation-level", "read_committed", "--max-messages", str(len(self.lines))]
             records = sh(self.suite.tool("kafka-console-consumer"), *words).splitlines()
             assert records == self.lines, f"the topic {topic} differs from its file"
 
 
 def change_through(worker, pipes):
-    """Makes each connector's worker, wherever it is, send task configs and a fencing to the leader."""
+    """Makes each source's worker send task configs and a fencing to the leader."""
     for topic in pipes.topics:
         # After a full batch, Java's file source keeps the other lines until its file grows.
         name, size = f"from-{topic}", str(2000 + len(pipes.lines))
@@ -150,7 +160,9 @@ def takeover(suite, name):
 def under_kills(suite, name, kind_of_broker, kills):
     """Kills one of three workers after the other while lines arrive. Some first become zombies."""
     broker = kind_of_broker(suite, name, *BROKER)
-    workers = [Worker(suite, f"{name}-{number}", broker, *QUICK, group="killed") for number in range(3)]
+    workers = [
+        Worker(suite, f"{name}-{number}", broker, *QUICK, group="killed") for number in range(3)
+    ]
     pipes = Pipes(suite, name, broker, workers[0])
     pipes.wait_until_on(*workers)
     dice, is_over = random.Random(os.environ.get("SEED", "1")), threading.Event()

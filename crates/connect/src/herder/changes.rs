@@ -240,7 +240,7 @@ impl Herder {
         if core.membership.borrow().is_sessioned {
             cluster.signing.verify(core.configs.snapshot().session_key.as_ref(), body, signature)?;
         }
-        // Such a request is signed for the leader, and its sender asks again when it knows the new one.
+        // The sender asks again when it knows the new leader.
         let refuse_to_forward = |error| match error {
             HerderError::Forward { reason, .. } => HerderError::RebalanceNeeded(reason.to_owned()),
             error => error,
