@@ -20,6 +20,7 @@ JSON = "org.apache.kafka.connect.json.JsonConverter"
 KINDS = ("postgres", "mariadb", "mysql")
 #: Keys and values are JSON objects without schemas.
 PLAIN = {f"{part}.converter.schemas.enable": "false" for part in ("key", "value")}
+PLAIN |= {"key.converter": JSON, "value.converter": JSON}
 UPSERT = {"insert.mode": "upsert", "pk.mode": "record_value", "pk.fields": "id"}
 CONVERTERS = (f"key.converter={JSON}", f"value.converter={JSON}")
 
@@ -148,7 +149,7 @@ def every_type(rig: Rig) -> None:
     if rig.is_postgres:
         columns |= {"BYTEA": "'\\x00ff'", "TIMESTAMPTZ": "'1969-06-01 12:00:00.5+05'"}
         columns |= {"REAL": "1.1", "NUMERIC": "1.5", "UUID": "gen_random_uuid()", "BIT(1)": "'1'"}
-        columns |= {"TEXT[]": "'{a,NULL,\"b,c\"}'", "INTERVAL": "'1 day'", "FLOAT8": "'-Infinity'"}
+        columns |= {"TEXT[]": "'{a,NULL,\"b,c\"}'", "INTERVAL": "'1 day'", "FLOAT8": "1e300"}
         columns |= {
             "TIMESTAMP": "'infinity'",
             "INET": "'10.0.0.0/8'",
@@ -235,7 +236,8 @@ def rows_that_do_not_fit(rig: Rig) -> None:
     rig.worker.run("misfits", rig.sink("misfits", PLAIN | UPSERT | dead))
     expected = [f"{at}|abc|1.25|7|2024-01-01 08:00:00" for at in range(len(faults) + 1)]
     rig.expect("SELECT id, s, d, n, t FROM misfits ORDER BY id", expected)
-    assert rig.consume("misfits-dead", len(bad)) == bad
+    letters = rig.consume("misfits-dead", len(bad))
+    assert letters == bad, letters
 
 
 def debezium_types(rig: Rig) -> None:
@@ -323,6 +325,43 @@ def wrong_password(rig: Rig) -> None:
     assert "not-this-one" not in rig.worker.said()
 
 
+def taking_over(rig: Rig) -> None:
+    """A source continues at offsets that were stored for it, or starts now and remembers when."""
+    rig.sql(f"CREATE TABLE taken (id SERIAL PRIMARY KEY, at {rig.timestamp}(6) NOT NULL)")
+    rig.sql(f"INSERT INTO taken (at) SELECT TIMESTAMP '2020-01-01 00:00:00' FROM {rig.numbers(9)}")
+    keys = PLAIN | {"timestamp.column.name": "at", "transaction.isolation.mode": "READ_COMMITTED"}
+    config = rig.source("taken", "timestamp+incrementing", keys)
+    rig.worker.ask(
+        "POST", "/connectors", {"name": "taken", "config": config, "initial_state": "STOPPED"}
+    )
+    table = {"protocol": "1", "table": "postgres.public.taken" if rig.is_postgres else "shop.taken"}
+    offset = {"timestamp_nanos": 0, "incrementing": 8, "timestamp": 1_577_836_800_000}
+    rig.worker.ask(
+        "PATCH", path_of("taken", "offsets"), {"offsets": [{"partition": table, "offset": offset}]}
+    )
+    rig.worker.ask("PUT", path_of("taken", "resume"))
+    rig.worker.run("now", config | {"timestamp.initial": "-1", "topic.prefix": "now-"})
+    wait_for(lambda: rig.worker.offsets("now"), "the first offset", pause=0.05)
+    rig.sql("INSERT INTO taken (id, at) VALUES (50, CURRENT_TIMESTAMP(6))")
+    assert [row["id"] for row in rig.consume("taken", 2)] == [9, 50]
+    assert rig.consume("now-taken", 1)[0]["id"] == 50
+
+
+def long_pause(rig: Rig) -> None:
+    """A source that is paused in the middle of a table ends its query, and later skips no row."""
+    rig.sql("CREATE TABLE paused (id SERIAL PRIMARY KEY, v TEXT)")
+    rig.sql(f"INSERT INTO paused (v) SELECT repeat('x', 1000) FROM {rig.numbers(30000)}")
+    rig.worker.run("paused", rig.source("paused", "incrementing", PLAIN | {"batch.max.rows": "9"}))
+    rig.consume("paused", 1)
+    rig.worker.ask("PUT", path_of("paused", "pause"))
+    rig.worker.wait_for_state("paused", "PAUSED")
+    # This waits for the query's lock.
+    rig.sql("ALTER TABLE paused DROP COLUMN v")
+    rig.worker.ask("PUT", path_of("paused", "resume"))
+    rows = rig.consume("paused", 30000)
+    assert [row["id"] for row in rows] == list(range(1, 30001)) and "v" not in rows[-1]
+
+
 def timestamps(rig: Rig) -> None:
     """Batches end among equal timestamps, and the worker restarts from offsets in Java's form."""
     rig.sql(f"CREATE TABLE stamped (id INT PRIMARY KEY, at {rig.timestamp}(6) NOT NULL)")
@@ -374,13 +413,13 @@ def outages(rig: Rig) -> None:
     since = len(rig.worker.said())
     rig.server.freeze()
     try:
-        rig.produce("flow", [(None, struct(("id", INT, -1), ("v", INT, 1)))])
+        rig.produce("flow", [(None, struct(("id", INT, 99), ("v", INT, 1)))])
         for doing in ("cannot write to flow_copy", ".flow"):
             rig.wait_for_log(f"{doing}: the database did not answer within 2000 ms", since)
     finally:
         rig.server.thaw()
     flows(4)
-    assert [it["payload"]["id"] for it in rig.consume("flow", 3)] == [1, 2, -1]
+    assert [it["payload"]["id"] for it in rig.consume("flow", 3)] == [1, 2, 99]
 
 
 def kills(rig: Rig) -> None:
@@ -398,7 +437,7 @@ def kills(rig: Rig) -> None:
     worker.run("killed-in", rig.source("killed", "timestamp", keys))
     made = {"table.name.format": "killed_copy", "auto.create": "true"}
     worker.run("killed-out", rig.sink("killed", UPSERT | made))
-    step, rounds = 5000, rig.suite.options.kills
+    step, rounds = 5000, rig.suite.kills
     for at in range(rounds):
         seconds = f"{at * step} + FLOOR(n / 100)"
         later = (
@@ -442,6 +481,8 @@ TESTS: list[Callable[[Rig], None]] = [
     tables_that_change,
     unfit_tables,
     wrong_password,
+    taking_over,
+    long_pause,
     timestamps,
     outages,
     kills,

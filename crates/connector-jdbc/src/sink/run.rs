@@ -7,6 +7,7 @@ use ottla_connect_api::{ConnectError, ErrorKind, Result};
 
 use super::change::{Change, UNAVAILABLE};
 use super::config::Operation;
+use super::datum::debezium_name;
 use super::fit::{Fitter, Misfit};
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, find_column};
@@ -65,9 +66,12 @@ impl<'a> Run<'a> {
     pub(super) fn push(&mut self, change: &Change, fitter: &Fitter) -> Result<()> {
         let mut row = Vec::with_capacity(self.targets.len());
         for (Target { column, is_kept, .. }, entry) in self.targets.iter().zip(&change.entries) {
-            let cell = match column.ty {
-                SqlType::Json if *is_kept => Ok(Cell::Text(format!("\"{UNAVAILABLE}\""))),
-                _ => fitter.cell(entry.schema, &entry.value, &column.ty),
+            // MariaDB's JSON is a text with a check, so the schema counts too.
+            let is_json = || column.ty == SqlType::Json || entry.schema.and_then(debezium_name) == Some("data.Json");
+            let cell = if *is_kept && is_json() {
+                Ok(Cell::Text(format!("\"{UNAVAILABLE}\"")))
+            } else {
+                fitter.cell(entry.schema, &entry.value, &column.ty)
             };
             row.push(cell.map_err(|misfit| match misfit {
                 Misfit::Value(reason) => ConnectError::data(format!("the value for the column {} {reason}", column.name)),
@@ -137,9 +141,9 @@ impl<'a> Run<'a> {
         let keys = names(dialect, &self.targets[..self.key_count]);
         let changed = self.targets[self.key_count..].iter().filter(|it| !it.is_kept).map(|it| dialect.quote(&it.column.name));
         if dialect == Dialect::Mysql {
-            // MySQL also updates a row with another key if it collides on some unique index. The
-            // null turns that into an error.
-            let guards = keys.iter().map(|key| format!("{key}=IF({key}=VALUES({key}),{key},NULL)"));
+            // MySQL also updates a row with another key if it collides on some unique index. It has
+            // no function that raises an error, so the largest integer overflows in that case.
+            let guards = keys.iter().map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
             let assignments: Vec<String> = guards.chain(changed.map(|name| format!("{name}=VALUES({name})"))).collect();
             return format!(" ON DUPLICATE KEY UPDATE {}", assignments.join(","));
         }
@@ -167,11 +171,10 @@ impl<'a> Run<'a> {
     /// Corrects the errors of these statements that would mislead.
     pub(super) fn explain(&self, error: ConnectError) -> ConnectError {
         let message = error.to_string();
-        let is_guard = |key: &Target| message.contains(&format!("'{}' cannot be null", key.column.name));
         let is_named = |name: &&String| message.split(|it: char| "\"'.".contains(it)).any(|word| word.trim() == name.as_str());
         if error.kind() != ErrorKind::Data {
             error
-        } else if self.operation == Operation::Upsert && self.targets[..self.key_count].iter().any(is_guard) {
+        } else if self.operation == Operation::Upsert && message.contains('~') && message.ends_with("(error 1690)") {
             ConnectError::data("a row with another key has the same value in a unique index")
         } else if let Some(name) = self.unfilled.iter().find(is_named) {
             ConnectError::failed(format!("the column {name} needs a value, and the records have no such field; give the column a default"))
