@@ -240,6 +240,21 @@ def rows_that_do_not_fit(rig: Rig) -> None:
     assert letters == bad, letters
 
 
+def large_rows(rig: Rig) -> None:
+    """Rows that exceed MySQL's packet only together are written, and one that does alone is bad."""
+    rig.sql(f"CREATE TABLE wide (id INT, v {'TEXT' if rig.is_postgres else 'LONGTEXT'})")
+    sizes = enumerate([40_000, 40_000, 200_000, 5])
+    rig.produce("wide", [(None, {"id": at, "v": "x" * size}) for at, size in sizes])
+    if not rig.is_postgres:
+        rig.sql("SET GLOBAL max_allowed_packet = 65536")
+    try:
+        rig.worker.run("wide", rig.sink("wide", PLAIN | {"errors.tolerance": "all"}))
+        rig.expect("SELECT id FROM wide ORDER BY id", list("0123" if rig.is_postgres else "013"))
+    finally:
+        if not rig.is_postgres:
+            rig.sql("SET GLOBAL max_allowed_packet = DEFAULT")
+
+
 def debezium_types(rig: Rig) -> None:
     def named(kind: str, name: str) -> dict[str, Any]:
         return {"type": kind, "name": f"io.debezium.{name}"}
@@ -477,6 +492,7 @@ TESTS: list[Callable[[Rig], None]] = [
     order_of_changes,
     updates,
     rows_that_do_not_fit,
+    large_rows,
     debezium_types,
     tables_that_change,
     unfit_tables,

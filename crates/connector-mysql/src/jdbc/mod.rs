@@ -6,7 +6,7 @@ mod url;
 use async_trait::async_trait;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, DriverError, Error, Params, QueryResult, TextProtocol, Value};
+use mysql_async::{Conn, Error, Params, QueryResult, TextProtocol, Value};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
 
@@ -118,7 +118,8 @@ fn failure(error: Error) -> ConnectError {
         Some(1526) => ConnectError::failed(classify(&error)),
         // A character that the column's character set lacks.
         Some(3988) => ConnectError::data(classify(&error)),
-        _ if matches!(error, Error::Driver(DriverError::PacketTooLarge)) => {
+        // The library and the server report this in several forms, one of them an error of I/O.
+        _ if error.to_string().contains("max_allowed_packet") => {
             ConnectError::data("the row is larger than the server's max_allowed_packet")
         }
         _ => classify(&error),
