@@ -124,6 +124,16 @@ class Scene:
             yield
             print("COMMIT;", file=client.stdin)
 
+    @contextmanager
+    def held_snapshot(self, table):
+        """Yields keys with which a snapshot waits at a new table until the end of the block."""
+        self.sql(f"CREATE TABLE {table} (a int)")
+        overrides = "snapshot_select_statement_overrides"
+        keys = {overrides: f"public.{table}", "snapshot_lock_timeout_ms": 100_000}
+        keys[f"{overrides}_public_{table}"] = "SELECT 1 a FROM pg_advisory_xact_lock_shared(1)"
+        with self.open_transaction("DO 'BEGIN PERFORM pg_advisory_xact_lock(1); END'"):
+            yield keys
+
 
 def first_run(suite):
     with Scene(suite, "pg-first") as it:
@@ -240,6 +250,35 @@ def worker_does_not_poll(suite):
         assert it.changes() == [f"c{number}" for number in range(1, 40001)]
 
 
+def prepared_by_administrator(suite):
+    """The user owns nothing, may not read one column, and finds a slot older than the publication."""
+    with Scene(suite, "pg-prepared") as it:
+        it.sql("""
+            CREATE USER reader REPLICATION PASSWORD 'its own'; GRANT SELECT (id) ON t TO reader;
+            SELECT pg_create_logical_replication_slot('db', 'pgoutput');
+            INSERT INTO t VALUES (1, 'private')""")
+        keys = {"database_user": "reader", "database_password": "its own"}
+        keys |= {"column_exclude_list": "public.t.v", "publication_name": "It's Mine"}
+        it.worker.put("db", config(it.server, **keys))
+        it.fails_with("an administrator can")
+        it.sql("""CREATE PUBLICATION "It's Mine" FOR TABLE t""")
+        it.expect("r1")
+        it.sql("INSERT INTO t VALUES (2, 'private')")
+        it.expect("r1 c2")
+        assert "private" not in str(it.values())
+
+
+def rewritten_in_snapshot(suite):
+    """A snapshot sees no rows in a table that was rewritten after it began, so it starts again."""
+    with Scene(suite, "pg-rewritten") as it:
+        it.sql("INSERT INTO t VALUES (1)")
+        with it.held_snapshot("a") as keys:
+            it.run(**keys)
+            it.sql("ALTER TABLE t ALTER id TYPE bigint")
+        it.expect("r1")
+        assert "was rewritten" in it.worker.said()
+
+
 def snapshot_modes(suite):
     with Scene(suite, "pg-modes") as it:
         it.sql("INSERT INTO t VALUES (1), (2)")
@@ -266,19 +305,13 @@ def snapshot_modes(suite):
 
 
 def killed_in_snapshot(suite, exactly_once):
-    """A table's lock holds the snapshot after the rows of `t`, of which one is then deleted."""
+    """The snapshot waits after the rows of `t`, of which one is then deleted."""
     with Scene(suite, f"pg-snapshot-{exactly_once}", exactly_once=exactly_once) as it:
         it.sql("INSERT INTO t SELECT generate_series(1, 3000)")
-        it.sql("""
-            CREATE TABLE z AS SELECT 1 a;
-            CREATE FUNCTION held() RETURNS int AS 'SELECT pg_advisory_xact_lock_shared(1); SELECT 1'
-            LANGUAGE sql""")
-        query = {"snapshot_select_statement_overrides_public_z": "SELECT held() a"}
-        keys = {"snapshot_select_statement_overrides": "public.z", **query}
-        keys |= {"max_batch_size": 100, "snapshot_lock_timeout_ms": 100_000}
+        sh(suite.tool("kafka-topics"), "--bootstrap-server", it.broker.bootstrap, "--create", "--topic", "db.public.t")
         offsets = [suite.tool("kafka-get-offsets"), "--bootstrap-server", it.broker.bootstrap]
-        with it.open_transaction("DO 'BEGIN PERFORM pg_advisory_xact_lock(1); END'"):
-            it.run(**keys)
+        with it.held_snapshot("z") as keys:
+            it.run(**keys, max_batch_size=100)
             wait_for(lambda: re.search(r"db.public.t:0:\d{4}", sh(*offsets)), "a part", pause=0.05)
             it.worker.kill()
         it.sql("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (0); UPDATE t SET v = 'new' WHERE id = 2")
@@ -464,6 +497,7 @@ def flat_memory(suite):
 def connect_postgres(suite):
     tests = [first_run, tables_change, gaps, idle_log, server_trouble, worker_does_not_poll]
     tests += [snapshot_modes, killed_under_load, tls, flat_memory, as_debezium, after_debezium]
+    tests += [prepared_by_administrator, rewritten_in_snapshot]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -33,7 +33,13 @@ def read_events(suite: Suite, broker: Broker, topics: str) -> dict[str, list[dic
     words += ["--include", topics, "--from-beginning", "--exit-at-end", "--quiet"]
     words += ["--isolation-level", "read_committed", "--format", "%t\\t%k\\t%s\\t%h\\n"]
     events: dict[str, list[dict[str, Any]]] = {}
-    for line in sh(*words).split("\n")[:-1]:
+    try:
+        lines = sh(*words).split("\n")[:-1]
+    except AssertionError as error:
+        if "no topic matches" not in str(error):
+            raise
+        lines = []
+    for line in lines:
         topic, key, value, headers = line.split("\t")
         event = {"key": json.loads(key or "null"), "value": json.loads(value or "null")}
         events.setdefault(topic, []).append(event | {"headers": headers})

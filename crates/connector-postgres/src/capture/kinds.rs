@@ -73,6 +73,8 @@ pub(super) enum Kind {
     /// A geometric type other than a point, of which events have the text.
     Figure,
     Unknown,
+    /// An array that Debezium leaves out whatever the config says.
+    Omitted,
 }
 
 /// A column's type below its domains.
@@ -95,8 +97,7 @@ fn resolve_below(types: &Types, oid: u32, modifier: i32, depth: usize) -> Resolv
         Shape::Domain(below, modifier) => resolve_below(types, *below, *modifier, depth + 1),
         Shape::Enum(labels) => plain(Enum(labels.clone())),
         Shape::Other => plain(Unknown),
-        // Debezium has no arrays of these.
-        Shape::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => plain(Unknown),
+        Shape::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => plain(Omitted),
         Shape::Array(element, delimiter) => {
             let element = resolve_below(types, *element, modifier, depth + 1);
             Resolved { kind: Array(element.kind.into(), *delimiter), size: element.size }
@@ -199,6 +200,7 @@ impl Kind {
                 let is_optional = !matches!(**element, Enum(_));
                 Schema::new(Type::Array(SchemaRef::new(element.schema(forms)?.with_optional(is_optional))))
             }
+            Omitted => return None,
             Figure | Unknown => forms.includes_unknown.then(|| binary.schema())?,
         })
     }

@@ -75,7 +75,7 @@ impl Connector for PostgresConnector {
 #[async_trait]
 impl SourceConnector for PostgresConnector {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        Ok(Box::new(CaptureTask::start(Settings::new(config)?, &context, &offsets).await?))
+        Ok(Box::new(CaptureTask::start(Settings::new(config)?, context, &offsets).await?))
     }
 
     /// With `always`, each new task reads all rows again.

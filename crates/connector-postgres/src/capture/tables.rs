@@ -102,7 +102,8 @@ impl Captured {
             let absent = schema.as_ref().map(|schema| values::absent(&kind, schema, forms)).unwrap_or_default();
             if schema.is_none() && events.includes_column(&id, &attribute.name)? {
                 let column = format!("{id}.{} of the type {type_name}", attribute.name);
-                events.warn_once(&format!("events leave out the column {column}: set include.unknown.datatypes=true, or exclude it"));
+                let advice = if kind == Kind::Omitted { "as Debezium's do" } else { "unless you set include.unknown.datatypes=true" };
+                events.warn_once(&format!("events leave out the column {column}, {advice}"));
             }
             columns.push(Column { name: attribute.name.clone(), schema, type_name, length: Some(length), scale: Some(scale) });
             kinds.push((kind, absent));

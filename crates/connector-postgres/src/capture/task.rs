@@ -15,6 +15,7 @@ use super::plan::{self, Plan};
 use super::position::{self, Lsn, Position};
 use super::snapshot;
 use super::stream::{self, Part};
+use crate::connection::has_code;
 
 const POLL_WAIT: Duration = Duration::from_millis(250);
 
@@ -28,18 +29,18 @@ pub(super) struct CaptureTask {
 
 impl CaptureTask {
     /// Returns once the slot exists, so every change after a task is running will be captured.
-    pub(super) async fn start(settings: Settings, context: &Context, offsets: &Offsets) -> Result<CaptureTask> {
+    pub(super) async fn start(settings: Settings, context: Context, offsets: &Offsets) -> Result<CaptureTask> {
         let partition = position::partition(settings.config.string("topic.prefix"));
         let stored = offsets.get(&partition).map(Position::from_offset).transpose()?.flatten();
-        let changes = Changes::new(&settings, context)?;
-        let plan = plan::make(&settings, context, stored).await?;
+        let changes = Changes::new(&settings, &context)?;
+        let plan = plan::make(&settings, &context, stored).await?;
 
         let (sender, batches) = mpsc::channel(1);
         let (stored, receiver) = watch::channel(plan.resume.map_or(Lsn(0), |position| position.commit));
         let max_records = settings.config.count("max.batch.size");
         let mut outlet = Outlet { batches: sender, stored: receiver, partition: partition.clone(), max_records };
         let capture = tokio::spawn(async move {
-            match run(plan, &settings, changes, &mut outlet).await {
+            match run(plan, &settings, &context, changes, &mut outlet).await {
                 Ok(()) => outlet.batches.closed().await,
                 Err(error) => drop(outlet.batches.send(Err(error)).await),
             }
@@ -48,7 +49,7 @@ impl CaptureTask {
     }
 }
 
-async fn run(plan: Plan, settings: &Settings, mut changes: Changes, outlet: &mut Outlet) -> Result<()> {
+async fn run(plan: Plan, settings: &Settings, context: &Context, mut changes: Changes, outlet: &mut Outlet) -> Result<()> {
     if let Some(position) = plan.resume {
         changes.resume(position);
     }
@@ -57,7 +58,14 @@ async fn run(plan: Plan, settings: &Settings, mut changes: Changes, outlet: &mut
         outlet.send(Vec::new(), plan.first).await?;
     }
     if let Some(part) = plan.catch_up {
-        Box::pin(stream::follow(part, settings, &mut changes, outlet)).await?;
+        match Box::pin(stream::follow(part, settings, &mut changes, outlet)).await {
+            // The server cannot decode changes that are older than the publication. Without this,
+            // a slot that an administrator has made first would never get to its snapshot.
+            Err(error) if matches!(part, Part::RemovalsBefore(_)) && has_code(&error, "42704") => {
+                changes = Changes::new(settings, context)?
+            }
+            result => result?,
+        }
     }
     if let Some((session, lsn)) = plan.snapshot {
         snapshot::take(session, lsn, settings, &mut changes, outlet).await?;

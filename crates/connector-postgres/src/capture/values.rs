@@ -89,7 +89,7 @@ pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str
             Value::Array(items.into_iter().map(item).collect::<Result<_, _>>()?)
         }
         Kind::Figure => binary.value(figure(text).into()),
-        Kind::Unknown => binary.value(text.into()),
+        Kind::Unknown | Kind::Omitted => binary.value(text.into()),
     })
 }
 

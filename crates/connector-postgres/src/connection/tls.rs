@@ -99,7 +99,8 @@ impl TlsOptions {
 
 /// Replaces the names of Kafka's properties in a message.
 fn in_postgres_words(message: &str) -> String {
-    const WORDS: [(&str, &str); 9] = [
+    const WORDS: [(&str, &str); 10] = [
+        ("the broker", "the server"),
         ("ssl.ca.location", "sslrootcert"),
         ("ssl.truststore.location", "sslrootcert"),
         ("ssl.certificate.location", "sslcert"),
