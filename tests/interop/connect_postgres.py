@@ -216,6 +216,21 @@ def idle_log(suite):
         assert not read_events(suite, it.broker, r"db\..*")
 
 
+def shared_publication(suite):
+    """A second connector with the default publication.name takes no table away from the first."""
+    with Scene(suite, "pg-shared") as it:
+        it.sql("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
+        filtered = {"publication_autocreate_mode": "filtered", "snapshot_mode": "no_data"}
+        published = (
+            "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables"
+        )
+        it.run(table_include_list="public.a", **filtered)
+        it.resume(table_include_list="public.t", **filtered)
+        wait_for(lambda: it.sql(published) == "t", "only t to be published", pause=0.05)
+        it.worker.run("twin", config(it.server, "twin", table_include_list="public.b", **filtered))
+        assert it.sql(published) == "b t"
+
+
 def server_trouble(suite):
     with Scene(suite, "pg-trouble", "wal_sender_timeout=3s") as it:
         it.run(snapshot_mode="no_data")
@@ -293,7 +308,10 @@ def snapshot_modes(suite):
         it.wait_until_confirmed()
         it.stop()
         it.sql("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (3); CREATE TABLE beats (a int)")
-        beat = {"heartbeat_interval_ms": 100, "heartbeat_action_query": "INSERT INTO beats VALUES (1)"}
+        beat = {
+            "heartbeat_interval_ms": 100,
+            "heartbeat_action_query": "INSERT INTO beats VALUES (1)",
+        }
         it.resume(snapshot_mode="always", replica_identity_autoset_values="public.t:FULL", **beat)
         it.expect("r1 r2 r2 d1 c3 r2 r3")
         it.sql("UPDATE t SET v = 'new' WHERE id = 3")
@@ -308,13 +326,22 @@ def killed_in_snapshot(suite, exactly_once):
     """The snapshot waits after the rows of `t`, of which one is then deleted."""
     with Scene(suite, f"pg-snapshot-{exactly_once}", exactly_once=exactly_once) as it:
         it.sql("INSERT INTO t SELECT generate_series(1, 3000)")
-        sh(suite.tool("kafka-topics"), "--bootstrap-server", it.broker.bootstrap, "--create", "--topic", "db.public.t")
+        sh(
+            suite.tool("kafka-topics"),
+            "--bootstrap-server",
+            it.broker.bootstrap,
+            "--create",
+            "--topic",
+            "db.public.t",
+        )
         offsets = [suite.tool("kafka-get-offsets"), "--bootstrap-server", it.broker.bootstrap]
         with it.held_snapshot("z") as keys:
             it.run(**keys, max_batch_size=100)
             wait_for(lambda: re.search(r"db.public.t:0:\d{4}", sh(*offsets)), "a part", pause=0.05)
             it.worker.kill()
-        it.sql("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (0); UPDATE t SET v = 'new' WHERE id = 2")
+        it.sql(
+            "DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (0); UPDATE t SET v = 'new' WHERE id = 2"
+        )
         it.worker.start()
         it.run(**keys)
         it.wait_until_confirmed()
@@ -368,7 +395,9 @@ def killed_under_load(suite):
 
 def tls(suite):
     with Scene(suite, "pg-tls") as it:
-        assert "has no TLS" in it.worker.refusal("db", config(it.server, database_sslmode="require"))
+        assert "has no TLS" in it.worker.refusal(
+            "db", config(it.server, database_sslmode="require")
+        )
         made, other = (Path(suite.folder(f"pg-tls-{name}")) for name in ("made", "other"))
         for folder in (made, other):
             sh(suite.tool("ottla"), "certificates", folder, "--user", "postgres")
@@ -376,18 +405,31 @@ def tls(suite):
         authority = it.server.write("ca.pem", (made / "server/ca.pem").read_text())
         it.server.settings += ["ssl=on", f"ssl_cert_file={own}", f"ssl_key_file={own}"]
         it.server.settings += [f"ssl_ca_file={authority}"]
-        rules = "hostssl template1 all 127.0.0.1/32 cert\nhostssl all all 127.0.0.1/32 scram-sha-256"
+        rules = (
+            "hostssl template1 all 127.0.0.1/32 cert\nhostssl all all 127.0.0.1/32 scram-sha-256"
+        )
         it.server.write("data/pg_hba.conf", rules)
         it.server.restart()
-        wrong = {"database_sslmode": "verify-full", "database_sslrootcert": f"{other}/server/ca.pem"}
+        wrong = {
+            "database_sslmode": "verify-full",
+            "database_sslrootcert": f"{other}/server/ca.pem",
+        }
         assert "sslrootcert" in it.worker.refusal("db", config(it.server, **wrong))
         checked = wrong | {"database_sslrootcert": authority, "database_hostname": "localhost"}
-        client = dict.fromkeys(["database_sslcert", "database_sslkey"], f"{made}/users/postgres/client.pem")
+        client = dict.fromkeys(
+            ["database_sslcert", "database_sslkey"], f"{made}/users/postgres/client.pem"
+        )
         client |= {"database_dbname": "template1", "database_password": ""}
         it.worker.run("by-certificate", config(it.server, "certified", **checked, **client))
         it.run(snapshot_mode="no_data")
         it.sql("INSERT INTO t VALUES (1)")
         it.expect("c1")
+        # The JDBC driver, and so every config that comes from Debezium, has the key in DER.
+        suite.need("openssl")
+        convert = ["openssl", "pkcs8", "-topk8", "-outform", "DER", "-passout", "pass:its own"]
+        sh(*convert, "-in", client["database_sslkey"], "-out", made / "client.pk8")
+        client |= {"database_sslkey": f"{made}/client.pk8", "database_sslpassword": "its own"}
+        it.worker.run("by-der", config(it.server, "der", **checked, **client))
 
 
 #: Where our events differ from Debezium's on purpose. docs/connect-postgres.md lists the reasons.
@@ -490,14 +532,16 @@ def flat_memory(suite):
         it.sql("UPDATE t SET id = id")
         it.wait_until_confirmed()
         grown = it.worker.peak_memory_mb() - before
-        suite.note(f"{grown:.0f} MB and {cpu_seconds(it.worker):.1f} CPU seconds for 150 MB of rows")
+        suite.note(
+            f"{grown:.0f} MB and {cpu_seconds(it.worker):.1f} CPU seconds for 150 MB of rows"
+        )
         assert grown < 70, grown
 
 
 def connect_postgres(suite):
     tests = [first_run, tables_change, gaps, idle_log, server_trouble, worker_does_not_poll]
     tests += [snapshot_modes, killed_under_load, tls, flat_memory, as_debezium, after_debezium]
-    tests += [prepared_by_administrator, rewritten_in_snapshot]
+    tests += [prepared_by_administrator, rewritten_in_snapshot, shared_publication]
     cases = {test.__name__.replace("_", "-"): (test,) for test in tests}
     cases["killed-in-snapshot"] = (killed_in_snapshot, False)
     cases["killed-in-snapshot-exactly-once"] = (killed_in_snapshot, True)

@@ -168,7 +168,9 @@ impl Changes {
         let Some(captured) = self.tables.get_mut(&relation).ok_or_else(malformed)? else { return Ok(kind) };
         let (events, forms) = (&mut self.events, &self.forms);
         for row in rows.into_iter().flatten() {
-            captured.admit(row, forms, events)?;
+            if let Some(relaxed) = captured.relaxed_for(row, forms, events)? {
+                *captured = relaxed;
+            }
         }
         let mut unlogged_keys = captured.table.key_columns.iter().copied().filter(|&index| !captured.attributes[index].in_identity);
         let change = match change {

@@ -33,8 +33,9 @@ pub(super) async fn prepare(session: &mut Session, settings: &Settings, context:
         tracing::info!("running {}", inert::line(&statement));
         // Another connector may be making the same publication.
         let ignored = "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL";
-        let block = format!("DO {}", literal(&format!("BEGIN {statement}; {ignored}; END")));
-        let doing = format!("cannot make the publication {} (an administrator can, with CREATE PUBLICATION)", settings.publication());
+        let is_new = statement.starts_with("CREATE");
+        let block = if is_new { format!("DO {}", literal(&format!("BEGIN {statement}; {ignored}; END"))) } else { statement };
+        let doing = format!("cannot make or change the publication {}, but an administrator can", settings.publication());
         session.query(&block).await.map_err(|error| error.context(doing))?;
     }
     warn(session, settings, &tables, context).await
@@ -67,22 +68,16 @@ async fn statement(session: &mut Session, settings: &Settings, tables: &[Listed]
     let (config, name) = (&settings.config, settings.publication());
     let (mode, found) = (config.string("publication.autocreate.mode"), look_up(session, settings).await?);
     let wanted: Vec<&Listed> = tables.iter().filter(|table| table.is_captured && table.is_logged).collect();
-    let list = wanted.iter().map(|table| format!("ONLY {}", sql_name(&table.id))).collect::<Vec<_>>().join(", ");
     let refusal = |problem: &str| Err(ConnectError::config(format!("publication.autocreate.mode is {mode}, but {problem}")));
     let target = match (mode, found) {
         ("filtered", Some(found)) if found.flag(4) => {
             return refusal(&format!("{name} is for all tables: choose another publication.name"));
         }
-        ("filtered", Some(found)) => {
-            let members = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {}", found.number(5))).await?;
-            let members: HashSet<i64> = members.iter().map(|row| row.number(0)).collect();
-            let differs = !wanted.is_empty() && members != wanted.iter().map(|table| table.oid).collect();
-            return Ok(differs.then(|| format!("ALTER PUBLICATION {} SET TABLE {list}", quoted(name))));
-        }
+        ("filtered", Some(found)) if !wanted.is_empty() => return alteration(session, settings, tables, found.number(5)).await,
         (_, Some(_)) => return Ok(None),
         ("disabled", None) => return refusal(&format!("the publication {name} does not exist: make it with CREATE PUBLICATION")),
         ("filtered", None) if wanted.is_empty() => return refusal("no table matches: check table.include.list, whose names have a schema"),
-        ("filtered", None) => format!(" FOR TABLE {list}"),
+        ("filtered", None) => format!(" FOR TABLE {}", list(&wanted)),
         ("all_tables", None) => " FOR ALL TABLES".to_owned(),
         _ => String::new(),
     };
@@ -91,6 +86,24 @@ async fn statement(session: &mut Session, settings: &Settings, tables: &[Listed]
     let published = published.map(|(_, word)| *word).collect::<Vec<_>>().join(",");
     let via_root = if config.boolean("publish.via.partition.root") { ", publish_via_partition_root = true" } else { "" };
     Ok(Some(format!("CREATE PUBLICATION {}{target} WITH (publish = '{published}'{via_root})", quoted(name))))
+}
+
+fn list(tables: &[&Listed]) -> String {
+    tables.iter().map(|table| format!("ONLY {}", sql_name(&table.id))).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the statements that give a publication the captured tables. It keeps its other tables if
+/// another slot may read it, because that one would silently lose their changes.
+async fn alteration(session: &mut Session, settings: &Settings, tables: &[Listed], oid: i64) -> Result<Option<String>> {
+    let members = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {oid}")).await?;
+    let members: HashSet<i64> = members.iter().map(|row| row.number(0)).collect();
+    let others = "SELECT FROM pg_replication_slots WHERE database = current_database() AND NOT temporary AND slot_name <>";
+    let is_alone = session.query(&format!("{others} {}", literal(settings.slot()))).await?.is_empty();
+    let added: Vec<&Listed> = tables.iter().filter(|it| it.is_captured && it.is_logged && !members.contains(&it.oid)).collect();
+    let dropped: Vec<&Listed> = tables.iter().filter(|it| is_alone && !it.is_captured && members.contains(&it.oid)).collect();
+    let steps = [("ADD", added), ("DROP", dropped)].into_iter().filter(|(_, tables)| !tables.is_empty());
+    let steps = steps.map(|(verb, tables)| format!("ALTER PUBLICATION {} {verb} TABLE {}", quoted(settings.publication()), list(&tables)));
+    Ok(steps.reduce(|one, other| format!("{one}; {other}")))
 }
 
 async fn warn(session: &mut Session, settings: &Settings, tables: &[Listed], context: &Context) -> Result<()> {

@@ -87,15 +87,6 @@ impl Reading<'_> {
                 b'T' => {
                     let names = Reader::new(&frame.body).row_description()?;
                     places = names.iter().map(|name| captured.attributes.iter().position(|it| it.name == *name)).collect();
-                    // A query of the user's may leave required columns out.
-                    if own_query.is_some() {
-                        let cells =
-                            (0..captured.attributes.len()).map(|it| if places.contains(&Some(it)) { Cell::Unchanged } else { Cell::Null });
-                        let row = Tuple { cells: cells.collect(), is_partial: false };
-                        if let Some(captured) = Arc::get_mut(&mut captured) {
-                            captured.admit(&row, &self.changes.forms, &mut self.changes.events)?;
-                        }
-                    }
                 }
                 b'D' => {
                     let mut cells = vec![Cell::Null; captured.attributes.len()];
@@ -104,7 +95,12 @@ impl Reading<'_> {
                             cells[*place] = Cell::Text(text);
                         }
                     }
-                    let row = captured.values(&cells, &self.changes.forms, &mut self.changes.events)?;
+                    let row = Tuple { cells, is_partial: false };
+                    // A query of the user's may leave required columns out.
+                    if let Some(relaxed) = captured.relaxed_for(&row, &self.changes.forms, &mut self.changes.events)? {
+                        captured = Arc::new(relaxed);
+                    }
+                    let row = captured.values(&row.cells, &self.changes.forms, &mut self.changes.events)?;
                     self.release(|mark| if count == 0 && mark != Snapshot::First { Snapshot::LastInTable } else { mark });
                     let mark = match count {
                         0 if is_first => Snapshot::First,

@@ -113,26 +113,26 @@ impl Captured {
         Ok(Captured { table: events.table(id, &columns, &key)?, attributes, types, kinds })
     }
 
-    /// Makes the columns optional in which a row has null. They were, when the row was written.
-    pub(super) fn admit(&mut self, row: &Tuple<'_>, forms: &Forms, events: &mut Events) -> Result<()> {
+    /// Returns the table with those columns optional in which a row has null, unless they all are.
+    /// They were optional when the row was written.
+    pub(super) fn relaxed_for(&self, row: &Tuple<'_>, forms: &Forms, events: &mut Events) -> Result<Option<Captured>> {
         if row.cells.len() != self.attributes.len() {
             return Err(malformed());
         }
-        let is_misfit = |(cell, attribute): (&Cell<'_>, &Attribute)| attribute.is_required && *cell == Cell::Null;
-        if !row.is_partial && row.cells.iter().zip(&self.attributes).any(is_misfit) {
-            let mut attributes = self.attributes.clone();
-            for (_, attribute) in row.cells.iter().zip(&mut attributes).filter(|(cell, _)| **cell == Cell::Null) {
-                // A converter would put the default in the place of the null.
-                if std::mem::take(&mut attribute.is_required) {
-                    attribute.default.clear();
-                }
-            }
-            *self = Captured::new(self.table.id.clone(), attributes, self.types.clone(), forms, events)?;
+        let is_misfit = |&index: &usize| row.cells[index] == Cell::Null && self.attributes[index].is_required && self.table.needs(index);
+        let mut misfits = (0..row.cells.len()).filter(is_misfit).peekable();
+        if row.is_partial || misfits.peek().is_none() {
+            return Ok(None);
         }
-        Ok(())
+        let mut attributes = self.attributes.clone();
+        for index in misfits {
+            // A converter would put the default in the place of the null.
+            (attributes[index].is_required, attributes[index].default) = (false, String::new());
+        }
+        Captured::new(self.table.id.clone(), attributes, self.types.clone(), forms, events).map(Some)
     }
 
-    /// Converts a row that [`Captured::admit`] has seen.
+    /// Converts a row that [`Captured::relaxed_for`] has seen.
     pub(super) fn values(&self, cells: &[Cell<'_>], forms: &Forms, events: &mut Events) -> Result<Vec<Value>> {
         let mut row = Vec::with_capacity(cells.len());
         for (index, (cell, (kind, absent))) in cells.iter().zip(&self.kinds).enumerate() {
