@@ -436,8 +436,12 @@ def tls(suite):
 KNOWN = [
     # Its snapshot garbles dates before Christ and infinite ones. Ours are those of its stream.
     r"optional\[[123]\]\.value\.payload(\.after)?\.c_date:",
-    # Its stream has null for the type `name`.
-    r"\.c_name: ours \"e\", Debezium's null",
+    # Its stream has no value for the type `name`.
+    r"\.c_name: ours \"e\", Debezium's (null|\"\")",
+    # It names the logical messages of a transaction by the address of a Java object.
+    r"data_collection: ours \"LOGICAL_DECODING_MESSAGE\"",
+    # Its tombstone shares the list of the delete's headers, so it also gets what add.headers gave that.
+    r"^\.flat\..*\.headers: ours \"[^ ]*( b[^ ]*)?runId,__op=d\", ",
     # Its snapshot and its stream describe these types differently. Ours follow its stream.
     r"c_numeric\]\.parameters\.__debezium\.source\.column\.(length|scale): ours \"(131089|0)\"",
     r"column\.type: ours \"INT[48]\", Debezium's \"(BIG)?SERIAL\"",

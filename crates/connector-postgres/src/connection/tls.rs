@@ -3,9 +3,12 @@
 //! Differs: `allow` asks for TLS first, as `prefer` does. Without a root certificate, `verify-full`
 //! trusts the system's authorities.
 
+use std::fs;
 use std::io;
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::BytesMut;
 use ottla_connect_api::{ConnectError, Result};
 use ottla_security::internal::Stream;
@@ -85,10 +88,12 @@ impl TlsOptions {
             // Anybody can get a certificate for some name from a public authority.
             return Err(ConnectError::config("sslmode verify-ca needs sslrootcert: set that, or use verify-full"));
         }
+        let converted = self.key.as_deref().and_then(der_key_as_pem);
         let properties = [
             ("ssl.ca.location", self.root_certificate.as_deref().filter(|path| *path != "system")),
             ("ssl.certificate.location", self.certificate.as_deref()),
-            ("ssl.key.location", self.key.as_deref()),
+            ("ssl.key.location", self.key.as_deref().filter(|_| converted.is_none())),
+            ("ssl.key.pem", converted.as_deref()),
             ("ssl.keystore.password", self.key_password.as_ref().map(Secret::expose)),
             ("ssl.endpoint.identification.algorithm", Some(if self.mode == SslMode::VerifyFull { "https" } else { "none" })),
         ];
@@ -97,9 +102,25 @@ impl TlsOptions {
     }
 }
 
+/// The JDBC driver reads a key as PKCS#8 in DER, which Kafka's stores do not have. Returns `None`
+/// for any other file, so that the stores read it or say what is wrong.
+fn der_key_as_pem(path: &str) -> Option<String> {
+    fs::metadata(path).ok().filter(|file| file.is_file() && file.len() < 1 << 16)?;
+    let bytes = fs::read(path).ok()?;
+    let [0x30, length, rest @ ..] = &bytes[..] else { return None };
+    // A plain key begins with its version, and an encrypted one with its algorithm.
+    let label = match rest.get(usize::from(length.saturating_sub(0x80))..)? {
+        [2, 1, 0 | 1, 0x30, ..] => "PRIVATE KEY",
+        [0x30, ..] => "ENCRYPTED PRIVATE KEY",
+        _ => return None,
+    };
+    Some(format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(&bytes)))
+}
+
 /// Replaces the names of Kafka's properties in a message.
 fn in_postgres_words(message: &str) -> String {
-    const WORDS: [(&str, &str); 10] = [
+    const WORDS: [(&str, &str); 11] = [
+        ("ssl.key.pem", "sslkey"),
         ("the broker", "the server"),
         ("ssl.ca.location", "sslrootcert"),
         ("ssl.truststore.location", "sslrootcert"),
