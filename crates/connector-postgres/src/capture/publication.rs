@@ -32,9 +32,8 @@ pub(super) async fn prepare(session: &mut Session, settings: &Settings, context:
     if let Some(statement) = statement(session, settings, &tables).await? {
         tracing::info!("running {}", inert::line(&statement));
         // Another connector may be making the same publication.
-        let ignored = "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL";
-        let is_new = statement.starts_with("CREATE");
-        let block = if is_new { format!("DO {}", literal(&format!("BEGIN {statement}; {ignored}; END"))) } else { statement };
+        let ignored = if statement.starts_with("CREATE") { "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL;" } else { "" };
+        let block = format!("DO {}", literal(&format!("BEGIN {statement}; {ignored} END")));
         let doing = format!("cannot make or change the publication {}, but an administrator can", settings.publication());
         session.query(&block).await.map_err(|error| error.context(doing))?;
     }

@@ -32,7 +32,9 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     }
     tables.sort_by_key(|(rank, _)| *rank);
     let timeout = settings.config.integer("snapshot.lock.timeout.ms");
-    let next_xid = session.query_one(&format!("SET lock_timeout = {timeout}; SELECT txid_snapshot_xmax(txid_current_snapshot())")).await?;
+    // Older servers take only one statement at a time on a replication connection.
+    session.query(&format!("SET lock_timeout = {timeout}")).await?;
+    let next_xid = session.query_one("SELECT txid_snapshot_xmax(txid_current_snapshot())").await?;
     if settings.config.string("snapshot.locking.mode") == "shared" {
         for (_, table) in &tables {
             session.query(&format!("SELECT FROM {} LIMIT 0", sql_name(&table.id))).await.map_err(|error| failure(error, table))?;
@@ -126,9 +128,9 @@ impl Reading<'_> {
     /// rewrite, such as a change of a column's type, an older transaction would see no rows.
     async fn check_unchanged(&mut self, listed: &Listed) -> Result<()> {
         let (name, oid) = (sql_name(&listed.id), listed.oid);
+        self.session.query(&format!("SELECT FROM {name} LIMIT 0")).await?;
         let query = format!(
-            "SELECT FROM {name} LIMIT 0;
-             SELECT FROM pg_class WHERE oid = ANY ({oid}::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree({oid})))
+            "SELECT FROM pg_class WHERE oid = ANY ({oid}::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree({oid})))
                AND (relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid) OR {}::regclass::oid <> {oid})",
             literal(&name)
         );
