@@ -32,7 +32,9 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     }
     tables.sort_by_key(|(rank, _)| *rank);
     let timeout = settings.config.integer("snapshot.lock.timeout.ms");
-    let next_xid = session.query_one(&format!("SET lock_timeout = {timeout}; SELECT txid_snapshot_xmax(txid_current_snapshot())")).await?;
+    // Older servers take only one statement at a time on a replication connection.
+    session.query(&format!("SET lock_timeout = {timeout}")).await?;
+    let next_xid = session.query_one("SELECT txid_snapshot_xmax(txid_current_snapshot())").await?;
     if settings.config.string("snapshot.locking.mode") == "shared" {
         for (_, table) in &tables {
             session.query(&format!("SELECT FROM {} LIMIT 0", sql_name(&table.id))).await.map_err(|error| failure(error, table))?;
@@ -87,15 +89,6 @@ impl Reading<'_> {
                 b'T' => {
                     let names = Reader::new(&frame.body).row_description()?;
                     places = names.iter().map(|name| captured.attributes.iter().position(|it| it.name == *name)).collect();
-                    // A query of the user's may leave required columns out.
-                    if own_query.is_some() {
-                        let cells =
-                            (0..captured.attributes.len()).map(|it| if places.contains(&Some(it)) { Cell::Unchanged } else { Cell::Null });
-                        let row = Tuple { cells: cells.collect(), is_partial: false };
-                        if let Some(captured) = Arc::get_mut(&mut captured) {
-                            captured.admit(&row, &self.changes.forms, &mut self.changes.events)?;
-                        }
-                    }
                 }
                 b'D' => {
                     let mut cells = vec![Cell::Null; captured.attributes.len()];
@@ -104,7 +97,12 @@ impl Reading<'_> {
                             cells[*place] = Cell::Text(text);
                         }
                     }
-                    let row = captured.values(&cells, &self.changes.forms, &mut self.changes.events)?;
+                    let row = Tuple { cells, is_partial: false };
+                    // A query of the user's may leave required columns out.
+                    if let Some(relaxed) = captured.relaxed_for(&row, &self.changes.forms, &mut self.changes.events)? {
+                        captured = Arc::new(relaxed);
+                    }
+                    let row = captured.values(&row.cells, &self.changes.forms, &mut self.changes.events)?;
                     self.release(|mark| if count == 0 && mark != Snapshot::First { Snapshot::LastInTable } else { mark });
                     let mark = match count {
                         0 if is_first => Snapshot::First,
@@ -130,9 +128,9 @@ impl Reading<'_> {
     /// rewrite, such as a change of a column's type, an older transaction would see no rows.
     async fn check_unchanged(&mut self, listed: &Listed) -> Result<()> {
         let (name, oid) = (sql_name(&listed.id), listed.oid);
+        self.session.query(&format!("SELECT FROM {name} LIMIT 0")).await?;
         let query = format!(
-            "SELECT FROM {name} LIMIT 0;
-             SELECT FROM pg_class WHERE oid = ANY ({oid}::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree({oid})))
+            "SELECT FROM pg_class WHERE oid = ANY ({oid}::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree({oid})))
                AND (relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid) OR {}::regclass::oid <> {oid})",
             literal(&name)
         );
