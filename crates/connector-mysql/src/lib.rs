@@ -2,10 +2,11 @@
 //!
 //! MySQL and MariaDB for ottla's Kafka Connect.
 
+mod capture;
 mod connection;
 
 use ottla_connect_api::Plugin;
 
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    capture::plugins()
 }

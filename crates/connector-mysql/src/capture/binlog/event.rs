@@ -1,0 +1,136 @@
+//! Tells the events of both servers apart, and reads those that mark files and transactions.
+
+use mysql_async::binlog::events::{Event, GtidEvent};
+
+use super::cursor::{Cursor, Decoded};
+use super::rows::operation;
+use crate::capture::gtid::Gtid;
+
+pub(in crate::capture) struct Query {
+    pub(in crate::capture) text: Vec<u8>,
+    pub(in crate::capture) database: String,
+    pub(in crate::capture) thread: u32,
+    pub(in crate::capture) sql_mode: u64,
+    /// The numbers of the client's collation and of the server's.
+    pub(in crate::capture) collations: Option<[usize; 2]>,
+}
+
+/// The event before each transaction, and before each statement outside of one.
+#[derive(Default)]
+pub(in crate::capture) struct Opening {
+    pub(in crate::capture) gtid: Option<Gtid>,
+    /// When the first server committed it.
+    pub(in crate::capture) micros: Option<i64>,
+    /// Whether it also stands for BEGIN, as in MariaDB.
+    pub(in crate::capture) begins: bool,
+    /// Whether it is the first half of an XA transaction in MariaDB.
+    pub(in crate::capture) is_xa: bool,
+    /// Whether its statement is an ALTER that has only begun, or has failed.
+    pub(in crate::capture) is_void: bool,
+}
+
+pub(in crate::capture) enum Content {
+    /// The name of the file that follows, and the position in it.
+    Rotate(String, u64),
+    /// The first event of a file. The server also sends it to a reader who begins later.
+    Format,
+    Opening(Opening),
+    Query(Query),
+    /// The statement that made the next rows.
+    RowsQuery(String),
+    TableMap,
+    Rows,
+    Commit,
+    /// The flag says whether it commits too.
+    XaPrepare(bool),
+    /// The server says that its binlog lacks changes.
+    Incident,
+    /// It is not in the file, or only wraps others, so it does not count.
+    Uncounted,
+    Other,
+}
+
+pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
+    const IGNORABLE: u16 = 0x80;
+    let (header, mut cursor) = (event.header(), Cursor(event.data()));
+    Ok(match header.event_type_raw() {
+        code if operation(code).is_some() => Content::Rows,
+        code @ (2 | 18 | 165) => Content::Query(query(code, cursor)?),
+        4 => {
+            let (position, name) = (cursor.little(8)?, cursor.0);
+            // The first one comes before the driver knows whether events end with a checksum.
+            let is_whole = name.rsplit(|byte| *byte == b'.').next().is_some_and(|it| it.len() >= 6 && it.iter().all(u8::is_ascii_digit));
+            Content::Rotate(
+                String::from_utf8_lossy(&name[..name.len().saturating_sub(if is_whole { 0 } else { 4 })]).into_owned(),
+                position,
+            )
+        }
+        15 => Content::Format,
+        16 => Content::Commit,
+        19 => Content::TableMap,
+        26 => Content::Incident,
+        27 | 40 | 41 => Content::Uncounted,
+        29 => Content::RowsQuery(String::from_utf8_lossy(cursor.0.get(1..).unwrap_or_default()).into_owned()),
+        33 | 42 => {
+            let read = event.read_event::<GtidEvent>().map_err(|_| "has a GTID that cannot be read")?;
+            let source = read.tag().into_iter().fold(uuid(&read.sid()), |uuid, tag| format!("{uuid}:{tag}"));
+            let micros = Some(read.original_commit_timestamp() as i64).filter(|micros| *micros > 0);
+            Content::Opening(Opening { gtid: Some(Gtid::MySql { source, number: read.gno() }), micros, ..Opening::default() })
+        }
+        34 => Content::Opening(Opening::default()),
+        38 => Content::XaPrepare(cursor.byte()? != 0),
+        162 => Content::Opening(mariadb_opening(cursor, header.server_id())?),
+        // A stop, the context of a statement, lists of GTIDs, and what groups of servers tell each other.
+        3 | 5 | 9 | 11 | 13 | 14 | 17 | 28 | 35..=37 | 160 | 161 | 163 | 164 => Content::Other,
+        _ if header.flags_raw() & IGNORABLE != 0 => Content::Other,
+        _ => return Err("has a type that is not supported"),
+    })
+}
+
+pub(in crate::capture) fn uuid(bytes: &[u8; 16]) -> String {
+    let digits = format!("{:032x}", u128::from_be_bytes(*bytes));
+    [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
+}
+
+fn mariadb_opening(mut cursor: Cursor<'_>, server: u32) -> Decoded<Opening> {
+    const STANDALONE: u8 = 1;
+    const HAS_COMMIT_ID: u8 = 2;
+    const PREPARED_XA: u8 = 64;
+    const COMPLETED_XA: u8 = 128;
+    const START_OR_ROLLBACK_OF_ALTER: u8 = 2 | 8;
+    let (sequence, domain, flags) = (cursor.little(8)?, cursor.little(4)? as u32, cursor.byte()?);
+    cursor.take(if flags & HAS_COMMIT_ID != 0 { 8 } else { 0 })?;
+    Ok(Opening {
+        gtid: Some(Gtid::MariaDb { domain, server, sequence }),
+        micros: None,
+        begins: flags & (STANDALONE | COMPLETED_XA) == 0,
+        is_xa: flags & PREPARED_XA != 0,
+        is_void: flags & (PREPARED_XA | COMPLETED_XA) == 0 && cursor.byte().is_ok_and(|extra| extra & START_OR_ROLLBACK_OF_ALTER != 0),
+    })
+}
+
+fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
+    const LOAD_DATA: u8 = 18;
+    const COMPRESSED: u8 = 165;
+    let (thread, _seconds, name_length, _error) = (cursor.little(4)? as u32, cursor.take(4)?, cursor.byte()?, cursor.take(2)?);
+    let status_length = cursor.little(2)? as usize;
+    cursor.take(if code == LOAD_DATA { 13 } else { 0 })?;
+    let mut status = Cursor(cursor.take(status_length)?);
+    let database = String::from_utf8_lossy(cursor.take(name_length.into())?).into_owned();
+    cursor.byte()?;
+    let text = if code == COMPRESSED { cursor.inflate()? } else { cursor.0.to_vec() };
+    let mut query = Query { text, database, thread, sql_mode: 0, collations: None };
+    // The variables that matter come first.
+    loop {
+        match status.byte() {
+            Ok(0 | 3) => _ = status.take(4)?,
+            Ok(6) => _ = status.counted(1)?,
+            Ok(1) => query.sql_mode = status.little(8)?,
+            Ok(4) => {
+                let (client, _connection, server) = (status.little(2)?, status.take(2)?, status.little(2)?);
+                query.collations = Some([client as usize, server as usize]);
+            }
+            _ => return Ok(query),
+        }
+    }
+}

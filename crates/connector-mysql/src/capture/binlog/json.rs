@@ -1,0 +1,233 @@
+//! MySQL's binary JSON, its partial updates, and the text that Debezium makes of it.
+//!
+//! The driver's decoder is not used, because it rounds decimals and cannot apply an update.
+
+use std::fmt::Write;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_wire::internal::java::number::double;
+
+use super::cursor::{Cursor, DAMAGED, Decoded};
+use super::numbers;
+
+/// The server stops at 100.
+const MAX_DEPTH: usize = 128;
+const MISFIT: &str = "has a partial update of JSON that does not fit the old value";
+
+pub(super) enum Json {
+    /// Its text.
+    Scalar(String),
+    Array(Vec<Json>),
+    /// Shorter keys come first, as on the server.
+    Object(Vec<(String, Json)>),
+}
+
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+impl Json {
+    pub(super) fn parse(bytes: &[u8]) -> Decoded<Json> {
+        // The server reads an empty value as null.
+        let Some((kind, rest)) = bytes.split_first() else { return Ok(Json::Scalar("null".to_owned())) };
+        Reader { budget: bytes.len() }.value(*kind, rest, 0)
+    }
+
+    pub(super) fn write(&self, out: &mut String) {
+        match self {
+            Json::Scalar(text) => out.push_str(text),
+            Json::Array(items) => {
+                out.push('[');
+                for (place, item) in items.iter().enumerate() {
+                    out.push_str(if place > 0 { "," } else { "" });
+                    item.write(out);
+                }
+                out.push(']');
+            }
+            Json::Object(members) => {
+                out.push('{');
+                for (place, (key, value)) in members.iter().enumerate() {
+                    out.extend([if place > 0 { "," } else { "" }, &quoted(key), ":"]);
+                    value.write(out);
+                }
+                out.push('}');
+            }
+        }
+    }
+
+    /// Applies the changes that `binlog_row_value_options=PARTIAL_JSON` logs in place of a value.
+    pub(super) fn update(&mut self, mut changes: Cursor<'_>) -> Decoded<()> {
+        const INSERT: u8 = 1;
+        const REMOVE: u8 = 2;
+        while !changes.0.is_empty() {
+            let operation = changes.byte()?;
+            let mut legs = legs(str::from_utf8(changes.packed_bytes()?).map_err(|_| DAMAGED)?).ok_or(MISFIT)?;
+            let value = match operation {
+                REMOVE => None,
+                _ => Some(Reader::nested(changes.packed_bytes()?, legs.len())?),
+            };
+            let Some(last) = legs.pop() else {
+                *self = value.ok_or(MISFIT)?;
+                continue;
+            };
+            match (legs.iter().try_fold(&mut *self, Json::child).ok_or(MISFIT)?, last, value) {
+                (Json::Array(items), Leg::Index(index), Some(value)) if operation == INSERT => items.insert(index.min(items.len()), value),
+                (Json::Array(items), Leg::Index(index), None) if index < items.len() => drop(items.remove(index)),
+                (Json::Object(members), Leg::Key(key), value) => {
+                    match (members.binary_search_by(|(other, _)| (other.len(), other).cmp(&(key.len(), &key))), value) {
+                        (Ok(place), Some(value)) => members[place].1 = value,
+                        (Ok(place), None) => drop(members.remove(place)),
+                        (Err(place), Some(value)) => members.insert(place, (key, value)),
+                        (Err(_), None) => return Err(MISFIT),
+                    }
+                }
+                (parent, last, Some(value)) if operation != INSERT => *parent.child(&last).ok_or(MISFIT)? = value,
+                _ => return Err(MISFIT),
+            }
+        }
+        Ok(())
+    }
+
+    fn child(&mut self, leg: &Leg) -> Option<&mut Json> {
+        match (self, leg) {
+            (Json::Array(items), Leg::Index(index)) => items.get_mut(*index),
+            (Json::Array(items), Leg::FromEnd(back)) => items.iter_mut().nth_back(*back),
+            (Json::Object(members), Leg::Key(key)) => members.iter_mut().find(|(other, _)| other == key).map(|(_, value)| value),
+            // Any other value is an array of itself.
+            (other, Leg::Index(0) | Leg::FromEnd(0)) => Some(other),
+            _ => None,
+        }
+    }
+}
+
+enum Leg {
+    Key(String),
+    Index(usize),
+    FromEnd(usize),
+}
+
+/// Reads a path such as `$.a[2]."b c"`.
+fn legs(path: &str) -> Option<Vec<Leg>> {
+    let (mut rest, mut legs) = (path.strip_prefix('$')?, Vec::new());
+    while !rest.is_empty() {
+        if let Some(inside) = rest.strip_prefix('[') {
+            let (index, after) = inside.split_once(']')?;
+            legs.push(match index.strip_prefix("last") {
+                Some("") => Leg::FromEnd(0),
+                Some(back) => Leg::FromEnd(back.strip_prefix('-')?.parse().ok()?),
+                None => Leg::Index(index.parse().ok()?),
+            });
+            rest = after;
+            continue;
+        }
+        rest = rest.strip_prefix('.')?;
+        let (key, length) = if rest.starts_with('"') {
+            let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+            (strings.next()?.ok()?, strings.byte_offset())
+        } else {
+            let length = rest.find(['.', '[']).unwrap_or(rest.len());
+            (rest[..length].to_owned(), length)
+        };
+        legs.push(Leg::Key(key));
+        rest = &rest[length..];
+    }
+    Some(legs)
+}
+
+struct Reader {
+    /// The bytes that may still be read. Without it, entries that point to one value would multiply it.
+    budget: usize,
+}
+
+impl Reader {
+    fn nested(bytes: &[u8], depth: usize) -> Decoded<Json> {
+        let (kind, rest) = bytes.split_first().ok_or(DAMAGED)?;
+        Reader { budget: bytes.len() }.value(*kind, rest, depth)
+    }
+
+    fn spend<'a>(&mut self, bytes: &'a [u8]) -> Decoded<&'a [u8]> {
+        self.budget = self.budget.checked_sub(bytes.len()).ok_or(DAMAGED)?;
+        Ok(bytes)
+    }
+
+    /// Reads bytes whose length has seven bits in each byte before them.
+    fn counted<'a>(&mut self, cursor: &mut Cursor<'a>) -> Decoded<&'a [u8]> {
+        let mut length = 0;
+        for shift in [0, 7, 14, 21, 28] {
+            let byte = cursor.byte()?;
+            length |= usize::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                break;
+            }
+        }
+        self.spend(cursor.take(length)?)
+    }
+
+    fn value(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
+        let mut cursor = Cursor(bytes);
+        Ok(Json::Scalar(match kind {
+            0..=3 if depth < MAX_DEPTH => return self.container(kind, bytes, depth),
+            4 => (*["null", "true", "false"].get(usize::from(cursor.byte()?)).ok_or(DAMAGED)?).to_owned(),
+            5 | 7 | 9 => cursor.signed(1 << ((kind - 3) / 2))?.to_string(),
+            6 | 8 | 10 => cursor.little(1 << ((kind - 4) / 2))?.to_string(),
+            11 => number(f64::from_bits(cursor.little(8)?)),
+            12 => quoted(&String::from_utf8_lossy(self.counted(&mut cursor)?)),
+            15 => opaque(cursor.byte()?, Cursor(self.counted(&mut cursor)?))?,
+            _ => return Err(DAMAGED),
+        }))
+    }
+
+    fn container(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
+        let (is_object, width, mut entries) = (kind < 2, if kind & 1 == 1 { 4 } else { 2 }, Cursor(bytes));
+        let at = |offset: u64| bytes.get(offset as usize..).ok_or(DAMAGED);
+        let (count, _size) = (entries.little(width)?, entries.take(width)?);
+        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        for _ in 0..if is_object { count } else { 0 } {
+            let key = Cursor(at(entries.little(width)?)?).take(entries.little(2)? as usize)?;
+            keys.push(String::from_utf8_lossy(self.spend(key)?).into_owned());
+        }
+        for _ in 0..count {
+            let (kind, entry) = (entries.byte()?, self.spend(entries.take(width)?)?);
+            let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
+            values.push(self.value(kind, if is_inline { entry } else { at(Cursor(entry).little(width)?)? }, depth + 1)?);
+        }
+        Ok(if is_object { Json::Object(keys.into_iter().zip(values).collect()) } else { Json::Array(values) })
+    }
+}
+
+/// Where Java would print an exponent, Debezium prints the exact value.
+fn number(value: f64) -> String {
+    let text = double(value);
+    if !text.contains('E') {
+        return text;
+    }
+    let exact = if value.abs() < 1e-6 { format!("{value:.767E}") } else { format!("{value:.80}") };
+    let (digits, exponent) = exact.split_at(exact.find('E').unwrap_or(exact.len()));
+    [digits.trim_end_matches('0').trim_end_matches('.'), exponent].concat()
+}
+
+/// Prints a value that has one of the types of columns.
+fn opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
+    let clock = |micros: i64| {
+        let (seconds, fraction) = (micros.abs() / 1_000_000, micros.abs() % 1_000_000);
+        let mut text = format!("{}{:02}:{:02}:{:02}", if micros < 0 { "-" } else { "" }, seconds / 3600, seconds / 60 % 60, seconds % 60);
+        if fraction > 0 {
+            let _ = write!(text, ".{}", format!("{fraction:06}").trim_end_matches('0'));
+        }
+        text
+    };
+    Ok(quoted(&match column_type {
+        246 => {
+            let (precision, scale) = (bytes.byte()?, bytes.byte()?);
+            return numbers::decimal(&mut bytes, precision.into(), scale.into());
+        }
+        11 => clock(numbers::time(bytes.signed(8)?)),
+        7 | 10 | 12 => {
+            let moment = numbers::moment(bytes.signed(8)?);
+            let date = format!("{:04}-{:02}-{:02}", moment.year, moment.month, moment.day);
+            if column_type == 10 { date } else { format!("{date} {}", clock(moment.micros)) }
+        }
+        _ => STANDARD.encode(bytes.0),
+    }))
+}

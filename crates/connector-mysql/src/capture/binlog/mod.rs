@@ -1,0 +1,15 @@
+//! The formats of the binlog. The driver frames its events and inflates MySQL's compressed
+//! transactions; nothing here does I/O.
+
+mod cursor;
+mod event;
+mod json;
+mod numbers;
+mod rows;
+mod table_map;
+
+pub(super) use self::cursor::Decoded;
+pub(super) use self::event::{Content, Opening, Query, content, uuid};
+pub(super) use self::numbers::{Moment, micros};
+pub(super) use self::rows::{Cell, Images, Operation, operation, row_bytes};
+pub(super) use self::table_map::{MapColumn, Stored, TableMap, table_name, table_number};

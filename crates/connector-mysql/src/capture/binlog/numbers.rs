@@ -1,0 +1,61 @@
+//! The packed forms of decimals and times, in rows and in JSON.
+
+use std::fmt::Write;
+
+use super::cursor::{Cursor, DAMAGED, Decoded};
+
+/// A date and a time of day. The month and the day may be zero.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::capture) struct Moment {
+    pub(in crate::capture) year: u16,
+    pub(in crate::capture) month: u8,
+    pub(in crate::capture) day: u8,
+    pub(in crate::capture) micros: i64,
+}
+
+pub(in crate::capture) fn micros(hours: i64, minutes: i64, seconds: i64, fraction: i64) -> i64 {
+    ((hours * 60 + minutes) * 60 + seconds) * 1_000_000 + fraction
+}
+
+/// Unpacks a time, whose low 24 bits are microseconds.
+pub(super) fn time(packed: i64) -> i64 {
+    let (whole, fraction) = ((packed.unsigned_abs() >> 24) as i64, (packed.unsigned_abs() & 0xff_ffff) as i64);
+    packed.signum() * micros(whole >> 12 & 0x3ff, whole >> 6 & 63, whole & 63, fraction)
+}
+
+pub(super) fn moment(packed: i64) -> Moment {
+    let (date, months) = (packed >> 41, packed >> 46);
+    Moment { year: (months / 13) as u16, month: (months % 13) as u8, day: (date & 31) as u8, micros: time(packed & ((1 << 41) - 1)) }
+}
+
+/// Returns the digits of a decimal. Each nine of them have four bytes, and a negative number has all
+/// bits inverted.
+pub(super) fn decimal(cursor: &mut Cursor<'_>, precision: usize, scale: usize) -> Decoded<String> {
+    const BYTES: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
+    let whole = precision.checked_sub(scale).ok_or(DAMAGED)?;
+    let is_negative = cursor.0.first().ok_or(DAMAGED)? & 0x80 == 0;
+    let mut digits = String::with_capacity(precision);
+    let groups = [whole % 9].into_iter().chain(std::iter::repeat_n(9, whole / 9 + scale / 9)).chain([scale % 9]);
+    for count in groups.filter(|count| *count > 0) {
+        let bits = 8 * BYTES[count];
+        let sign = if digits.is_empty() { 1 << (bits - 1) } else { 0 };
+        let group = cursor.big(BYTES[count])? ^ sign ^ if is_negative { (1 << bits) - 1 } else { 0 };
+        let _ = write!(digits, "{group:0count$}");
+    }
+    let (whole, fraction) = digits.split_at(whole);
+    let whole = Some(whole.trim_start_matches('0')).filter(|whole| !whole.is_empty()).unwrap_or("0");
+    Ok([if is_negative { "-" } else { "" }, whole, if scale > 0 { "." } else { "" }, fraction].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decimal_has_its_sign_and_all_digits_of_its_scale() {
+        let bytes = [0x81, 0x0d, 0xfb, 0x38, 0xd2, 0x04, 0xd2];
+        assert_eq!(decimal(&mut Cursor(&bytes), 14, 4).unwrap(), "1234567890.1234");
+        assert_eq!(decimal(&mut Cursor(&bytes.map(|byte| !byte)), 14, 4).unwrap(), "-1234567890.1234");
+        assert_eq!(decimal(&mut Cursor(&[0x85]), 2, 2).unwrap(), "0.05");
+    }
+}

@@ -1,0 +1,200 @@
+//! The events that have rows, and the values in them.
+//!
+//! The driver's decoder is not used: it lacks MariaDB's compression, and fails on negative times.
+
+use std::borrow::Cow;
+
+use super::cursor::{Cursor, DAMAGED, Decoded, has_bit};
+use super::json::Json;
+use super::numbers::{self, Moment, micros};
+use super::table_map::{MapColumn, Stored, TableMap};
+
+/// A value as a binlog, a query or a default has it.
+#[derive(Debug, PartialEq)]
+pub(in crate::capture) enum Cell<'a> {
+    Null,
+    /// The bits of any integer, and also of a BIT, a SET or an ENUM. It may have a sign by mistake.
+    Integer(i64),
+    Float(f32),
+    Double(f64),
+    Text(String),
+    Bytes(Cow<'a, [u8]>),
+    Moment(Moment),
+    /// The microseconds of a TIME, or those since the epoch of a TIMESTAMP.
+    Micros(i64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::capture) enum Operation {
+    Insert,
+    Update,
+    Delete,
+}
+
+const PARTIAL_UPDATE: u8 = 39;
+
+/// Returns what an event of this type does, if it has rows.
+pub(in crate::capture) fn operation(event_type: u8) -> Option<Operation> {
+    match event_type {
+        23 | 30 | 166 | 169 => Some(Operation::Insert),
+        24 | 31 | 167 | 170 | PARTIAL_UPDATE => Some(Operation::Update),
+        25 | 32 | 168 | 171 => Some(Operation::Delete),
+        _ => None,
+    }
+}
+
+/// Returns the part of an event that has the rows.
+pub(in crate::capture) fn row_bytes<'a>(event_type: u8, event: &'a [u8], map: &TableMap) -> Decoded<Cow<'a, [u8]>> {
+    let mut cursor = Cursor(event);
+    cursor.take(8)?;
+    if matches!(event_type, 30..=39 | 169..=171) {
+        let extra = cursor.little(2)? as usize;
+        cursor.take(extra.saturating_sub(2))?;
+    }
+    let count = Some(cursor.packed()?).filter(|count| *count == map.columns.len()).ok_or(DAMAGED)?;
+    for _ in 0..if operation(event_type) == Some(Operation::Update) { 2 } else { 1 } {
+        let present = cursor.take(count.div_ceil(8))?;
+        if !(0..count).all(|place| has_bit(present, place)) {
+            return Err("lacks some columns, because its session did not have binlog_row_image=FULL");
+        }
+    }
+    if event_type >= 166 { cursor.inflate().map(Cow::Owned) } else { Ok(Cow::Borrowed(cursor.0)) }
+}
+
+/// Reads the images of rows. An update has two for each row.
+pub(in crate::capture) struct Images<'a> {
+    cursor: Cursor<'a>,
+    map: &'a TableMap,
+    is_partial_update: bool,
+    is_second: bool,
+    /// The JSON columns of the last first image, to which partial updates apply.
+    old_json: Vec<&'a [u8]>,
+}
+
+impl<'a> Images<'a> {
+    pub(in crate::capture) fn new(event_type: u8, bytes: &'a [u8], map: &'a TableMap) -> Images<'a> {
+        Images { cursor: Cursor(bytes), map, is_partial_update: event_type == PARTIAL_UPDATE, is_second: false, old_json: Vec::new() }
+    }
+
+    pub(in crate::capture) fn is_at_end(&self) -> bool {
+        self.cursor.0.is_empty()
+    }
+
+    /// Returns a cell for each column.
+    pub(in crate::capture) fn read(&mut self) -> Decoded<Vec<Cell<'a>>> {
+        let (columns, is_second) = (&self.map.columns, self.is_second);
+        self.is_second = self.is_partial_update && !is_second;
+        let partial = match is_second && self.cursor.packed()? & 1 == 1 {
+            true => self.cursor.take(self.old_json.len().div_ceil(8))?,
+            false => &[],
+        };
+        let nulls = self.cursor.take(columns.len().div_ceil(8))?;
+        let (mut cells, mut json) = (Vec::with_capacity(columns.len()), Vec::new());
+        for (place, column) in columns.iter().enumerate() {
+            let is_null = has_bit(nulls, place);
+            let Stored::Json(width) = column.stored else {
+                cells.push(if is_null { Cell::Null } else { cell(&mut self.cursor, column)? });
+                continue;
+            };
+            let (bytes, mut text) = (if is_null { &[] } else { self.cursor.counted(width.into())? }, String::new());
+            if has_bit(partial, json.len()) {
+                let mut value = Json::parse(self.old_json.get(json.len()).ok_or(DAMAGED)?)?;
+                value.update(Cursor(bytes))?;
+                value.write(&mut text);
+            } else {
+                Json::parse(bytes)?.write(&mut text);
+            }
+            json.push(bytes);
+            cells.push(if is_null { Cell::Null } else { Cell::Text(text) });
+        }
+        self.old_json = json;
+        Ok(cells)
+    }
+}
+
+fn cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<'a>> {
+    Ok(match column.stored {
+        Stored::Integer(length) => Cell::Integer(cursor.signed(length.into())?),
+        Stored::Float => Cell::Float(f32::from_bits(cursor.little(4)? as u32)),
+        Stored::Double => Cell::Double(f64::from_bits(cursor.little(8)?)),
+        Stored::Decimal(precision, scale) => Cell::Text(numbers::decimal(cursor, precision.into(), scale.into())?),
+        Stored::Bit(bits) => Cell::Integer(cursor.big(usize::from(bits).div_ceil(8))? as i64),
+        Stored::Enum(length) | Stored::Set(length) => Cell::Integer(cursor.little(length.into())? as i64),
+        Stored::Year => Cell::Integer(cursor.byte().map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?),
+        Stored::Date => {
+            let date = cursor.little(3)?;
+            Cell::Moment(Moment { year: (date >> 9) as u16, month: (date >> 5 & 15) as u8, day: (date & 31) as u8, micros: 0 })
+        }
+        Stored::Time(Some(digits)) => Cell::Micros(numbers::time(packed(cursor, 3, digits)?)),
+        Stored::DateTime(Some(digits)) => Cell::Moment(numbers::moment(packed(cursor, 5, digits)?)),
+        Stored::Timestamp(Some(digits)) => {
+            let (seconds, length) = (cursor.big(4)? as i64, digits.div_ceil(2));
+            Cell::Micros(seconds * 1_000_000 + cursor.big(length.into())? as i64 * 100_i64.pow(3 - u32::from(length)))
+        }
+        Stored::Time(None) => Cell::Micros(decimal_time(cursor.signed(3)?)),
+        Stored::DateTime(None) => {
+            let digits = cursor.signed(8)?;
+            let (date, micros) = (digits / 1_000_000, decimal_time(digits % 1_000_000));
+            Cell::Moment(Moment { year: (date / 10_000) as u16, month: (date / 100 % 100) as u8, day: (date % 100) as u8, micros })
+        }
+        Stored::Timestamp(None) => Cell::Micros(cursor.little(4)? as i64 * 1_000_000),
+        Stored::Char(most) | Stored::VarChar(most) => bytes(cursor.counted(if most > 255 { 2 } else { 1 })?, column)?,
+        Stored::Blob(width) | Stored::Json(width) | Stored::Geometry(width) | Stored::Vector(width) => {
+            bytes(cursor.counted(width.into())?, column)?
+        }
+    })
+}
+
+fn bytes<'a>(bytes: &'a [u8], column: &MapColumn) -> Decoded<Cell<'a>> {
+    Ok(Cell::Bytes(match bytes {
+        [0, plain @ ..] if column.is_compressed => plain.into(),
+        [_, ..] if column.is_compressed => Cursor(bytes).inflate()?.into(),
+        _ => bytes.into(),
+    }))
+}
+
+/// Reads the whole seconds and their fraction as one number, which is stored with a bias.
+fn packed(cursor: &mut Cursor<'_>, whole_length: u8, digits: u8) -> Decoded<i64> {
+    let (fraction_length, length) = (digits.div_ceil(2), whole_length + digits.div_ceil(2));
+    let number = cursor.big(length.into())?.wrapping_sub(1 << (8 * length - 1)) as i64;
+    let (whole, fraction) = (number.unsigned_abs() >> (8 * fraction_length), number.unsigned_abs() & ((1 << (8 * fraction_length)) - 1));
+    Ok(((whole << 24 | fraction * 100_u64.pow(3 - u32::from(fraction_length))) as i64).wrapping_mul(number.signum()))
+}
+
+/// Reads the digits HHMMSS.
+fn decimal_time(digits: i64) -> i64 {
+    micros(digits / 10_000, digits / 100 % 100, digits % 100, 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn map(types: &[u8], details: &[u8]) -> Decoded<TableMap> {
+        let head = [0, 0, 0, 0, 0, 0, 0, 0, 1, b'd', 0, 1, b't', 0];
+        TableMap::parse(&[&head[..], &[types.len() as u8], types, &[details.len() as u8], details, &[0]].concat(), false)
+    }
+
+    #[test]
+    fn a_negative_time_keeps_its_fraction() {
+        let map = map(&[19], &[2]).unwrap();
+        assert_eq!(Images::new(30, &[0, 0x7f, 0xff, 0xfe, 0xf6], &map).read().unwrap(), [Cell::Micros(-1_100_000)]);
+    }
+
+    proptest! {
+        #[test]
+        fn no_row_panics(
+            code in prop::sample::select(vec![1, 7, 8, 10, 11, 12, 15, 16, 17, 18, 19, 140, 245, 246, 252, 254]),
+            details in prop::array::uniform2(0u8..9),
+            bytes in prop::collection::vec(prop_oneof![0u8..16, any::<u8>()], 0..60),
+        ) {
+            if let Ok(map) = map(&[code], &details) {
+                let mut images = Images::new(PARTIAL_UPDATE, &bytes, &map);
+                while images.read().is_ok() {}
+            }
+            let _ = Json::parse(&bytes);
+        }
+    }
+}

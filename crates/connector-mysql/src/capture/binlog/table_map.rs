@@ -1,0 +1,184 @@
+//! The event that describes a table before its rows: the types of its columns, and with
+//! `binlog_row_metadata=FULL` their names too.
+
+use super::cursor::{Cursor, DAMAGED, Decoded, has_bit};
+
+/// How a column's values are stored in a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::capture) enum Stored {
+    /// Its bytes.
+    Integer(u8),
+    Float,
+    Double,
+    /// Its precision and scale.
+    Decimal(u8, u8),
+    /// Its bits.
+    Bit(u16),
+    Year,
+    Date,
+    /// The digits after the seconds. The formats before MySQL 5.6 have `None`.
+    Time(Option<u8>),
+    DateTime(Option<u8>),
+    Timestamp(Option<u8>),
+    /// The most bytes of a value.
+    Char(u16),
+    VarChar(u16),
+    /// The bytes of a value.
+    Enum(u8),
+    Set(u8),
+    /// The bytes of a value's length.
+    Blob(u8),
+    Json(u8),
+    Geometry(u8),
+    Vector(u8),
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::capture) struct MapColumn {
+    pub(in crate::capture) stored: Stored,
+    /// MariaDB's attribute COMPRESSED.
+    pub(super) is_compressed: bool,
+    pub(in crate::capture) is_optional: bool,
+    /// This and the rest are only known if the map has names.
+    pub(in crate::capture) name: String,
+    pub(in crate::capture) is_unsigned: bool,
+    pub(in crate::capture) is_point: bool,
+    pub(in crate::capture) collation: Option<usize>,
+    pub(in crate::capture) labels: Vec<Vec<u8>>,
+}
+
+#[derive(Debug)]
+pub(in crate::capture) struct TableMap {
+    pub(in crate::capture) columns: Vec<MapColumn>,
+    pub(in crate::capture) has_names: bool,
+    pub(in crate::capture) primary_key: Vec<usize>,
+}
+
+/// Returns the number by which rows refer to the table.
+pub(in crate::capture) fn table_number(event: &[u8]) -> Decoded<u64> {
+    Cursor(event).little(6)
+}
+
+fn names(cursor: &mut Cursor<'_>) -> Decoded<[String; 2]> {
+    cursor.take(8)?;
+    let mut name = || -> Decoded<String> {
+        let name = String::from_utf8_lossy(cursor.counted(1)?).into_owned();
+        cursor.byte().map(|_| name)
+    };
+    Ok([name()?, name()?])
+}
+
+/// Returns the names of the database and the table.
+pub(in crate::capture) fn table_name(event: &[u8]) -> Decoded<[String; 2]> {
+    names(&mut Cursor(event))
+}
+
+impl TableMap {
+    pub(in crate::capture) fn parse(event: &[u8], is_mariadb: bool) -> Decoded<TableMap> {
+        let mut cursor = Cursor(event);
+        names(&mut cursor)?;
+        let (types, mut details) = (cursor.packed_bytes()?, Cursor(cursor.packed_bytes()?));
+        let nullable = cursor.take(types.len().div_ceil(8))?;
+        let mut map = TableMap { columns: Vec::new(), has_names: false, primary_key: Vec::new() };
+        for (place, code) in types.iter().enumerate() {
+            map.columns.push(MapColumn {
+                stored: stored(*code, &mut details)?,
+                is_compressed: matches!(code, 140 | 141),
+                is_optional: has_bit(nullable, place),
+                name: String::new(),
+                is_unsigned: false,
+                is_point: false,
+                collation: None,
+                labels: Vec::new(),
+            });
+        }
+        while !cursor.0.is_empty() {
+            map.add_metadata(cursor.byte()?, Cursor(cursor.packed_bytes()?), is_mariadb)?;
+        }
+        if map.columns.is_empty() || map.primary_key.iter().any(|place| *place >= types.len()) { Err(DAMAGED) } else { Ok(map) }
+    }
+
+    /// Each field of the metadata lists only the columns of some types.
+    fn add_metadata(&mut self, field: u8, mut values: Cursor<'_>, is_mariadb: bool) -> Decoded<()> {
+        let is_listed = |column: &&mut MapColumn| match column.stored {
+            _ if field == 4 => true,
+            Stored::Integer(_) | Stored::Float | Stored::Double | Stored::Decimal(..) | Stored::Year => field == 1,
+            Stored::Char(_) | Stored::VarChar(_) | Stored::Blob(_) | Stored::Vector(_) => matches!(field, 2 | 3),
+            Stored::Geometry(_) => field == 7 || is_mariadb && matches!(field, 2 | 3),
+            Stored::Set(_) => matches!(field, 5 | 10 | 11),
+            Stored::Enum(_) => matches!(field, 6 | 10 | 11),
+            _ => false,
+        };
+        let mut listed: Vec<_> = self.columns.iter_mut().filter(is_listed).collect();
+        self.has_names |= field == 4;
+        match field {
+            // A default collation, and then those that differ.
+            2 | 10 => {
+                let default = values.packed()?;
+                listed.iter_mut().for_each(|column| column.collation = Some(default));
+                while !values.0.is_empty() {
+                    let column = listed.get_mut(values.packed()?).ok_or(DAMAGED)?;
+                    column.collation = Some(values.packed()?);
+                }
+            }
+            8 | 9 => {
+                while !values.0.is_empty() {
+                    self.primary_key.push(values.packed()?);
+                    if field == 9 {
+                        let _prefix_length = values.packed()?;
+                    }
+                }
+            }
+            _ => {
+                for (place, column) in listed.into_iter().enumerate() {
+                    match field {
+                        // This bitmap begins with the highest bit of each byte.
+                        1 => column.is_unsigned = has_bit(values.0, place ^ 7),
+                        3 | 11 => column.collation = Some(values.packed()?),
+                        4 => column.name = String::from_utf8_lossy(values.packed_bytes()?).into_owned(),
+                        5 | 6 => {
+                            column.labels = (0..values.packed()?).map(|_| values.packed_bytes().map(Vec::from)).collect::<Decoded<_>>()?
+                        }
+                        _ => column.is_point = values.packed()? == 1,
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn stored(code: u8, details: &mut Cursor<'_>) -> Decoded<Stored> {
+    let mut up_to = |limit: u8| details.byte().and_then(|byte| if byte <= limit { Ok(byte) } else { Err(DAMAGED) });
+    Ok(match code {
+        1 => Stored::Integer(1),
+        2 => Stored::Integer(2),
+        9 => Stored::Integer(3),
+        3 => Stored::Integer(4),
+        8 => Stored::Integer(8),
+        4 => up_to(4).map(|_| Stored::Float)?,
+        5 => up_to(8).map(|_| Stored::Double)?,
+        246 => Stored::Decimal(up_to(81)?, up_to(81)?),
+        16 => Stored::Bit(u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?)),
+        13 => Stored::Year,
+        10 | 14 => Stored::Date,
+        11 => Stored::Time(None),
+        12 => Stored::DateTime(None),
+        7 => Stored::Timestamp(None),
+        19 => Stored::Time(Some(up_to(6)?)),
+        18 => Stored::DateTime(Some(up_to(6)?)),
+        17 => Stored::Timestamp(Some(up_to(6)?)),
+        15 | 141 => Stored::VarChar(details.little(2)? as u16),
+        252 | 140 => Stored::Blob(up_to(4)?),
+        245 => Stored::Json(up_to(4)?),
+        255 => Stored::Geometry(up_to(4)?),
+        242 => Stored::Vector(up_to(4)?),
+        // The first byte is the real type, and two of its bits extend the length.
+        254 => match (details.byte()?, details.byte()?) {
+            (247, length) => Stored::Enum(length),
+            (248, length) => Stored::Set(length),
+            (real, length) => Stored::Char(u16::from(length) | u16::from(!real & 0x30) << 4),
+        },
+        _ => return Err("has a column of a type that is not supported"),
+    })
+}

@@ -1,0 +1,192 @@
+//! Splits a statement into words, names, strings and signs, and walks over them.
+
+/// What a parser has found, or what it expected.
+pub(in crate::capture) type Parsed<T> = Result<T, String>;
+
+const ANSI_QUOTES: u64 = 1 << 2;
+const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Token<'a> {
+    /// A keyword, a number, or a name without quotes.
+    Word(&'a str),
+    Name(String),
+    Text(String),
+    Sign(char),
+}
+
+/// Reads a token at a time, because the beginning of most statements says that the rest is of no use.
+#[derive(Clone)]
+pub(super) struct Tokens<'a> {
+    rest: &'a str,
+    sql_mode: u64,
+    /// Whether this is within `/*! … */`, whose content the server runs.
+    is_in_code_comment: bool,
+    next: Option<Token<'a>>,
+}
+
+fn is_word_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || matches!(character, '_' | '$') || !character.is_ascii()
+}
+
+impl<'a> Tokens<'a> {
+    pub(super) fn new(sql: &'a str, sql_mode: u64) -> Tokens<'a> {
+        let mut tokens = Tokens { rest: sql, sql_mode, is_in_code_comment: false, next: None };
+        tokens.take();
+        tokens
+    }
+
+    pub(super) fn peek(&self) -> Option<&Token<'a>> {
+        self.next.as_ref()
+    }
+
+    pub(super) fn take(&mut self) -> Option<Token<'a>> {
+        let following = self.read();
+        std::mem::replace(&mut self.next, following)
+    }
+
+    fn read(&mut self) -> Option<Token<'a>> {
+        self.skip_comments();
+        let first = self.rest.chars().next()?;
+        if is_word_character(first) {
+            let (word, rest) = self.rest.split_at(self.rest.find(|it| !is_word_character(it)).unwrap_or(self.rest.len()));
+            self.rest = rest;
+            return Some(Token::Word(word));
+        }
+        self.rest = &self.rest[1..];
+        Some(match first {
+            '`' => Token::Name(self.quoted('`', false)),
+            '"' if self.sql_mode & ANSI_QUOTES != 0 => Token::Name(self.quoted('"', false)),
+            '"' | '\'' => Token::Text(self.quoted(first, self.sql_mode & NO_BACKSLASH_ESCAPES == 0)),
+            sign => Token::Sign(sign),
+        })
+    }
+
+    fn skip_comments(&mut self) {
+        loop {
+            let rest = self.rest.trim_start_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b');
+            let is_dashes = rest.strip_prefix("--").is_some_and(|after| after.chars().next().is_none_or(|it| it <= ' '));
+            // The binlog has a blank for the `!` of each such comment that the server did not run.
+            self.rest = if let Some(code) = rest.strip_prefix("/*!").or_else(|| rest.strip_prefix("/*M!")) {
+                self.is_in_code_comment = true;
+                code.trim_start_matches(|it: char| it.is_ascii_digit())
+            } else if let Some(comment) = rest.strip_prefix("/*") {
+                comment.split_once("*/").map_or("", |(_, after)| after)
+            } else if let Some(after) = rest.strip_prefix("*/").filter(|_| self.is_in_code_comment) {
+                self.is_in_code_comment = false;
+                after
+            } else if is_dashes || rest.starts_with('#') {
+                rest.split_once('\n').map_or("", |(_, after)| after)
+            } else {
+                self.rest = rest;
+                return;
+            };
+        }
+    }
+
+    fn quoted(&mut self, quote: char, has_escapes: bool) -> String {
+        let (mut text, mut characters) = (String::new(), self.rest.chars());
+        while let Some(character) = characters.next() {
+            match character {
+                '\\' if has_escapes => match characters.next() {
+                    Some('0') => text.push('\0'),
+                    Some('b') => text.push('\x08'),
+                    Some('n') => text.push('\n'),
+                    Some('r') => text.push('\r'),
+                    Some('t') => text.push('\t'),
+                    Some('Z') => text.push('\x1a'),
+                    Some(wildcard @ ('%' | '_')) => text.extend(['\\', wildcard]),
+                    other => text.extend(other),
+                },
+                _ if character != quote => text.push(character),
+                _ if characters.as_str().starts_with(quote) => text.extend(characters.next()),
+                _ => break,
+            }
+        }
+        self.rest = characters.as_str();
+        text
+    }
+
+    /// Returns whether the next token is one of the keywords, which have blanks between them.
+    pub(super) fn is_any(&self, keywords: &str) -> bool {
+        matches!(self.next, Some(Token::Word(word)) if keywords.split(' ').any(|keyword| keyword.eq_ignore_ascii_case(word)))
+    }
+
+    pub(super) fn eat_any(&mut self, keywords: &str) -> bool {
+        self.is_any(keywords) && self.take().is_some()
+    }
+
+    /// Takes all words of a phrase, or none.
+    pub(super) fn eat(&mut self, phrase: &str) -> bool {
+        if !self.is_any(phrase) {
+            return false;
+        }
+        let mut ahead = self.clone();
+        let is_there = phrase.split(' ').all(|keyword| ahead.eat_any(keyword));
+        if is_there {
+            *self = ahead;
+        }
+        is_there
+    }
+
+    pub(super) fn is_sign(&self, sign: char) -> bool {
+        self.next == Some(Token::Sign(sign))
+    }
+
+    pub(super) fn eat_sign(&mut self, sign: char) -> bool {
+        self.is_sign(sign) && self.take().is_some()
+    }
+
+    pub(super) fn expect_sign(&mut self, sign: char) -> Parsed<()> {
+        if self.eat_sign(sign) { Ok(()) } else { Err(format!("{sign} is missing")) }
+    }
+
+    /// A string counts too: a character set may be one, and Debezium's history has no `sql_mode`.
+    pub(super) fn name(&mut self) -> Parsed<String> {
+        match self.take() {
+            Some(Token::Word(word)) => Ok(word.to_owned()),
+            Some(Token::Name(name) | Token::Text(name)) => Ok(name),
+            _ => Err("a name is missing".to_owned()),
+        }
+    }
+
+    pub(super) fn is_at_end_of_item(&self) -> bool {
+        matches!(self.next, None | Some(Token::Sign(',' | ')' | ';')))
+    }
+
+    /// Skips a token, or a whole group in parentheses.
+    pub(super) fn skip(&mut self) {
+        let mut depth = 0_usize;
+        while let Some(token) = self.take() {
+            match token {
+                Token::Sign('(') => depth += 1,
+                Token::Sign(')') => depth = depth.saturating_sub(1),
+                _ => {}
+            }
+            if depth == 0 {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn skip_item(&mut self) {
+        while !self.is_at_end_of_item() {
+            self.skip();
+        }
+    }
+
+    /// Reads `CHARACTER SET name` or `COLLATE name`, if one is next, into `charset`.
+    pub(super) fn eat_charset(&mut self, charset: &mut Option<String>) -> Parsed<bool> {
+        let is_collation = self.eat("COLLATE");
+        if !is_collation && !self.eat("CHARSET") && !self.eat("CHARACTER SET") && !self.eat("CHAR SET") {
+            return Ok(false);
+        }
+        self.eat_sign('=');
+        let name = self.name()?.to_ascii_lowercase();
+        // MariaDB's newer collations fit any character set.
+        if !is_collation || !(name == "default" || name.starts_with("uca1400")) {
+            *charset = name.split('_').next().map(str::to_owned);
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,142 @@
+//! The definition of a table, as far as its events depend on it.
+
+/// A column's type, without its length and sign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    TinyInt,
+    SmallInt,
+    MediumInt,
+    Int,
+    BigInt,
+    /// A TINYINT to the server. Only the statement that makes the column has this word.
+    Boolean,
+    Float,
+    /// A DOUBLE to the server, in its default mode.
+    Real,
+    Double,
+    Decimal,
+    Bit,
+    Year,
+    Date,
+    Time,
+    DateTime,
+    Timestamp,
+    Char,
+    VarChar,
+    Text,
+    Binary,
+    VarBinary,
+    Blob,
+    Enum,
+    Set,
+    Json,
+    Point,
+    Geometry,
+    Vector,
+    Uuid,
+    Inet4,
+    Inet6,
+}
+
+impl Kind {
+    pub(super) fn has_charset(self) -> bool {
+        matches!(self, Kind::Char | Kind::VarChar | Kind::Text | Kind::Enum | Kind::Set)
+    }
+}
+
+/// A default that is not an expression.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Literal {
+    /// A string or a number.
+    Text(String),
+    /// A hexadecimal literal, or one of bits.
+    Bytes(Vec<u8>),
+    Now,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ColumnDefinition {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    /// In capitals, such as `INT UNSIGNED`.
+    pub(super) type_name: String,
+    pub(super) is_unsigned: bool,
+    /// The first number after the type. For a time it is the digits after the seconds.
+    pub(super) length: Option<u32>,
+    pub(super) scale: Option<u32>,
+    pub(super) charset: Option<String>,
+    /// The values of an ENUM or a SET.
+    pub(super) labels: Vec<String>,
+    pub(super) is_optional: bool,
+    /// Whether the server fills it, by AUTO_INCREMENT or ON UPDATE.
+    pub(super) is_automatic: bool,
+    pub(super) default: Option<Literal>,
+}
+
+impl ColumnDefinition {
+    pub(super) fn new(name: String, kind: Kind, type_name: &str) -> ColumnDefinition {
+        ColumnDefinition {
+            name,
+            kind,
+            type_name: type_name.to_owned(),
+            is_unsigned: false,
+            length: None,
+            scale: None,
+            charset: None,
+            labels: Vec::new(),
+            is_optional: true,
+            is_automatic: false,
+            default: None,
+        }
+    }
+
+    /// As on the server, text in the character set `binary` is bytes.
+    pub(super) fn set_charset(&mut self, charset: &str) {
+        (self.kind, self.charset) = match (self.kind, charset) {
+            (Kind::Char, "binary") => (Kind::Binary, None),
+            (Kind::VarChar, "binary") => (Kind::VarBinary, None),
+            (Kind::Text, "binary") => (Kind::Blob, None),
+            (kind, _) => (kind, Some(charset.to_owned())),
+        };
+    }
+}
+
+/// A primary key or a unique index.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Index {
+    pub(super) name: String,
+    pub(super) columns: Vec<String>,
+}
+
+pub(super) const PRIMARY: &str = "PRIMARY";
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct TableDefinition {
+    pub(super) columns: Vec<ColumnDefinition>,
+    /// The primary key comes first.
+    pub(super) indexes: Vec<Index>,
+    pub(super) charset: Option<String>,
+    /// MariaDB logs a sequence as if it were a table.
+    pub(super) is_sequence: bool,
+    /// MariaDB logs a delete from such a table as an update, and adds rows of its own.
+    pub(super) is_versioned: bool,
+}
+
+impl TableDefinition {
+    pub(super) fn place_of(&self, column: &str) -> Option<usize> {
+        self.columns.iter().position(|it| same_name(&it.name, column))
+    }
+
+    /// Returns the places of the columns of the primary key, or else of the first unique index.
+    pub(super) fn key(&self) -> Vec<usize> {
+        self.indexes.first().map_or(Vec::new(), |index| index.columns.iter().filter_map(|column| self.place_of(column)).collect())
+    }
+}
+
+/// The names of columns and indexes are the same in any letter case.
+pub(super) fn same_name(one: &str, other: &str) -> bool {
+    match one.is_ascii() && other.is_ascii() {
+        true => one.eq_ignore_ascii_case(other),
+        false => one.to_lowercase() == other.to_lowercase(),
+    }
+}

@@ -1,0 +1,240 @@
+//! Reads the binlog from the server, as a replica does.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{FutureExt, StreamExt};
+use mysql_async::binlog::events::Event;
+use mysql_async::{BinlogStream, BinlogStreamRequest, Sid};
+use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_capture::TableId;
+
+use super::config::Settings;
+use super::ddl::Statement;
+use super::offset::{FIRST_POSITION, Offset, file_number};
+use super::server::{Facts, Server};
+use super::transactions::{Action, Step, Transactions};
+use crate::connection::{classify, code, within};
+
+/// How long one wait for an event takes.
+const TICK: Duration = Duration::from_millis(250);
+const CANNOT_SEND_BINLOG: u16 = 1236;
+const SAME_ID: u16 = 4052;
+
+/// Where a reader begins.
+#[derive(Clone)]
+pub(super) struct Start {
+    pub(super) offset: Offset,
+    /// Whether the server finds the place by the GTIDs. The file may then be another server's.
+    pub(super) by_gtids: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Waits for more at the end.
+    Follow,
+    /// These two stop at the end.
+    ScanRows,
+    ScanStatements,
+}
+
+pub(super) enum Next {
+    Step(Step),
+    /// No step has come for a moment.
+    Idle,
+    End,
+    /// The server cannot send the binlog from here, for this reason.
+    Refused(String),
+}
+
+pub(super) struct Dump {
+    stream: BinlogStream,
+    transactions: Transactions,
+    /// How long this reader has waited since the last event or heartbeat. A pause does not count.
+    silence: Duration,
+    limit: Duration,
+}
+
+impl Dump {
+    pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<Facts>, start: &Start, purpose: Purpose) -> Result<Dump> {
+        let (mut server, limit) = (Server::connect(settings).await?, settings.config.millis("connect.keep.alive.interval.ms"));
+        server.timeout = limit;
+        let gtids = start.offset.gtids.as_ref().filter(|_| start.by_gtids).map(ToString::to_string);
+        let (nanos, state) = ((limit / 4).as_nanos(), gtids.as_ref().filter(|_| facts.is_mariadb));
+        let state = state.map_or(String::new(), |gtids| format!(", @slave_connect_state = '{gtids}'"));
+        let heartbeats = format!("@master_heartbeat_period = {nanos}, @source_heartbeat_period = {nanos}");
+        server.query(&format!("SET {heartbeats}, @mariadb_slave_capability = 4{state}")).await?;
+        // The server ends the connection of a replica when another comes with its id, unless that is 0.
+        let request = match purpose {
+            Purpose::Follow => BinlogStreamRequest::new(settings.replica_id),
+            _ => BinlogStreamRequest::new(0).with_non_blocking(),
+        };
+        let request = match &gtids {
+            None => request.with_filename(start.offset.file.as_bytes()).with_pos(start.offset.pos),
+            Some(_) if facts.is_mariadb => request.with_pos(FIRST_POSITION),
+            Some(gtids) => {
+                let sources = gtids.split(',').filter(|source| !source.is_empty()).map(str::parse::<Sid>);
+                request
+                    .with_gtid()
+                    .with_pos(FIRST_POSITION)
+                    .with_gtid_set(sources.collect::<Result<Vec<_>, _>>().map_err(ConnectError::config)?)
+            }
+        };
+        let stream = within(limit, server.into_connection().get_binlog_stream(request)).await;
+        let stream = stream.map_err(|error| error.context("cannot read the binlog, which needs the privilege REPLICATION SLAVE"))?;
+        let transactions = Transactions::new(settings.clone(), facts.clone(), purpose != Purpose::ScanStatements);
+        Ok(Dump { stream, transactions, silence: Duration::ZERO, limit })
+    }
+
+    /// With `waits`, it waits a moment for the server. Otherwise it only takes what has arrived.
+    pub(super) async fn next(&mut self, waits: bool) -> Result<Next> {
+        loop {
+            if let Some(step) = self.transactions.steps.pop_front() {
+                return Ok(Next::Step(step));
+            }
+            let read: Option<mysql_async::Result<Event>> = match self.stream.next().now_or_never() {
+                Some(read) => read,
+                None if !waits => return Ok(Next::Idle),
+                None => match tokio::time::timeout(TICK, self.stream.next()).await {
+                    Ok(read) => read,
+                    Err(_) if self.silence < self.limit => {
+                        self.silence += TICK;
+                        return Ok(Next::Idle);
+                    }
+                    Err(_) => {
+                        let limit = self.limit.as_millis();
+                        return Err(ConnectError::retriable(format!(
+                            "the server has sent neither an event nor a heartbeat for {limit} ms"
+                        )));
+                    }
+                },
+            };
+            self.silence = Duration::ZERO;
+            match read {
+                None => return Ok(Next::End),
+                Some(Ok(event)) => self.transactions.push(&event)?,
+                Some(Err(error)) if code(&error) == Some(SAME_ID) || error.to_string().contains("same server_uuid/server_id") => {
+                    return Err(ConnectError::config("another replica has connected with this database.server.id: give each its own"));
+                }
+                Some(Err(error)) if code(&error) == Some(CANNOT_SEND_BINLOG) => return Ok(Next::Refused(classify(&error).to_string())),
+                Some(Err(error)) => return Err(classify(&error).context("cannot read the binlog")),
+            }
+        }
+    }
+
+    /// Takes up transactions that [`find_prepared`] has found, and continues with the rows of `xid`.
+    /// Returns whether it has those.
+    pub(super) fn commit_prepared(&mut self, mut found: HashMap<String, Vec<Step>>, xid: &str) -> bool {
+        let steps = found.remove(xid);
+        self.transactions.prepared.extend(found);
+        steps.map(|steps| steps.into_iter().rev().for_each(|step| self.transactions.steps.push_front(step))).is_some()
+    }
+
+    /// Returns the next step of a scan, or nothing at the end of the binlog.
+    async fn scan(&mut self) -> Result<Option<Step>> {
+        loop {
+            match self.next(true).await? {
+                Next::Step(step) => return Ok(Some(step)),
+                Next::Idle => {}
+                Next::End => return Ok(None),
+                Next::Refused(reason) => return Err(ConnectError::failed(format!("the server cannot send its binlog: {reason}"))),
+            }
+        }
+    }
+}
+
+/// Returns when the file was created in which a reader would begin, or why the server refuses.
+pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<Facts>, start: &Start) -> Result<Result<u64, String>> {
+    let mut dump = Dump::open(settings, facts, start, Purpose::ScanStatements).await?;
+    loop {
+        match dump.next(true).await? {
+            Next::Step(Step { action: Action::File(_), seconds, .. }) => return Ok(Ok(seconds.into())),
+            Next::Refused(reason) => return Ok(Err(reason)),
+            Next::End => return Err(ConnectError::retriable("the server has ended the binlog")),
+            _ => {}
+        }
+    }
+}
+
+/// What statements in a part of the binlog have changed.
+#[derive(Default)]
+pub(super) struct Changed {
+    tables: BTreeSet<TableId>,
+    pub(super) databases: BTreeSet<String>,
+    dropped_databases: BTreeSet<String>,
+    /// Whether a statement could not be read.
+    has_unknown: bool,
+}
+
+impl Changed {
+    pub(super) fn has(&self, table: &TableId) -> bool {
+        self.has_unknown || self.tables.contains(table) || self.dropped_databases.contains(&table.namespace)
+    }
+
+    pub(super) fn has_any(&self, matters: impl Fn(&TableId) -> bool) -> bool {
+        self.has_unknown || self.tables.iter().any(matters)
+    }
+
+    /// Reads from `start` to the present end of the binlog. A definition that the server gave before
+    /// this call, of a table that no statement has changed, is therefore the one at `start` too.
+    pub(super) async fn since(settings: &Arc<Settings>, facts: &Arc<Facts>, server: &mut Server, start: &Start) -> Result<Changed> {
+        let (end, mut file, mut changed) = (server.end(facts).await?.place(), 0, Changed::default());
+        let mut dump = Dump::open(settings, facts, start, Purpose::ScanStatements).await?;
+        loop {
+            // A server that shuts down also ends a scan, and then this query fails.
+            let Some(step) = dump.scan().await? else { return server.query("SELECT 1").await.map(|_| changed) };
+            match step.action {
+                Action::File(name) => file = file_number(&name),
+                Action::Close if (file, step.pos) >= end => return Ok(changed),
+                Action::Statement(statement) => match &statement.1 {
+                    Ok(statement) => {
+                        changed.tables.extend(statement.tables().into_iter().cloned());
+                        changed.databases.extend(statement.database().map(str::to_owned));
+                        if let Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } = statement {
+                            changed.dropped_databases.insert(name.clone());
+                        }
+                    }
+                    Err(_) => changed.has_unknown = true,
+                },
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Finds the XA transactions that were prepared and not finished at `place`. It reads file after
+/// file backwards, until it has found `xid` or no file is left.
+pub(super) async fn find_prepared(
+    settings: &Arc<Settings>,
+    facts: &Arc<Facts>,
+    place: &Offset,
+    xid: &str,
+) -> Result<HashMap<String, Vec<Step>>> {
+    let mut server = Server::connect(settings).await?;
+    let files = server.files().await?;
+    server.close().await;
+    let mut found = HashMap::new();
+    for (file, _) in files.into_iter().rev().filter(|(file, _)| file_number(file) <= place.place().0) {
+        let end = if file == place.file { place.pos } else { u64::MAX };
+        let start = Start { offset: Offset { file, pos: FIRST_POSITION, ..Offset::default() }, by_gtids: false };
+        let mut dump = Dump::open(settings, facts, &start, Purpose::ScanRows).await?;
+        loop {
+            match dump.scan().await?.ok_or_else(|| ConnectError::retriable("the server has ended the binlog"))? {
+                Step { action: Action::File(next), .. } if next != start.offset.file => break,
+                Step { action: Action::Open(_), pos, .. } if pos >= end => break,
+                _ => {}
+            }
+        }
+        let mut prepared = dump.transactions.prepared;
+        // An older file may also have transactions that a later file has finished.
+        if end == u64::MAX {
+            prepared.retain(|other, _| other == xid);
+        }
+        found.extend(prepared);
+        if found.contains_key(xid) {
+            break;
+        }
+    }
+    Ok(found)
+}

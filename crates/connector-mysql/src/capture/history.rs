@@ -1,0 +1,131 @@
+//! The schema history: each statement that has changed a table, with its place in the binlog.
+//!
+//! Invariant: a statement is stored before any offset behind it.
+//!
+//! Source: `HistoryRecord`, `KafkaSchemaHistory`, `FileSchemaHistory`.
+
+use std::collections::HashSet;
+
+use ottla_connector_capture::now_nanos;
+use serde_json::{Value, json};
+
+use super::ddl::Sql;
+use super::offset::Offset;
+
+pub(super) struct Entry {
+    /// Where the statement's transaction begins. `is_in_snapshot` marks a definition that was read
+    /// from the server, and that holds from here on.
+    pub(super) place: Offset,
+    pub(super) sql: Sql,
+    /// Debezium notes the position after a statement.
+    is_debeziums: bool,
+}
+
+impl Entry {
+    pub(super) fn new(place: &Offset, is_in_snapshot: bool, sql: Sql) -> Entry {
+        Entry { place: Offset { event: 0, row: 0, is_in_snapshot, ..place.clone() }, sql, is_debeziums: false }
+    }
+
+    pub(super) fn to_json(&self, server: &str) -> String {
+        let entry = json!({
+            "source": {"server": server},
+            "position": self.place.to_map(),
+            "ts_ms": now_nanos() / 1_000_000,
+            "databaseName": self.sql.database,
+            "ddl": self.sql.text,
+            "session": {"sql_mode": self.sql.sql_mode, "character_set_server": self.sql.charset},
+        });
+        entry.to_string()
+    }
+
+    /// Returns nothing for the entry of another `topic.prefix`.
+    pub(super) fn parse(bytes: &[u8], server: &str) -> Result<Option<Entry>, String> {
+        let entry: Value = serde_json::from_slice(bytes).map_err(|_| "it is not JSON")?;
+        if entry["source"]["server"].as_str().ok_or("it has no source")? != server {
+            return Ok(None);
+        }
+        let (position, session) = (entry["position"].as_object().ok_or("it has no position")?, &entry["session"]);
+        let mut sql = Sql::new(entry["databaseName"].as_str().unwrap_or_default(), entry["ddl"].as_str().unwrap_or_default());
+        (sql.sql_mode, sql.charset) =
+            (session["sql_mode"].as_u64().unwrap_or(0), session["character_set_server"].as_str().map(str::to_owned));
+        Ok(Some(Entry { place: Offset::parse(position)?, sql, is_debeziums: session.is_null() }))
+    }
+
+    fn is_reached(&self, offset: &Offset) -> bool {
+        let is_by_position = self.place.gtids.is_none() || offset.gtids.is_none();
+        self.place.is_before(offset, self.place.is_in_snapshot || self.is_debeziums && is_by_position)
+    }
+}
+
+/// Chooses the entries that lead to the tables at an offset.
+pub(super) struct Replay<'a> {
+    offset: &'a Offset,
+    last: Option<Offset>,
+    /// The statements from the binlog at the place `last`.
+    seen: HashSet<String>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Skip,
+    Apply,
+    /// A snapshot begins, which replaces all that is known.
+    Restart,
+}
+
+impl Replay<'_> {
+    pub(super) fn new(offset: &Offset) -> Replay<'_> {
+        Replay { offset, last: None, seen: HashSet::new() }
+    }
+
+    /// A task that starts from an older offset stores statements again. Each must count only once.
+    pub(super) fn judge(&mut self, entry: &Entry) -> Verdict {
+        let restarts = entry.place.is_in_snapshot && entry.sql.text.starts_with("SET character_set_server");
+        if !entry.is_reached(self.offset) || !restarts && self.last.as_ref().is_some_and(|last| entry.place.is_before(last, false)) {
+            return Verdict::Skip;
+        }
+        if restarts || self.last.as_ref().is_some_and(|last| !entry.place.is_before(last, true)) {
+            self.seen.clear();
+        }
+        self.last = Some(entry.place.clone());
+        match (restarts, entry.place.is_in_snapshot || self.seen.insert(entry.sql.text.clone())) {
+            (true, _) => Verdict::Restart,
+            (_, true) => Verdict::Apply,
+            _ => Verdict::Skip,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Verdict::{Apply, Restart, Skip};
+    use super::*;
+
+    fn at(origin: &str, pos: u64) -> Offset {
+        Offset { file: "b.000001".to_owned(), pos, origin: Some(origin.to_owned()), ..Offset::default() }
+    }
+
+    fn verdicts<const N: usize>(offset: &Offset, entries: [(Offset, &str); N]) -> [Verdict; N] {
+        let mut replay = Replay::new(offset);
+        entries.map(|(place, text)| {
+            let stored = Entry::new(&place, text.starts_with("SET"), Sql::new("d", text)).to_json("p");
+            replay.judge(&Entry::parse(stored.as_bytes(), "p").unwrap().unwrap())
+        })
+    }
+
+    #[test]
+    fn a_statement_that_was_stored_twice_counts_once() {
+        let entries =
+            [(10, "SET character_set_server=x"), (10, "swap"), (20, "swap"), (10, "swap"), (20, "swap"), (30, "swap"), (40, "next")];
+        assert_eq!(
+            verdicts(&at("a", 40), entries.map(|(pos, text)| (at("a", pos), text))),
+            [Restart, Apply, Apply, Skip, Skip, Apply, Skip]
+        );
+    }
+
+    #[test]
+    fn the_positions_of_another_server_do_not_count() {
+        let entries = [(at("a", 10), "SET character_set_server=x"), (at("a", 20), "one"), (at("b", 15), "SET character_set_server=x")];
+        assert_eq!(verdicts(&at("b", 40), entries), [Skip, Skip, Restart]);
+    }
+}

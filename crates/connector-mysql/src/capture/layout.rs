@@ -1,0 +1,185 @@
+//! Gives the cells of a table's rows their names and types.
+//!
+//! Invariant: names come from the binlog if it has them. Otherwise they come from the schema
+//! history, and only if its types are those that the binlog shows.
+
+use ottla_connect_api::{ConnectError, Result, Value};
+use ottla_connector_capture::{Column, Events, Table, TableId};
+
+use super::binlog::{Cell, MapColumn, Stored, TableMap};
+use super::charset::Charset;
+use super::ddl::Parsed;
+use super::definition::{ColumnDefinition, Index, Kind, PRIMARY, TableDefinition};
+use super::server::Facts;
+use super::values::{Converter, Forms};
+
+pub(super) struct Layout {
+    pub(super) table: Table,
+    pub(super) converters: Vec<Converter>,
+}
+
+impl Layout {
+    pub(super) fn new(id: &TableId, definition: &TableDefinition, forms: Forms, events: &mut Events) -> Result<Layout> {
+        if definition.is_versioned {
+            return Err(ConnectError::config(format!(
+                "{id} has system versioning, which is not supported: put it into table.exclude.list"
+            )));
+        }
+        let converters: Vec<_> = definition.columns.iter().map(|column| Converter::new(column.clone(), forms)).collect();
+        let column = |Converter { column, schema, .. }: &Converter| Column {
+            name: column.name.clone(),
+            schema: Some(schema.clone()),
+            type_name: column.type_name.clone(),
+            length: column.length.map(i64::from),
+            scale: column.scale.map(|scale| scale as i32),
+        };
+        let table = events.table(id.clone(), &converters.iter().map(column).collect::<Vec<_>>(), &definition.key())?;
+        match converters.iter().enumerate().find(|(place, converter)| converter.charset.is_none() && table.needs(*place)) {
+            Some((_, Converter { column, .. })) => Err(ConnectError::config(format!(
+                "{id}.{} has the character set {}, which is not supported: put it into column.exclude.list",
+                column.name,
+                column.charset.as_deref().unwrap_or_default()
+            ))),
+            None => Ok(Layout { table, converters }),
+        }
+    }
+
+    /// Cells after the last column are those of hidden columns.
+    pub(super) fn row(&self, cells: Vec<Cell<'_>>, events: &mut Events) -> Result<Vec<Value>> {
+        let mut row = Vec::with_capacity(self.converters.len());
+        for (place, (cell, converter)) in cells.into_iter().zip(&self.converters).enumerate() {
+            let value = if self.table.needs(place) { converter.value(cell) } else { Ok(Value::Null) };
+            row.push(value.or_else(|reason| events.unconvertible(&self.table, place, reason))?);
+        }
+        Ok(row)
+    }
+}
+
+/// Returns the history's definition for a map without names, or how the two differ.
+pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) -> Parsed<TableDefinition> {
+    // MariaDB hides a hash for each unique index that is too long for a tree.
+    let is_text = |name: &String| {
+        known.place_of(name).is_some_and(|place| {
+            matches!(known.columns[place].kind, Kind::Text | Kind::Blob | Kind::VarChar | Kind::VarBinary | Kind::Json)
+        })
+    };
+    let hashes =
+        known.indexes.iter().filter(|index| facts.is_mariadb && index.name != PRIMARY && index.columns.iter().any(is_text)).count();
+    let may_be_hashes = |extra: &[MapColumn]| extra.len() <= hashes && extra.iter().all(|column| column.stored == Stored::Integer(8));
+    if !known.is_versioned && !map.columns.get(known.columns.len()..).is_some_and(may_be_hashes) {
+        return Err(format!("its rows have {} columns, and the schema history has {}", map.columns.len(), known.columns.len()));
+    }
+    let mut table = known.clone();
+    for (column, mapped) in table.columns.iter_mut().zip(&map.columns) {
+        if !fits(column, mapped.stored) {
+            return Err(format!("its column {} is not the {} that the schema history has", column.name, column.type_name));
+        }
+        column.is_optional |= mapped.is_optional;
+    }
+    Ok(table)
+}
+
+/// Returns the definition that a map with names has. The history adds what a map lacks, such as
+/// defaults, to the columns on which both agree.
+pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: &Facts) -> TableDefinition {
+    let is_hash = |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == Stored::Integer(8);
+    let visible = &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
+    let mut table = TableDefinition { is_versioned: known.is_some_and(|known| known.is_versioned), ..TableDefinition::default() };
+    for mapped in visible {
+        let plain = column(mapped, facts);
+        let same = known.and_then(|known| Some(&known.columns[known.place_of(&mapped.name)?])).filter(|it| fits(it, mapped.stored));
+        let agrees = |it: &&ColumnDefinition| match it.kind {
+            Kind::Json | Kind::Uuid | Kind::Inet4 | Kind::Inet6 | Kind::Year | Kind::Vector => true,
+            kind => it.is_unsigned == plain.is_unsigned && kind.has_charset() == plain.kind.has_charset(),
+        };
+        table.columns.push(match same.filter(agrees) {
+            Some(same) => ColumnDefinition {
+                is_optional: same.is_optional || plain.is_optional,
+                charset: plain.charset.filter(|_| same.kind.has_charset()),
+                name: plain.name,
+                labels: plain.labels,
+                ..same.clone()
+            },
+            None => plain,
+        });
+    }
+    // The server also calls a unique index primary if all its columns are required.
+    let key = map.primary_key.iter().map(|place| map.columns[*place].name.clone()).collect::<Vec<_>>();
+    let fits_table = |index: &&Index| index.columns.iter().all(|column| table.place_of(column).is_some());
+    let unique = known.and_then(|known| known.indexes.first()).filter(|index| index.name != PRIMARY).filter(fits_table).cloned();
+    table.indexes.extend(unique.or_else(|| (!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key })));
+    table
+}
+
+fn column(mapped: &MapColumn, facts: &Facts) -> ColumnDefinition {
+    let charset = mapped.collation.map(|number| facts.charsets.get(&number).map_or("unknown", String::as_str));
+    let is_binary = charset == Some("binary");
+    let (kind, type_name, length) = match mapped.stored {
+        Stored::Integer(1) => (Kind::TinyInt, "TINYINT", None),
+        Stored::Integer(2) => (Kind::SmallInt, "SMALLINT", None),
+        Stored::Integer(3) => (Kind::MediumInt, "MEDIUMINT", None),
+        Stored::Integer(4) => (Kind::Int, "INT", None),
+        Stored::Integer(_) => (Kind::BigInt, "BIGINT", None),
+        Stored::Float => (Kind::Float, "FLOAT", None),
+        Stored::Double => (Kind::Double, "DOUBLE", None),
+        Stored::Decimal(precision, _) => (Kind::Decimal, "DECIMAL", Some(precision.into())),
+        Stored::Bit(bits) => (Kind::Bit, "BIT", Some(bits.into())),
+        Stored::Year => (Kind::Year, "YEAR", None),
+        Stored::Date => (Kind::Date, "DATE", None),
+        Stored::Time(digits) => (Kind::Time, "TIME", digits.map(u32::from)),
+        Stored::DateTime(digits) => (Kind::DateTime, "DATETIME", digits.map(u32::from)),
+        Stored::Timestamp(digits) => (Kind::Timestamp, "TIMESTAMP", digits.map(u32::from)),
+        Stored::Char(bytes) if is_binary => (Kind::Binary, "BINARY", Some(bytes.into())),
+        Stored::Char(_) => (Kind::Char, "CHAR", None),
+        Stored::VarChar(_) => (Kind::VarChar, if is_binary { "VARBINARY" } else { "VARCHAR" }, None),
+        Stored::Blob(_) => (Kind::Text, if is_binary { "BLOB" } else { "TEXT" }, None),
+        Stored::Enum(_) => (Kind::Enum, "ENUM", None),
+        Stored::Set(_) => (Kind::Set, "SET", None),
+        Stored::Json(_) => (Kind::Json, "JSON", None),
+        Stored::Geometry(_) if mapped.is_point => (Kind::Point, "POINT", None),
+        Stored::Geometry(_) => (Kind::Geometry, "GEOMETRY", None),
+        Stored::Vector(_) => (Kind::Vector, "VECTOR", None),
+    };
+    let mut column = ColumnDefinition::new(mapped.name.clone(), kind, type_name);
+    (column.length, column.is_optional, column.is_unsigned) = (length, mapped.is_optional, mapped.is_unsigned && kind != Kind::Year);
+    column.type_name.push_str(if column.is_unsigned { " UNSIGNED" } else { "" });
+    if let Stored::Decimal(_, scale) = mapped.stored {
+        column.scale = Some(scale.into());
+    }
+    if let Some(charset) = charset.filter(|_| kind.has_charset()) {
+        column.set_charset(charset);
+        column.labels = mapped.labels.iter().map(|label| Charset::named(charset).unwrap_or(Charset::Utf8).decode(label)).collect();
+    }
+    column
+}
+
+fn fits(column: &ColumnDefinition, stored: Stored) -> bool {
+    let length = column.length.unwrap_or(0);
+    match (column.kind, stored) {
+        (Kind::Decimal, Stored::Decimal(precision, scale)) => (length, column.scale) == (precision.into(), Some(scale.into())),
+        (Kind::Bit, Stored::Bit(bits)) => length == u32::from(bits),
+        (Kind::Time, Stored::Time(digits)) | (Kind::DateTime, Stored::DateTime(digits)) | (Kind::Timestamp, Stored::Timestamp(digits)) => {
+            length == u32::from(digits.unwrap_or(0))
+        }
+        (Kind::TinyInt | Kind::Boolean, Stored::Integer(1))
+        | (Kind::SmallInt, Stored::Integer(2))
+        | (Kind::MediumInt, Stored::Integer(3))
+        | (Kind::Int, Stored::Integer(4))
+        | (Kind::BigInt, Stored::Integer(8))
+        | (Kind::Float | Kind::Real, Stored::Float)
+        | (Kind::Double | Kind::Real, Stored::Double)
+        | (Kind::Year, Stored::Year)
+        | (Kind::Date, Stored::Date)
+        | (Kind::Char | Kind::Binary | Kind::Uuid | Kind::Inet4 | Kind::Inet6, Stored::Char(_))
+        | (Kind::VarChar | Kind::VarBinary | Kind::Vector, Stored::VarChar(_))
+        | (Kind::Text | Kind::Blob | Kind::Json, Stored::Blob(_))
+        | (Kind::Enum, Stored::Enum(_))
+        | (Kind::Set, Stored::Set(_))
+        | (Kind::Json, Stored::Json(_))
+        | (Kind::Point | Kind::Geometry, Stored::Geometry(_))
+        | (Kind::Vector, Stored::Vector(_)) => true,
+        // The server makes a TEXT of a VARCHAR that has more than 65,535 bytes.
+        (Kind::VarChar | Kind::VarBinary, Stored::Blob(_)) => length > 16_383,
+        _ => false,
+    }
+}

@@ -1,0 +1,111 @@
+//! Change capture for MySQL and MariaDB, in Debezium's format.
+//!
+//! The `task` takes a `snapshot`, or finds its `offset` again by `resume`. Then the `stream` follows
+//! the binlog: `dump` reads it, `binlog` decodes it, and `transactions` holds back what is not final.
+//! The binlog does not name a row's columns by default, so `ddl` reads each statement, the `catalog`
+//! applies it, and the `history` keeps it for the next task. `layout` and `values` make a row's fields.
+//!
+//! Invariant: a change becomes a record or an error that names it, never nothing.
+
+mod binlog;
+mod catalog;
+mod charset;
+mod config;
+mod ddl;
+mod definition;
+mod dump;
+mod gtid;
+mod history;
+mod layout;
+mod offset;
+mod output;
+mod resume;
+mod schema_changes;
+mod schemas;
+mod server;
+mod snapshot;
+mod store;
+mod stream;
+mod task;
+mod transactions;
+mod values;
+
+use ottla_connect_api::{
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result, SourceConnector, SourceTask, async_trait,
+};
+
+use self::config::{FILE_HISTORY, Settings, config_def};
+use self::offset::Offset;
+use self::output::partition;
+use self::server::Server;
+use self::task::Task;
+
+pub(crate) fn plugins() -> Vec<Plugin> {
+    vec![
+        Plugin::source("io.debezium.connector.mysql.MySqlConnector", config_def, || Box::new(Capture("mysql"))),
+        Plugin::source("io.debezium.connector.mariadb.MariaDbConnector", config_def, || Box::new(Capture("mariadb"))),
+    ]
+}
+
+/// It has the name that its events show.
+struct Capture(&'static str);
+
+impl Capture {
+    async fn check_server(&self, config: &Config) -> Result<()> {
+        let settings = Settings::new(config, Context::new("", None, |_| {}), self.0)?;
+        let mut server = Server::connect(&settings).await?;
+        server.timeout = settings.options.connect_timeout;
+        let facts = server.facts().await?;
+        facts.check(&settings)?;
+        server.end(&facts).await?;
+        server.close().await;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Connector for Capture {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        const FILE: &str = "schema.history.internal.file.filename";
+        const TOPIC: &str = "schema.history.internal.kafka.topic";
+        let mut problems = ottla_connector_capture::problems(config);
+        if (config.string("schema.history.internal") == FILE_HISTORY) != config.optional(FILE).is_some() {
+            problems.push(ConfigProblem::new(FILE, format!("Set both {FILE} and schema.history.internal={FILE_HISTORY}, or neither.")));
+        }
+        if config.optional(TOPIC) == Some(config.string("topic.prefix")) {
+            problems.push(ConfigProblem::new(TOPIC, "The topic that topic.prefix names has the changes of schemas: choose another."));
+        }
+        if problems.is_empty() {
+            problems.extend(self.check_server(config).await.err().map(|error| ConfigProblem::new("database.hostname", error.to_string())));
+        }
+        problems
+    }
+}
+
+#[async_trait]
+impl SourceConnector for Capture {
+    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+        let offset = offsets.get(&partition(config.string("topic.prefix"))).map(parse_offset).transpose()?;
+        Ok(Box::new(Task::start(Settings::new(config, context, self.0)?, offset)?))
+    }
+
+    /// A snapshot of MySQL without a lock may have changes that the binlog then repeats.
+    fn supports_exactly_once(&self, config: &Config) -> bool {
+        let has_no_rows = matches!(config.string("snapshot.mode"), "no_data" | "schema_only");
+        self.0 == "mariadb" || has_no_rows || config.string("snapshot.locking.mode") != "none"
+    }
+
+    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+        let own = partition(config.string("topic.prefix"));
+        for (given, offset) in offsets {
+            if offset.as_ref().map(parse_offset).transpose()?.is_some() && *given != own {
+                return Err(ConnectError::config(format!("the connector's partition is {}", serde_json::Value::Object(own))));
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn parse_offset(map: &JsonMap) -> Result<Offset> {
+    Offset::parse(map).map_err(|reason| ConnectError::config(format!("the offset is not a place in a binlog: {reason}")))
+}

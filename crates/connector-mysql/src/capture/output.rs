@@ -1,0 +1,137 @@
+//! Collects records, and hands them to the task in batches with the offset that follows them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_connect_api::{ConnectError, Field, JsonMap, Record, Result, Schema, SourceBatch, Type, Value};
+use ottla_connector_capture::{Events, Flavor, Snapshot, Source};
+use tokio::sync::mpsc::Sender;
+
+use super::catalog::Catalog;
+use super::config::Settings;
+use super::ddl::{Sql, Statement};
+use super::offset::Offset;
+use super::schema_changes::{SchemaChanges, table_changes};
+use super::values::Forms;
+
+const BATCH_BYTES: usize = 1 << 20;
+/// The least time between batches that have only an offset.
+const OFFSET_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The facts in an event's `source`.
+#[derive(Clone, Copy)]
+pub(super) struct Provenance<'a> {
+    pub(super) micros: i64,
+    pub(super) snapshot: Snapshot,
+    pub(super) server_id: u32,
+    pub(super) gtid: Option<&'a str>,
+    pub(super) file: &'a str,
+    pub(super) pos: u64,
+    pub(super) row: u64,
+    pub(super) thread: Option<u32>,
+    pub(super) query: Option<&'a str>,
+}
+
+pub(super) struct Output {
+    settings: Arc<Settings>,
+    pub(super) events: Events,
+    pub(super) forms: Forms,
+    schema_changes: Option<SchemaChanges>,
+    pub(super) records: Vec<Record>,
+    /// About how many bytes the records' rows had.
+    pub(super) bytes: usize,
+    max_records: usize,
+    /// The last offset that was handed over, or else the stored one.
+    pub(super) offset: Option<Offset>,
+    sent_at: Instant,
+    sender: Sender<Result<SourceBatch>>,
+}
+
+pub(super) fn partition(prefix: &str) -> JsonMap {
+    [("server".to_owned(), prefix.into())].into_iter().collect()
+}
+
+impl Output {
+    pub(super) fn new(settings: &Arc<Settings>, offset: Option<Offset>, sender: Sender<Result<SourceBatch>>) -> Result<Output> {
+        let fields = [
+            ("table", Type::String, true),
+            ("server_id", Type::Int64, false),
+            ("gtid", Type::String, true),
+            ("file", Type::String, false),
+            ("pos", Type::Int64, false),
+            ("row", Type::Int32, false),
+            ("thread", Type::Int64, true),
+            ("query", Type::String, true),
+        ];
+        let source_fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional))).into();
+        let (config, connector) = (&settings.config, settings.connector);
+        let events = Events::new(config, &settings.context, Flavor { connector, source_fields })?;
+        let schema_changes = || SchemaChanges::new(config.string("topic.prefix"), connector, events.source_schema());
+        Ok(Output {
+            settings: settings.clone(),
+            forms: Forms::new(config),
+            schema_changes: config.boolean("include.schema.changes").then(schema_changes),
+            events,
+            records: Vec::new(),
+            bytes: 0,
+            max_records: config.count("max.batch.size"),
+            sent_at: Instant::now(),
+            offset,
+            sender,
+        })
+    }
+
+    pub(super) fn source(&self, database: &str, table: Option<&str>, at: Provenance<'_>) -> Value {
+        let own: [Value; 8] = [
+            table.into(),
+            i64::from(at.server_id).into(),
+            at.gtid.into(),
+            at.file.into(),
+            (at.pos as i64).into(),
+            (at.row as i32).into(),
+            at.thread.map(i64::from).into(),
+            at.query.into(),
+        ];
+        self.events.source(Source { micros: at.micros, snapshot: at.snapshot, database, sequence: None }, own)
+    }
+
+    /// Reports a statement whose result `catalog` has.
+    pub(super) fn schema_change(&mut self, sql: &Sql, statement: &Statement, catalog: &Catalog, at: Provenance<'_>) -> Result<()> {
+        let Some(schema_changes) = &self.schema_changes else { return Ok(()) };
+        let (changes, database) = (table_changes(statement), statement.database().unwrap_or(&sql.database));
+        if changes.is_empty() && (database.is_empty() || self.settings.follows_database(database)?) {
+            self.records.push(schema_changes.record(database, &sql.text, None, catalog, self.source(database, None, at)));
+        }
+        for change in &changes {
+            if self.settings.follows(change.table)? || change.old_name.map_or(Ok(false), |old| self.settings.follows(old))? {
+                let (database, source) = (&change.table.namespace, self.source(&change.table.namespace, Some(&change.table.name), at));
+                self.records.push(schema_changes.record(database, &sql.text, Some(change), catalog, source));
+            }
+        }
+        self.bytes += sql.text.len() * changes.len();
+        Ok(())
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.records.len() >= self.max_records || self.bytes >= BATCH_BYTES
+    }
+
+    /// Hands over the records, or from time to time an offset that has moved without any.
+    pub(super) async fn flush(&mut self, offset: Option<&Offset>) -> Result<()> {
+        if self.records.is_empty() && (offset.is_none() || self.sent_at.elapsed() < OFFSET_INTERVAL || offset == self.offset.as_ref()) {
+            self.bytes = 0;
+            return Ok(());
+        }
+        self.send(offset).await
+    }
+
+    pub(super) async fn send(&mut self, offset: Option<&Offset>) -> Result<()> {
+        let mut batch = SourceBatch::default();
+        (batch.records, self.bytes) = (std::mem::take(&mut self.records), 0);
+        if let Some(offset) = offset {
+            batch.offsets.insert(partition(self.settings.config.string("topic.prefix")), offset.to_map());
+            (self.offset, self.sent_at) = (Some(offset.clone()), Instant::now());
+        }
+        self.sender.send(Ok(batch)).await.map_err(|_| ConnectError::failed("the task has stopped"))
+    }
+}

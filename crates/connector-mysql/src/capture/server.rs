@@ -1,0 +1,196 @@
+//! A session with the server, and what it asks: settings, the end of the binlog, and definitions.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Row, Value};
+use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_capture::TableId;
+
+use super::config::Settings;
+use super::ddl::{Sql, folded};
+use super::gtid::GtidSet;
+use super::offset::Offset;
+use crate::connection::{classify, code, quote, timed_out, within};
+
+/// The privileges of the user hide it, or it has been dropped.
+const NOT_THERE: &[u16] = &[1044, 1049, 1142, 1143, 1146, 1932];
+
+/// What a reader of the binlog must know about its server.
+pub(super) struct Facts {
+    pub(super) is_mariadb: bool,
+    /// See [`Offset::origin`].
+    pub(super) origin: String,
+    pub(super) has_gtids: bool,
+    /// Whether `lower_case_table_names` is on.
+    pub(super) folds: bool,
+    /// The character set of each collation's number.
+    pub(super) charsets: HashMap<usize, String>,
+    variables: HashMap<String, String>,
+}
+
+impl Facts {
+    pub(super) fn variable(&self, name: &str) -> &str {
+        self.variables.get(name).map_or("", String::as_str)
+    }
+
+    pub(super) fn id(&self, database: &str, table: &str) -> TableId {
+        TableId::new(folded(database, self.folds), folded(table, self.folds))
+    }
+
+    /// Checks that the binlog has all columns of every changed row.
+    pub(super) fn check(&self, settings: &Settings) -> Result<()> {
+        for (name, wanted) in [("log_bin", "ON"), ("binlog_format", "ROW"), ("binlog_row_image", "FULL")] {
+            let value = self.variable(name);
+            if value != wanted && value != "FULL_NODUP" {
+                let cure = if name == "log_bin" { "start it with --log-bin".to_owned() } else { format!("set {name}={wanted} there") };
+                return Err(ConnectError::config(format!("the server {} has {name}={value}: {cure}", settings.options)));
+            }
+        }
+        if self.variable("server_id") == settings.replica_id.to_string() {
+            return Err(ConnectError::config("database.server.id is the server's own id: choose another"));
+        }
+        if self.is_mariadb && settings.config.boolean("include.query") {
+            return Err(ConnectError::config("include.query is not supported on MariaDB: remove it"));
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Server {
+    /// It is only absent after [`Server::into_connection`] or [`Server::close`].
+    connection: Option<Conn>,
+    pub(super) timeout: Duration,
+}
+
+impl Server {
+    pub(super) async fn connect(settings: &Settings) -> Result<Server> {
+        Ok(Server { connection: Some(settings.options.connect().await?), timeout: settings.query_timeout })
+    }
+
+    pub(super) fn connection(&mut self) -> &mut Conn {
+        self.connection.as_mut().expect("the session is open")
+    }
+
+    pub(super) fn into_connection(mut self) -> Conn {
+        self.connection.take().expect("the session is open")
+    }
+
+    /// Says goodbye, so that the server logs no aborted connection.
+    pub(super) async fn close(self) {
+        let _ = within(Duration::from_secs(1), self.into_connection().disconnect()).await;
+    }
+
+    /// Returns the rows as text, or nothing after one of the `expected` errors.
+    pub(super) async fn try_query(&mut self, sql: &str, expected: &[u16]) -> Result<Option<Vec<Vec<String>>>> {
+        let text = |value| if let Value::Bytes(bytes) = value { String::from_utf8_lossy(&bytes).into_owned() } else { String::new() };
+        let limit = self.timeout;
+        match tokio::time::timeout(limit, self.connection().query::<Row, _>(sql)).await.map_err(|_| timed_out(limit))? {
+            Ok(rows) => Ok(Some(rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect())),
+            Err(error) if code(&error).is_some_and(|code| expected.contains(&code)) => Ok(None),
+            Err(error) => Err(classify(&error).context(sql.chars().take(100).collect::<String>())),
+        }
+    }
+
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
+        Ok(self.try_query(sql, &[]).await?.unwrap_or_default())
+    }
+
+    /// Returns the first two columns of each row.
+    pub(super) async fn pairs(&mut self, sql: &str) -> Result<Vec<(String, String)>> {
+        Ok(self.query(sql).await?.into_iter().filter_map(pair).collect())
+    }
+
+    pub(super) async fn facts(&mut self) -> Result<Arc<Facts>> {
+        const UNKNOWN_COLUMN: u16 = 1054;
+        let sql = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('version', 'log_bin', 'binlog_format', 'binlog_row_image', \
+            'binlog_row_metadata', 'server_id', 'server_uuid', 'gtid_mode', 'lower_case_table_names', 'character_set_server', 'collation_server')";
+        let variables: HashMap<_, _> = self.pairs(sql).await?.into_iter().collect();
+        let is_mariadb = variables.get("version").is_some_and(|version| version.contains("MariaDB"));
+        // Since MariaDB 10.10, only the first of these tables has all collations.
+        let sql = "SELECT ID, CHARACTER_SET_NAME FROM information_schema.";
+        let collations = match self.try_query(&format!("{sql}COLLATION_CHARACTER_SET_APPLICABILITY"), &[UNKNOWN_COLUMN]).await? {
+            Some(rows) => rows,
+            None => self.query(&format!("{sql}COLLATIONS")).await?,
+        };
+        Ok(Arc::new(Facts {
+            is_mariadb,
+            origin: variables.get("server_uuid").or(variables.get("server_id")).cloned().unwrap_or_default(),
+            has_gtids: is_mariadb || variables.get("gtid_mode").is_some_and(|mode| mode == "ON"),
+            folds: variables.get("lower_case_table_names").is_some_and(|value| value != "0"),
+            charsets: collations.into_iter().filter_map(pair).filter_map(|(id, charset)| Some((id.parse().ok()?, charset))).collect(),
+            variables,
+        }))
+    }
+
+    /// Returns the end of the binlog. MySQL's GTIDs fit the position only while nothing commits.
+    pub(super) async fn end(&mut self, facts: &Facts) -> Result<Offset> {
+        let is_renamed = !facts.is_mariadb && self.connection().server_version() >= (8, 2, 0);
+        let rows = self.query(if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }).await?;
+        let [file, pos, rest @ ..] = rows.first().map_or(&[][..], Vec::as_slice) else {
+            return Err(ConnectError::config("the server writes no binlog: start it with --log-bin"));
+        };
+        let gtids = match facts.is_mariadb {
+            true => self.query("SELECT @@global.gtid_binlog_pos").await?.concat().pop(),
+            false => rest.get(2).filter(|_| facts.has_gtids).cloned(),
+        };
+        let gtids = gtids.and_then(|text| GtidSet::parse(&text));
+        Ok(Offset { file: file.clone(), pos: pos.parse().unwrap_or(0), gtids, ..Offset::default() })
+    }
+
+    /// Returns the names and sizes of the binlog's files, from the oldest.
+    pub(super) async fn files(&mut self) -> Result<Vec<(String, u64)>> {
+        Ok(self.pairs("SHOW BINARY LOGS").await?.into_iter().map(|(name, size)| (name, size.parse().unwrap_or(0))).collect())
+    }
+
+    /// Returns each database with the statement that makes it.
+    pub(super) async fn databases(&mut self, facts: &Facts) -> Result<Vec<(String, Sql)>> {
+        let sql =
+            "SELECT SCHEMA_NAME, CONCAT(DEFAULT_CHARACTER_SET_NAME, ' COLLATE ', DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA";
+        let statement = |(name, charset): (String, String)| {
+            let name = folded(&name, facts.folds);
+            let sql = Sql::new(&name, format!("CREATE DATABASE {} CHARSET {charset}", quote(&name)));
+            (name, sql)
+        };
+        Ok(self.pairs(sql).await?.into_iter().map(statement).collect())
+    }
+
+    /// Returns the tables that the user may see, sorted by name.
+    pub(super) async fn tables(&mut self, facts: &Facts) -> Result<Vec<TableId>> {
+        let sql = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES \
+            WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE')";
+        let mut tables: Vec<_> = self.pairs(sql).await?.iter().map(|(database, table)| facts.id(database, table)).collect();
+        tables.sort();
+        Ok(tables)
+    }
+
+    /// Returns the statement that makes a table as it is now.
+    pub(super) async fn definition(&mut self, table: &TableId) -> Result<Option<Sql>> {
+        let rows = self.try_query(&format!("SHOW CREATE TABLE {}", quoted(table)), NOT_THERE).await?;
+        let is_sequence = |text: &str| text.rsplit_once("\n)").is_some_and(|(_, options)| options.contains(" SEQUENCE=1"));
+        Ok(rows.into_iter().flatten().find_map(pair).map(|(_, text)| {
+            Sql::new(&table.namespace, if is_sequence(&text) { format!("CREATE SEQUENCE {}", quote(&table.name)) } else { text })
+        }))
+    }
+}
+
+/// Within a runtime, the driver would first read the rest of a result, which may be a whole table,
+/// and keep the session's locks until then. Outside of one it closes the socket.
+impl Drop for Server {
+    fn drop(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            let _ = std::thread::Builder::new().spawn(move || drop(connection));
+        }
+    }
+}
+
+fn pair(row: Vec<String>) -> Option<(String, String)> {
+    let mut columns = row.into_iter();
+    columns.next().zip(columns.next())
+}
+
+pub(super) fn quoted(table: &TableId) -> String {
+    format!("{}.{}", quote(&table.namespace), quote(&table.name))
+}

@@ -1,0 +1,294 @@
+//! Reads the tables as they were at one place in the binlog.
+//!
+//! Source: `BinlogSnapshotChangeEventSource`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{Row, Value as Raw};
+use ottla_connect_api::{ConnectError, Result, Value};
+use ottla_connector_capture::{Change, Snapshot as Mark, TableId, now_nanos};
+use ottla_wire::common::inert;
+
+use super::binlog::{Cell, Moment, micros};
+use super::catalog::Catalog;
+use super::config::Settings;
+use super::ddl::{Sql, parse};
+use super::definition::{Kind, same_name};
+use super::dump::{Changed, Start, probe};
+use super::gtid::GtidSet;
+use super::layout::Layout;
+use super::offset::Offset;
+use super::output::{Output, Provenance};
+use super::schemas::defined;
+use super::server::{Facts, Server, quoted};
+use crate::connection::{quote, within};
+
+/// How often a snapshot begins again because a table has changed meanwhile.
+const ATTEMPTS: usize = 5;
+/// How long a transaction may take from the binlog to its tables, where nothing else can tell.
+const COMMIT_DELAY: Duration = Duration::from_secs(1);
+const DENIED: &[u16] = &[1044, 1045, 1142, 1227];
+
+pub(super) struct Snapshot {
+    settings: Arc<Settings>,
+    facts: Arc<Facts>,
+    /// Its transaction sees the tables as they were at `start`.
+    server: Server,
+    /// The session that has a lock.
+    lock: Option<Server>,
+    pub(super) start: Start,
+    /// They make all databases and tables that are followed.
+    pub(super) statements: Vec<Sql>,
+    captured: Vec<(TableId, Sql)>,
+}
+
+/// A row waits for the next, because the last ones are marked.
+struct Waiting {
+    layout: Arc<Layout>,
+    row: Vec<Value>,
+    mark: Mark,
+}
+
+impl Snapshot {
+    pub(super) async fn begin(settings: &Arc<Settings>, facts: &Arc<Facts>) -> Result<Snapshot> {
+        for _ in 0..ATTEMPTS {
+            if let Some(snapshot) = Snapshot::try_begin(settings, facts).await? {
+                return Ok(snapshot);
+            }
+        }
+        Err(ConnectError::retriable(format!("tables have changed at each of {ATTEMPTS} attempts to begin a snapshot")))
+    }
+
+    async fn try_begin(settings: &Arc<Settings>, facts: &Arc<Facts>) -> Result<Option<Snapshot>> {
+        let mut server = Server::connect(settings).await?;
+        let no_limit = if facts.is_mariadb { "max_statement_time" } else { "max_execution_time" };
+        server.query(&format!("SET {no_limit} = 0, lock_wait_timeout = {}", lock_seconds(settings))).await?;
+        server.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
+        let (mut lock, is_global) = lock(settings, facts, &mut server).await?;
+        let mut offset = server.end(facts).await?;
+        if lock.is_none() && !facts.has_gtids && settings.snapshot_mode() != "no_data" {
+            tokio::time::sleep(COMMIT_DELAY).await;
+        }
+        server.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY").await?;
+        if facts.is_mariadb {
+            offset = mariadb_position(&mut server).await?;
+        }
+        if let Some(session) = lock.take_if(|_| settings.config.string("snapshot.locking.mode") != "extended") {
+            session.close().await;
+        }
+        // While others commit, MySQL's position may be ahead of its tables, but its GTIDs never are.
+        let by_gtids = !facts.is_mariadb && !is_global && offset.gtids.is_some();
+        let mut start = Start { offset, by_gtids };
+
+        let (charset, collation) = (facts.variable("character_set_server"), facts.variable("collation_server"));
+        let mut statements = vec![Sql::new("", format!("SET character_set_server={charset}, collation_server={collation}"))];
+        let (mut tables, mut captured, mut databases) = (Vec::new(), Vec::new(), Vec::new());
+        for table in server.tables(facts).await? {
+            if settings.follows(&table)? {
+                statements.push(Sql::new(&table.namespace, format!("DROP TABLE IF EXISTS {}", quoted(&table))));
+                tables.push(table);
+            }
+        }
+        for (name, create) in server.databases(facts).await? {
+            if !settings.follows_database(&name)? {
+                continue;
+            }
+            let statement = |verb: &str| Sql::new(&name, format!("{verb} {}", quote(&name)));
+            statements.extend([statement("DROP DATABASE IF EXISTS"), create, statement("USE")]);
+            for table in tables.iter().filter(|table| table.namespace == name) {
+                let definition = server.definition(table).await?;
+                if settings.captures(table)? {
+                    let gone =
+                        || ConnectError::retriable(inert::line(&format!("{table} is gone, or the user lacks the privilege SELECT on it")));
+                    captured.push((table.clone(), definition.clone().ok_or_else(gone)?));
+                }
+                statements.extend(definition);
+            }
+            databases.push(name);
+        }
+
+        if settings.snapshot_mode() != "initial_only" {
+            let changed = Changed::since(settings, facts, &mut server, &start).await?;
+            if changed.has_any(|table| settings.follows(table).unwrap_or(true))
+                || databases.iter().any(|name| changed.databases.contains(name))
+            {
+                return Ok(None);
+            }
+            if !by_gtids {
+                let created = probe(settings, facts, &start).await?.map_err(ConnectError::retriable)?;
+                (start.offset.origin, start.offset.file_created) = (Some(facts.origin.clone()), Some(created));
+            }
+        }
+        if captured.is_empty() {
+            settings.context.warn("no table is captured: check the lists of databases and tables, and the user's privileges");
+        }
+        Ok(Some(Snapshot { settings: settings.clone(), facts: facts.clone(), server, lock, start, statements, captured }))
+    }
+
+    fn provenance(start: &Start, snapshot: Mark) -> Provenance<'_> {
+        let (file, pos) = (&start.offset.file, start.offset.pos);
+        Provenance { micros: now_nanos() / 1000, snapshot, server_id: 0, gtid: None, file, pos, row: 0, thread: None, query: None }
+    }
+
+    /// Reports the definitions as changes of schemas.
+    pub(super) async fn describe(&self, output: &mut Output) -> Result<()> {
+        let mut catalog = Catalog::default();
+        for sql in &self.statements {
+            let Ok(statement) = parse(sql, self.facts.folds) else { continue };
+            catalog.apply(&statement, None);
+            output.schema_change(sql, &statement, &catalog, Snapshot::provenance(&self.start, Mark::True))?;
+            if output.is_full() {
+                output.flush(None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the rows. Each full batch has `offset`, and the last rows stay in `output`.
+    pub(super) async fn read(mut self, output: &mut Output, offset: Option<&Offset>) -> Result<()> {
+        let (mut waiting, has_rows) = (None, self.settings.snapshot_mode() != "no_data");
+        self.server.query("SAVEPOINT tables_closed").await?;
+        for (table, sql) in std::mem::take(&mut self.captured) {
+            let in_table = |error: ConnectError| error.context(inert::line(&format!("the snapshot of {table}")));
+            let definition = defined(&table, &sql, &self.facts).map_err(|reason| in_table(ConnectError::failed(reason)))?;
+            if definition.is_sequence || !has_rows || !self.settings.filter.snapshots(&table)? {
+                continue;
+            }
+            let layout = Arc::new(Layout::new(&table, &definition, output.forms, &mut output.events)?);
+            // From its first query until the rollback, the table cannot change.
+            let is_there = self.server.try_query(&format!("SELECT 1 FROM {} LIMIT 1", quoted(&table)), &[1146, 1412]).await?.is_some();
+            let present = self.server.definition(&table).await?.and_then(|sql| defined(&table, &sql, &self.facts).ok());
+            if !is_there || present.is_none_or(|present| present.columns != definition.columns) {
+                return Err(in_table(ConnectError::retriable("the table has changed since the snapshot began, so that begins again")));
+            }
+            if !sql.text.contains(" ENGINE=InnoDB") && self.lock.is_none() {
+                let cure = "snapshot.locking.mode=extended prevents that";
+                output.events.warn_once(&format!("{table} is not in InnoDB, so its changes during the snapshot may come twice: {cure}"));
+            }
+            self.read_table(&layout, &mut waiting, output, offset).await.map_err(in_table)?;
+            self.server.query("ROLLBACK TO SAVEPOINT tables_closed").await?;
+        }
+        if let Some(last) = waiting {
+            emit(&self.start, Waiting { mark: Mark::Last, ..last }, output);
+        }
+        for session in self.lock.into_iter().chain([self.server]) {
+            session.close().await;
+        }
+        Ok(())
+    }
+
+    async fn read_table(
+        &mut self,
+        layout: &Arc<Layout>,
+        waiting: &mut Option<Waiting>,
+        output: &mut Output,
+        offset: Option<&Offset>,
+    ) -> Result<()> {
+        let (table, limit) = (&layout.table, self.server.timeout);
+        let needed = table.columns.iter().enumerate().filter(|(place, _)| table.needs(*place)).map(|(_, column)| quote(&column.name));
+        let columns = Some(needed.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty()).unwrap_or_else(|| "1".to_owned());
+        let own = self.settings.config.originals().get(&format!("snapshot.select.statement.overrides.{}", table.id));
+        let sql = own.cloned().unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
+        // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
+        let mut result = within(limit, self.server.connection().exec_iter(sql, ())).await?;
+        let place = |name: &str| result.columns_ref().iter().position(|column| same_name(&column.name_str(), name));
+        let places: Vec<_> = table.columns.iter().map(|column| place(&column.name)).collect();
+        let mut mark = if waiting.is_none() { Mark::First } else { Mark::FirstInTable };
+        while let Some(row) = within(limit, result.next()).await? {
+            let mut raw = Row::unwrap(row);
+            output.bytes += raw.iter().map(|value| if let Raw::Bytes(bytes) = value { bytes.len() } else { 8 }).sum::<usize>();
+            let mut take = |place: &Option<usize>| place.map_or(Raw::NULL, |place| std::mem::replace(&mut raw[place], Raw::NULL));
+            let cells = places.iter().zip(&layout.converters).map(|(place, converter)| cell(take(place), converter.column.kind)).collect();
+            let row = layout.row(cells, &mut output.events)?;
+            if let Some(mut before) = waiting.replace(Waiting { layout: layout.clone(), row, mark }) {
+                if mark == Mark::FirstInTable && before.mark != Mark::First {
+                    before.mark = Mark::LastInTable;
+                }
+                emit(&self.start, before, output);
+            }
+            mark = Mark::True;
+            if output.is_full() {
+                output.flush(offset).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn emit(start: &Start, Waiting { layout, row, mark }: Waiting, output: &mut Output) {
+    let source = output.source(&layout.table.id.namespace, Some(&layout.table.id.name), Snapshot::provenance(start, mark));
+    output.events.change(&layout.table, Change::Read(row), source, &mut output.records);
+}
+
+fn cell(value: Raw, kind: Kind) -> Cell<'static> {
+    let time = |hours: i64, minutes: u8, seconds: u8, fraction: u32| micros(hours, minutes.into(), seconds.into(), fraction.into());
+    match value {
+        Raw::NULL => Cell::Null,
+        Raw::Int(number) => Cell::Integer(number),
+        Raw::UInt(number) => Cell::Integer(number as i64),
+        Raw::Float(number) => Cell::Float(number),
+        Raw::Double(number) => Cell::Double(number),
+        Raw::Date(year, month, day, hours, minutes, seconds, fraction) => {
+            Cell::Moment(Moment { year, month, day, micros: time(hours.into(), minutes, seconds, fraction) })
+        }
+        Raw::Time(is_negative, days, hours, minutes, seconds, fraction) => {
+            Cell::Micros(time(i64::from(days) * 24 + i64::from(hours), minutes, seconds, fraction) * if is_negative { -1 } else { 1 })
+        }
+        Raw::Bytes(bytes) if kind == Kind::Decimal => {
+            let zerofill = bytes.windows(2).take_while(|pair| pair[0] == b'0' && pair[1] != b'.').count();
+            Cell::Text(String::from_utf8_lossy(&bytes[zerofill..]).into_owned())
+        }
+        Raw::Bytes(bytes) if matches!(kind, Kind::Uuid | Kind::Inet4 | Kind::Inet6) => {
+            Cell::Text(String::from_utf8_lossy(&bytes).into_owned())
+        }
+        Raw::Bytes(bytes) => Cell::Bytes(bytes.into()),
+    }
+}
+
+fn lock_seconds(settings: &Settings) -> u64 {
+    settings.config.millis("snapshot.lock.timeout.ms").as_secs().max(1)
+}
+
+/// Stops the writers of the captured tables. Returns the session that has the lock, and whether
+/// that stops all commits.
+async fn lock(settings: &Settings, facts: &Facts, server: &mut Server) -> Result<(Option<Server>, bool)> {
+    let mode = settings.config.string("snapshot.locking.mode");
+    // MariaDB tells each transaction its place in the binlog.
+    if mode == "none" || facts.is_mariadb && mode != "extended" {
+        return Ok((None, false));
+    }
+    let mut session = Server::connect(settings).await?;
+    session.query(&format!("SET lock_wait_timeout = {}", lock_seconds(settings))).await?;
+    if session.try_query("FLUSH TABLES WITH READ LOCK", DENIED).await?.is_some() {
+        return Ok((Some(session), true));
+    }
+    let mut tables = Vec::new();
+    for table in server.tables(facts).await? {
+        if settings.captures(&table)? {
+            tables.push(format!("{} READ", quoted(&table)));
+        }
+    }
+    let statement = format!("LOCK TABLES {}", tables.join(", "));
+    if !tables.is_empty() && session.try_query(&statement, DENIED).await?.is_none() {
+        let cure = "grant the user RELOAD or LOCK TABLES, or set snapshot.locking.mode=none";
+        return Err(ConnectError::config(format!("the snapshot cannot lock the tables: {cure}")));
+    }
+    Ok((Some(session), false))
+}
+
+async fn mariadb_position(server: &mut Server) -> Result<Offset> {
+    let mut offset = Offset::default();
+    for (name, value) in server.pairs("SHOW STATUS LIKE 'binlog_snapshot_%'").await? {
+        if name.ends_with("file") {
+            offset.file = value;
+        } else {
+            offset.pos = value.parse().map_err(|_| ConnectError::failed("the server has no position for the snapshot"))?;
+        }
+    }
+    let file: String = offset.file.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let gtids = server.query(&format!("SELECT COALESCE(BINLOG_GTID_POS(x'{file}', {}), 'none')", offset.pos)).await?;
+    offset.gtids = gtids.concat().pop().and_then(|text| GtidSet::parse(&text));
+    Ok(offset)
+}

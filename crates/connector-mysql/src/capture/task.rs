@@ -1,0 +1,166 @@
+//! The task: it takes a snapshot if one is due, follows the binlog, and connects again after a loss.
+//!
+//! The reader runs beside the worker, at most two batches ahead of it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_connect_api::{ConnectError, ErrorKind, Result, SourceBatch, SourceTask, async_trait};
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::task::JoinHandle;
+
+use super::config::Settings;
+use super::dump::Start;
+use super::offset::Offset;
+use super::output::Output;
+use super::resume::locate;
+use super::schemas::Schemas;
+use super::server::{Facts, Server};
+use super::snapshot::Snapshot;
+use super::stream::Stream;
+
+const POLL_WAIT: Duration = Duration::from_millis(400);
+/// A connection that has lasted this long has worked, even if no change has come.
+const WORKED: Duration = Duration::from_secs(10);
+
+pub(super) struct Task {
+    batches: Receiver<Result<SourceBatch>>,
+    reader: JoinHandle<()>,
+}
+
+impl Task {
+    pub(super) fn start(settings: Settings, offset: Option<Offset>) -> Result<Task> {
+        let (settings, (sender, batches)) = (Arc::new(settings), channel(1));
+        let output = Output::new(&settings, offset, sender.clone())?;
+        let reader =
+            Reader { wants_snapshot: settings.snapshot_mode() == "always", is_in_snapshot: false, is_streaming: false, settings, output };
+        Ok(Task { batches, reader: tokio::spawn(reader.run(sender)) })
+    }
+}
+
+#[async_trait]
+impl SourceTask for Task {
+    async fn poll(&mut self) -> Result<SourceBatch> {
+        match tokio::time::timeout(POLL_WAIT, self.batches.recv()).await {
+            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("the reader of the binlog has ended"))),
+            Err(_) => Ok(SourceBatch::default()),
+        }
+    }
+
+    async fn stop(&mut self) {
+        self.reader.abort();
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.reader.abort();
+    }
+}
+
+struct Reader {
+    settings: Arc<Settings>,
+    output: Output,
+    /// Whether a snapshot is due whatever the offset says.
+    wants_snapshot: bool,
+    is_in_snapshot: bool,
+    is_streaming: bool,
+}
+
+impl Reader {
+    async fn run(mut self, sender: Sender<Result<SourceBatch>>) {
+        loop {
+            let (began, before) = (Instant::now(), self.output.offset.clone());
+            let Err(error) = self.attempt().await else { return sender.closed().await };
+            self.output.records.clear();
+            // Only a new task aborts the transaction that has the first rows of a snapshot.
+            let is_unfinished = self.is_in_snapshot && self.settings.context.exactly_once;
+            let error = match error.kind() {
+                ErrorKind::Retriable if !is_unfinished => error,
+                ErrorKind::Config => return drop(sender.send(Err(error)).await),
+                _ => return drop(sender.send(Err(ConnectError::failed(error))).await),
+            };
+            let has_worked = self.output.offset != before || self.is_streaming && began.elapsed() > WORKED;
+            if has_worked && !self.is_in_snapshot && self.settings.config.boolean("connect.keep.alive") {
+                self.settings.context.warn(&format!("{error}; connecting again"));
+            } else if sender.send(Err(error)).await.is_err() || sender.reserve().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns without an error only if nothing is left to do.
+    async fn attempt(&mut self) -> Result<()> {
+        let (settings, stored) = (self.settings.clone(), self.output.offset.clone().filter(|_| !self.wants_snapshot));
+        let mode = settings.snapshot_mode();
+        self.is_streaming = false;
+        if mode == "initial_only" && stored.as_ref().is_some_and(|offset| !offset.is_in_snapshot) {
+            return Ok(());
+        }
+        if mode == "recovery" && stored.is_none() {
+            return Err(ConnectError::config("snapshot.mode=recovery needs an offset, and the connector has none: use initial or no_data"));
+        }
+        let mut server = Server::connect(&settings).await?;
+        let facts = server.facts().await?;
+        facts.check(&settings)?;
+        let mut resumed = None;
+        if let Some(offset) = stored.as_ref().filter(|_| mode != "initial_only") {
+            match locate(&settings, &facts, &mut server, offset).await? {
+                Ok(start) => {
+                    let mut schemas = Schemas::open(&settings, &facts, Some(&start.offset)).await?;
+                    schemas.complete(&mut server, &start).await?;
+                    resumed = Some((schemas, start));
+                }
+                Err(reason) => {
+                    let problem = format!("the server {} cannot continue at {offset}: {reason}", settings.options);
+                    if mode != "when_needed" && !offset.is_in_snapshot {
+                        let cure = "Set snapshot.mode=when_needed, or remove the connector's offset, to take a new snapshot";
+                        return Err(ConnectError::failed(format!("{problem}. {cure}")));
+                    }
+                    settings.context.warn(&format!("{problem}. A new snapshot follows, which does not report deleted rows"));
+                }
+            }
+        }
+        server.close().await;
+        let (schemas, start) = match resumed {
+            Some((schemas, start)) if !start.offset.is_in_snapshot => (schemas, start),
+            interrupted => Box::pin(self.snapshot(&facts, interrupted)).await?,
+        };
+        if mode == "initial_only" {
+            return Ok(());
+        }
+        self.is_streaming = true;
+        Box::pin(Stream::run(&settings, &facts, schemas, start, &mut self.output)).await
+    }
+
+    /// After an `interrupted` snapshot the binlog is read from that one's place. Otherwise a row that
+    /// it has reported and that has been deleted since would stay in the topic.
+    async fn snapshot(&mut self, facts: &Arc<Facts>, interrupted: Option<(Schemas, Start)>) -> Result<(Schemas, Start)> {
+        let (mut schemas, start) = match interrupted {
+            Some((schemas, start)) => (schemas, Some(start)),
+            None => (Schemas::open(&self.settings, facts, None).await?, None),
+        };
+        let snapshot = Snapshot::begin(&self.settings, facts).await?;
+        tracing::info!("taking a snapshot of {} at {}", self.settings.options, snapshot.start.offset);
+        self.is_in_snapshot = true;
+        let mut start = match start {
+            Some(start) => start,
+            None => {
+                schemas.define(&snapshot.start.offset, &snapshot.statements).await?;
+                snapshot.describe(&mut self.output).await?;
+                snapshot.start.clone()
+            }
+        };
+        // Without offsets the whole snapshot is one transaction, so a kill leaves none of its rows.
+        let unfinished = (!self.settings.context.exactly_once).then(|| Offset { is_in_snapshot: true, ..start.offset.clone() });
+        if unfinished.is_some() {
+            self.output.send(unfinished.as_ref()).await?;
+            self.wants_snapshot = false;
+        }
+        snapshot.read(&mut self.output, unfinished.as_ref()).await?;
+        start.offset.is_in_snapshot = false;
+        self.output.send(Some(&start.offset)).await?;
+        (self.wants_snapshot, self.is_in_snapshot) = (false, false);
+        Ok((schemas, start))
+    }
+}

@@ -1,0 +1,315 @@
+//! Turns the binlog's events into steps that are final.
+//!
+//! A binlog can have rows that never counted: those before a ROLLBACK TO, and those of an XA
+//! transaction that is prepared and then rolled back. So rows wait here from a SAVEPOINT to the end
+//! of their transaction, and from XA START to XA COMMIT.
+//!
+//! Differs: Debezium passes on both kinds of rows.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use mysql_async::binlog::BinlogChecksumAlg;
+use mysql_async::binlog::events::Event;
+use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_capture::TableId;
+
+use super::binlog::{Content, Decoded, Opening, Query, TableMap, content, table_name, table_number};
+use super::charset::Charset;
+use super::config::Settings;
+use super::ddl::{Parsed, Sql, Statement, parse};
+use super::server::Facts;
+
+/// The most bytes of events that wait for the end of one transaction.
+const MAX_HELD: usize = 128 << 20;
+/// The server gives a table a new number each time that it opens it.
+const MAX_MAPS: usize = 10_000;
+
+pub(super) struct MappedTable {
+    pub(super) id: TableId,
+    pub(super) map: TableMap,
+}
+
+/// An event with rows of a captured table.
+pub(super) struct Rows {
+    pub(super) table: Arc<MappedTable>,
+    pub(super) event_type: u8,
+    pub(super) event: Vec<u8>,
+    pub(super) query: Option<Arc<str>>,
+}
+
+pub(super) enum Action {
+    /// A file continues at `pos`. The step's time is that of its creation.
+    File(String),
+    /// A transaction or a single statement follows.
+    Open(Opening),
+    /// It has the session's id.
+    Begin(Option<u32>),
+    Statement(Box<(Sql, Parsed<Statement>)>),
+    Rows(Rows),
+    /// An XA transaction commits that was prepared before this reader began.
+    CommitXa(String),
+    /// What was opened ends, and `pos` follows it.
+    Close,
+    /// Changes are missing or wrong. The text follows "the event".
+    Gap(&'static str),
+}
+
+pub(super) struct Step {
+    /// How many events of the transaction precede it, counting from BEGIN.
+    pub(super) index: u64,
+    pub(super) pos: u64,
+    pub(super) seconds: u32,
+    pub(super) server_id: u32,
+    pub(super) action: Action,
+}
+
+#[derive(Default)]
+struct Open {
+    is_begun: bool,
+    is_void: bool,
+    next_index: u64,
+    /// The id of an XA transaction, which is empty before XA END.
+    xid: Option<String>,
+    /// The index of each savepoint.
+    savepoints: HashMap<String, u64>,
+    held: Vec<Step>,
+    held_bytes: usize,
+    /// The index of the last rows that were passed on.
+    last_released: Option<u64>,
+    query: Option<Arc<str>>,
+}
+
+pub(super) struct Transactions {
+    settings: Arc<Settings>,
+    facts: Arc<Facts>,
+    /// Whether the caller wants the rows, or only the statements.
+    wants_rows: bool,
+    /// For each table's number its event, and the table if it is captured.
+    maps: HashMap<u64, (Vec<u8>, Option<Arc<MappedTable>>)>,
+    file: String,
+    /// The start and the end of the last event that had a position. Compressed ones have none.
+    range: (u64, u64),
+    /// The time and the server of the current event.
+    stamp: (u32, u32),
+    index: u64,
+    open: Option<Open>,
+    /// The rows of each prepared XA transaction.
+    pub(super) prepared: HashMap<String, Vec<Step>>,
+    pub(super) steps: VecDeque<Step>,
+}
+
+impl Transactions {
+    pub(super) fn new(settings: Arc<Settings>, facts: Arc<Facts>, wants_rows: bool) -> Transactions {
+        let (maps, prepared, steps) = Default::default();
+        Transactions {
+            settings,
+            facts,
+            wants_rows,
+            maps,
+            file: String::new(),
+            range: (0, 0),
+            stamp: (0, 0),
+            index: 0,
+            open: None,
+            prepared,
+            steps,
+        }
+    }
+
+    pub(super) fn push(&mut self, event: &Event) -> Result<()> {
+        let (header, end) = (event.header(), u64::from(event.header().log_pos()));
+        let is_in_file = end > 0 && !matches!(header.event_type_raw(), 4 | 15 | 27 | 41);
+        if is_in_file {
+            self.range = (end.saturating_sub(header.event_size().into()), end);
+        }
+        let is_intact = |checksum| u32::from_le_bytes(checksum) == event.calc_checksum(BinlogChecksumAlg::BINLOG_CHECKSUM_ALG_CRC32);
+        let read = if is_in_file && !event.checksum().is_none_or(is_intact) { Err("has a wrong checksum") } else { content(event) };
+        if matches!(read, Ok(Content::Uncounted)) {
+            return Ok(());
+        }
+        self.stamp = (header.timestamp(), header.server_id());
+        self.index = self.open.as_ref().map_or(0, |open| open.next_index);
+        if let Some(open) = self.open.as_mut().filter(|open| open.is_begun) {
+            open.next_index += 1;
+        }
+        match read {
+            Ok(Content::Rotate(file, pos)) => {
+                self.abandon();
+                (self.file, self.range) = (file, (pos, pos));
+            }
+            Ok(Content::Format) => {
+                self.maps.clear();
+                self.pass(Action::File(self.file.clone()));
+            }
+            Ok(Content::Opening(opening)) => self.open(opening),
+            Ok(Content::Query(query)) => self.query(query),
+            Ok(Content::RowsQuery(text)) => self.open.iter_mut().for_each(|open| open.query = Some(text.as_str().into())),
+            Ok(Content::TableMap) if self.wants_rows => self.table_map(event.data())?.unwrap_or_else(|reason| self.gap(reason)),
+            Ok(Content::Rows) if self.wants_rows => self.rows(event)?,
+            Ok(Content::Commit | Content::XaPrepare(true)) => self.close(),
+            Ok(Content::XaPrepare(false)) => {
+                if let Some(open) = &mut self.open {
+                    self.prepared.insert(open.xid.take().unwrap_or_default(), std::mem::take(&mut open.held));
+                }
+                self.close();
+            }
+            Ok(Content::Incident) => self.gap("is an incident, by which the server says that its binlog lacks changes"),
+            Ok(_) => {}
+            Err(reason) => self.gap(reason),
+        }
+        Ok(())
+    }
+
+    fn step(&self, action: Action) -> Step {
+        let pos = if matches!(action, Action::Close) { self.range.1 } else { self.range.0 };
+        Step { index: self.index, pos, seconds: self.stamp.0, server_id: self.stamp.1, action }
+    }
+
+    /// Passes a step on, unless it has to wait.
+    fn pass(&mut self, action: Action) {
+        let step = self.step(action);
+        match &mut self.open {
+            Some(open) if open.xid.is_some() || !open.savepoints.is_empty() => open.held.push(step),
+            open => {
+                if let (Some(open), Action::Rows(_)) = (open, &step.action) {
+                    open.last_released = Some(step.index);
+                }
+                self.steps.push_back(step);
+            }
+        }
+    }
+
+    fn gap(&mut self, reason: &'static str) {
+        self.pass(Action::Gap(reason));
+        if self.open.as_ref().is_some_and(|open| !open.is_begun) {
+            self.close();
+        }
+    }
+
+    fn open(&mut self, opening: Opening) {
+        self.abandon();
+        if self.maps.len() > MAX_MAPS {
+            self.maps.clear();
+        }
+        let (begins, is_xa, is_void) = (opening.begins, opening.is_xa, opening.is_void);
+        self.index = 0;
+        self.pass(Action::Open(opening));
+        self.open = Some(Open { is_void, ..Open::default() });
+        if begins {
+            self.begin(None, is_xa);
+        }
+    }
+
+    fn begin(&mut self, thread: Option<u32>, is_xa: bool) {
+        if let Some(open) = self.open.as_mut().filter(|open| !open.is_begun) {
+            (open.is_begun, open.next_index, open.xid) = (true, 1, is_xa.then(String::new));
+            self.pass(Action::Begin(thread));
+        }
+    }
+
+    fn close(&mut self) {
+        if let Some(open) = self.open.take() {
+            self.steps.extend(open.held);
+            self.pass(Action::Close);
+        }
+    }
+
+    fn abandon(&mut self) {
+        if self.open.take().is_some() {
+            self.pass(Action::Gap("follows a transaction that has no end"));
+            self.steps.push_back(Step { pos: self.range.0, ..self.step(Action::Close) });
+        }
+    }
+
+    fn roll_back_to(&mut self, index: u64) {
+        let Some(open) = &mut self.open else { return };
+        open.held.truncate(open.held.partition_point(|step| step.index <= index));
+        if open.last_released.is_some_and(|released| released > index) {
+            self.pass(Action::Gap("rolls back rows that have been passed on already"));
+        }
+    }
+
+    fn query(&mut self, query: Query) {
+        // Old servers have no event before BEGIN, and Debezium's offsets point behind it.
+        if self.open.is_none() {
+            self.open(Opening::default());
+        }
+        let charset = |place: usize| query.collations.and_then(|numbers| self.facts.charsets.get(&numbers[place]));
+        let text = charset(0).and_then(|name| Charset::named(name)).unwrap_or(Charset::Utf8).decode(&query.text);
+        let sql = Sql { text, database: query.database, sql_mode: query.sql_mode, charset: charset(1).cloned() };
+        let xid = |verb: &str| sql.text.strip_prefix(verb).map(str::to_owned);
+        if sql.text == "BEGIN" || sql.text.starts_with("XA START ") {
+            self.begin(Some(query.thread), sql.text != "BEGIN");
+        } else if sql.text == "COMMIT" {
+            self.close();
+        } else if sql.text == "ROLLBACK" {
+            self.roll_back_to(0);
+            self.close();
+        } else if let (Some(xid), Some(open)) = (xid("XA END "), &mut self.open) {
+            open.xid = Some(xid);
+        } else if let Some(xid) = xid("XA COMMIT ") {
+            match self.prepared.remove(&xid) {
+                Some(steps) => self.steps.extend(steps),
+                None if xid.ends_with("ONE PHASE") => {}
+                None => self.pass(Action::CommitXa(xid)),
+            }
+            self.close();
+        } else if let Some(xid) = xid("XA ROLLBACK ") {
+            self.prepared.remove(&xid);
+            self.close();
+        } else if let Some(open) = &mut self.open {
+            let is_begun = open.is_begun;
+            match parse(&sql, self.facts.folds) {
+                _ if open.is_void => {}
+                Ok(Statement::Savepoint(name)) => _ = open.savepoints.insert(name, self.index),
+                Ok(Statement::RollbackTo(name)) => {
+                    let index = open.savepoints.get(&name).copied().unwrap_or(0);
+                    self.roll_back_to(index);
+                }
+                Ok(Statement::Other) => {}
+                statement => self.pass(Action::Statement(Box::new((sql, statement)))),
+            }
+            if !is_begun {
+                self.close();
+            }
+        }
+    }
+
+    fn table_map(&mut self, event: &[u8]) -> Result<Decoded<()>> {
+        let (Ok(number), Ok([database, table])) = (table_number(event), table_name(event)) else { return Ok(Err("is damaged")) };
+        if self.maps.get(&number).is_some_and(|(known, _)| known == event) {
+            return Ok(Ok(()));
+        }
+        let id = self.facts.id(&database, &table);
+        self.maps.remove(&number);
+        let map = self.settings.captures(&id)?.then(|| TableMap::parse(event, self.facts.is_mariadb)).transpose();
+        Ok(map.map(|map| _ = self.maps.insert(number, (event.to_vec(), map.map(|map| Arc::new(MappedTable { id, map }))))))
+    }
+
+    fn rows(&mut self, event: &Event) -> Result<()> {
+        let known = table_number(event.data()).ok().and_then(|number| self.maps.get(&number));
+        let (Some((_, table)), Some(open)) = (known, &mut self.open) else {
+            self.gap("has rows whose transaction or table has not been read");
+            return Ok(());
+        };
+        let Some(table) = table.clone() else { return Ok(()) };
+        let rows = Rows { table, event_type: event.header().event_type_raw(), event: event.data().to_vec(), query: open.query.clone() };
+        if open.xid.is_some() || !open.savepoints.is_empty() {
+            open.held_bytes += rows.event.len() + size_of::<Step>();
+        }
+        if open.held_bytes > MAX_HELD && open.xid.is_some() {
+            let (file, pos, limit) = (&self.file, self.range.0, MAX_HELD >> 20);
+            return Err(ConnectError::failed(format!(
+                "the XA transaction at {file}:{pos} has more than {limit} MiB of rows: remove the connector's offset to take a new snapshot"
+            )));
+        }
+        self.pass(Action::Rows(rows));
+        // Hardly any ROLLBACK TO reaches the binlog, so these rows go on. If one follows, it is a gap.
+        if let Some(open) = self.open.as_mut().filter(|open| open.held_bytes > MAX_HELD) {
+            (open.last_released, open.held_bytes) = (Some(self.index), 0);
+            self.steps.extend(open.held.drain(..));
+        }
+        Ok(())
+    }
+}
