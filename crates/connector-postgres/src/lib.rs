@@ -2,10 +2,13 @@
 //!
 //! PostgreSQL for ottla's Kafka Connect.
 
+mod capture;
 mod connection;
 
+#[doc(hidden)]
+pub use capture::fuzz;
 use ottla_connect_api::Plugin;
 
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    vec![capture::plugin()]
 }

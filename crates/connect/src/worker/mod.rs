@@ -1,0 +1,27 @@
+//! Runs the connectors and tasks that a herder gives it.
+//!
+//! `runtime` starts and stops them, and each has a `supervisor`, which restarts it after a failure.
+//! `connector`, `source` and `sink` are their loops. `offsets` keeps the positions of sources.
+
+mod connector;
+mod control;
+mod dead_letters;
+mod errors;
+mod in_flight;
+mod offsets;
+mod reporter;
+mod run;
+mod runtime;
+mod sink;
+mod sink_member;
+mod source;
+mod source_writer;
+mod stages;
+mod status;
+mod supervisor;
+mod topics;
+
+pub(crate) use self::offsets::OffsetChanges;
+pub(crate) use self::run::SourceGate;
+pub(crate) use self::runtime::Worker;
+pub(crate) use self::status::{LastError, Report, RunState, StatusListener, TargetState, TaskId};
