@@ -14,7 +14,7 @@ use ottla_wire::common::inert;
 use super::binlog::{Cell, Moment, micros};
 use super::catalog::Catalog;
 use super::config::Settings;
-use super::ddl::{Sql, parse};
+use super::ddl::{Sql, Statement, parse};
 use super::definition::{Kind, same_name};
 use super::dump::{Changed, Start, probe};
 use super::gtid::GtidSet;
@@ -84,7 +84,7 @@ impl Snapshot {
 
         let (charset, collation) = (facts.variable("character_set_server"), facts.variable("collation_server"));
         let mut statements = vec![Sql::new("", format!("SET character_set_server={charset}, collation_server={collation}"))];
-        let (mut tables, mut captured, mut databases) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut tables, mut captured) = (Vec::new(), Vec::<(TableId, Sql)>::new());
         for table in server.tables(facts).await? {
             if settings.follows(&table)? {
                 statements.push(Sql::new(&table.namespace, format!("DROP TABLE IF EXISTS {}", quoted(&table))));
@@ -106,21 +106,24 @@ impl Snapshot {
                 }
                 statements.extend(definition);
             }
-            databases.push(name);
         }
 
         if settings.snapshot_mode() != "initial_only" {
             let changed = Changed::since(settings, facts, &mut server, &start).await?;
-            if changed.has_any(|table| settings.follows(table).unwrap_or(true))
-                || databases.iter().any(|name| changed.databases.contains(name))
-            {
+            if changed.has_any(|table| settings.captures(table).unwrap_or(true)) || captured.iter().any(|(table, _)| changed.has(table)) {
                 return Ok(None);
             }
+            // Whatever else has changed meanwhile stays unknown.
+            let is_stale = |it: Statement| {
+                it.tables().into_iter().any(|table| changed.has(table)) || it.database().is_some_and(|name| changed.databases.contains(name))
+            };
+            statements.retain(|sql| !parse(sql, facts.folds).is_ok_and(is_stale));
             if !by_gtids {
                 let created = probe(settings, facts, &start).await?.map_err(ConnectError::retriable)?;
                 (start.offset.origin, start.offset.file_created) = (Some(facts.origin.clone()), Some(created));
             }
         }
+        captured.sort_by_cached_key(|(table, _)| settings.filter.rank(table).unwrap_or(0));
         if captured.is_empty() {
             settings.context.warn("no table is captured: check the lists of databases and tables, and the user's privileges");
         }
