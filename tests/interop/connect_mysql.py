@@ -30,6 +30,11 @@ def numbers(count):
     return f"(SELECT 1 + {total} n FROM {tables} HAVING n <= {count} ORDER BY n) numbers"
 
 
+def events_of(suite, broker, topic):
+    listed = sh(suite.tool("kafka-topics"), "--bootstrap-server", broker.bootstrap, "--list").split()
+    return read_events(suite, broker, re.escape(topic)).get(topic, []) if topic in listed else []
+
+
 class Scene:
     """A server with the table `shop.t`, a broker and a worker. The connector is called `db`."""
 
@@ -111,7 +116,7 @@ class Scene:
 
     def values(self, topic="db.shop.t"):
         """Returns the events of a topic, without tombstones."""
-        events = read_events(self.suite, self.broker, re.escape(topic)).get(topic, [])
+        events = events_of(self.suite, self.broker, topic)
         return [event["value"] for event in events if event["value"]]
 
     def rows(self, table="t"):
@@ -589,7 +594,7 @@ def as_debezium(suite, kind):
         history = {"schema_history_internal_kafka_bootstrap_servers": broker.bootstrap}
 
         def count(side, topic):
-            return len(read_events(suite, side, topic).get(topic, []))
+            return len(events_of(suite, side, topic))
 
         try:
             for number, (name, keys) in enumerate(MODES.items()):
