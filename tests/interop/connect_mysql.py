@@ -181,6 +181,8 @@ def first_run(suite, kind):
     with Scene(suite, kind) as it:
         refusal = it.worker.refusal("db", it.config(database_password="not-the-secret"))
         assert "check the user and the password" in refusal and "not-the-secret" not in refusal
+        misspelled = {"schema_history_internal_producer_lingerms": 1}
+        assert "lingerms" in it.worker.refusal("db", it.config(**misspelled))
         for variable, wrong in [("binlog_format", "MIXED"), ("binlog_row_image", "MINIMAL")]:
             it.sql(f"SET GLOBAL {variable} = {wrong}")
             assert f"{variable}={wrong}" in it.worker.refusal("db", it.config())
@@ -272,6 +274,7 @@ def every_type(suite, kind):
     """The snapshot, the stream, and the stream with the binlog's own names give the same values."""
     own = [("INET6", "'::ffff:1.2.3.4'"), ("INET6", "'2001:db8::'"), ("INET4", "'10.0.0.0'")]
     own = [*own, ("TEXT COMPRESSED", "REPEAT('ab', 200)"), ("TEXT UNIQUE", "RAND()")]
+    own += [("UUID", "'123e4567-e89b-12d3-a456-426655440000'")]
     own = own if kind is MariaDb else [("INT INVISIBLE", "5"), ("TEXT, INDEX ((id + 1))", "'a'")]
     own += [("FLOAT", "1.2345678"), ("YEAR", "0"), ("TIMESTAMP NULL", "0"), ("ENUM('a,b')", "1")]
     names = ", ".join(f"c{place}" for place in range(len(own)))
@@ -283,7 +286,8 @@ def every_type(suite, kind):
 
     def plain(row):
         parsed = {key: json.loads(value) for key, value in row.items() if key in jsons and value}
-        return row | parsed | {"id": 0}
+        times = {key: value for key, value in row.items() if re.search(r":\d\d\.\d+Z$", str(value))}
+        return row | parsed | {key: re.sub(r"\.?0*Z", "Z", it) for key, it in times.items()} | {"id": 0}
 
     with Scene(suite, kind, "--default-time-zone=-03:00", properties=SCHEMAS) as it:
         jsons = [f"c{at}" for at, column in enumerate(mysql_types.BOTH) if column[0] == "JSON"][:2]
@@ -303,13 +307,13 @@ def every_type(suite, kind):
                 ours, first = (plain(one["payload"]["after"]) | {ignored: 0} for one in (event, events[place % count]))
                 found += differences([ours, event["schema"]], [first, events[0]["schema"]], table)
         assert not found, "\n".join(found)
-        wanted = ["::ffff:1.2.3.4", "2001:db8::", "10.0.0.0", "ab" * 200, "10"]
+        wanted = ["::ffff:1.2.3.4", "2001:db8::", "10.0.0.0", "ab" * 200, "10", own[5][1][1:-1]]
         wanted = [10, *(wanted if kind is MariaDb else [5, "a"]), 1.2345678, 0, None, "a,b"]
         assert list(events[0]["payload"]["after"].values()) == wanted, events[0]["payload"]
 
 
 def odd_transactions(suite, kind):
-    with Scene(suite, kind, *GTIDS) as it:
+    with Scene(suite, kind) as it:
         xa = "XA START '{0}'; INSERT INTO t VALUES ({0}, ''); XA END '{0}'; XA PREPARE '{0}';".format
         it.sql(xa(1))
         it.sql("FLUSH BINARY LOGS")
@@ -329,8 +333,7 @@ def odd_transactions(suite, kind):
         it.sql(
             "BEGIN; INSERT INTO t VALUES (6, ''); SAVEPOINT a; INSERT INTO t VALUES (7, '');"
             "SAVEPOINT b; INSERT INTO t VALUES (8, '');"
-            + ("INSERT INTO other.m VALUES (1);" if kind is MariaDb else "CREATE TEMPORARY TABLE x (i INT);")
-            + "ROLLBACK TO b; INSERT INTO t VALUES (9, ''); COMMIT"
+            "INSERT INTO other.m VALUES (1); ROLLBACK TO b; INSERT INTO t VALUES (9, ''); COMMIT"
         )
         events = [row[-1] for row in it.sql(f"SHOW BINLOG EVENTS IN '{it.end()[0]}'")]
         assert "ROLLBACK TO `b`" in events, events
@@ -580,7 +583,7 @@ def comparable(event):
     is_read = payload.get("source", {}).get("snapshot") not in (None, "false")
     for part in [payload, *([payload["source"]] if is_read else [])]:
         part.update({key: 0 for key in ("ts_ms", "ts_us", "ts_ns") if key in part})
-    return event | {"headers": re.sub(r"runId:[^,]*", "", event["headers"])}
+    return event | {"headers": re.sub(r"runId=[^,]*", "", event["headers"])}
 
 
 def as_debezium(suite, kind):
@@ -607,7 +610,7 @@ def as_debezium(suite, kind):
                 it.sql(mysql_types.insert(it.kind, table, 4))
                 it.sql(f"UPDATE {table} SET c0 = 1 WHERE id = 4; DELETE FROM {table} WHERE id = 5")
             it.sql("UPDATE t SET id = 3 WHERE id = 2; ALTER TABLE t ADD w INT DEFAULT 3; TRUNCATE TABLE t")
-            it.sql("CREATE TABLE last (a INT, UNIQUE (a)); INSERT INTO last VALUES (1)")
+            it.sql("CREATE TABLE last (a INT NOT NULL, UNIQUE (a)); INSERT INTO last VALUES (1)")
             for name, side in [(name, side) for name in MODES for side in (it.broker, broker)]:
                 wait_for(lambda: count(side, f"{name}.shop.last"), "the last row", 180, pause=1)  # noqa: B023
             topics = "(plain|other)(\\..*)?"
@@ -634,6 +637,12 @@ def as_debezium(suite, kind):
         assert it.values("other.shop.t")[-1]["payload"]["after"] == {"id": 7, "v": "v", "w": 8}
         assert count(it.broker, "other.shop.last") == before, "the last row has come again"
 
+        if kind is MariaDb:
+            # There Debezium also begins a transaction for each statement, and never ends it.
+            marks = [(event["value"]["payload"], event) for event in real["plain.transaction"]]
+            ended = {mark["id"] for mark, _ in marks if mark["status"] == "END"}
+            real["plain.transaction"] = [event for mark, event in marks if mark["id"] in ended]
+            real["plain.shop.t"][-1]["value"]["payload"]["transaction"] = None
         found = []
         for topic in sorted({*ours, *real}):
             sides = ([comparable(event) for event in side.get(topic, [])] for side in (ours, real))

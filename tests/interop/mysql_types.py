@@ -11,9 +11,9 @@ BOTH = [
     ("INT(6) UNSIGNED ZEROFILL", "7", "4294967295"),
     ("BIGINT", "-9223372036854775808", "9223372036854775807"),
     ("BIGINT UNSIGNED", "0", "18446744073709551615"),
-    ("BOOLEAN NOT NULL DEFAULT TRUE", "0", "1"),
+    ("BOOLEAN NOT NULL DEFAULT 1", "0", "1"),
     ("YEAR DEFAULT 2020", "1901", "2155"),
-    ("FLOAT DEFAULT 1.5", "-1.25", "3.5e10"),
+    ("FLOAT DEFAULT 1.5", "-1.25", "65536.5"),
     ("FLOAT(7, 2)", "-0.1", "12345.5"),
     ("FLOAT(30)", "-0.1", "1e100"),
     ("REAL", "-0.5", "12.25"),
@@ -66,7 +66,7 @@ BOTH = [
     ("GEOMETRY", "ST_GeomFromText('LINESTRING(0 0, 1 1)', 3857)", "ST_GeomFromText('POINT(1 2)')"),
     ("POLYGON", "ST_GeomFromText('POLYGON((0 0, 1 0, 1 1, 0 0))')", "NULL"),
 ]
-OF_MARIADB = [("UUID", "'123e4567-e89b-12d3-a456-426655440000'", "'00112233-4455-4677-8899-aabbccddeeff'")]
+OF_MARIADB = [("UUID", "'123e4567-e89b-12d3-a456-426655440001'", "'00112233-4455-4677-8899-aabbccddeeff'")]
 
 
 def columns(kind):

@@ -150,6 +150,11 @@ impl Events {
         Ok(Value::Null)
     }
 
+    /// Returns the headers of `extended.headers.enabled`.
+    pub fn headers(&self) -> &[Header] {
+        &self.headers
+    }
+
     pub fn source_schema(&self) -> &SchemaRef {
         &self.source
     }

@@ -5,6 +5,8 @@
 mod capture;
 mod connection;
 
+#[doc(hidden)]
+pub use capture::fuzz;
 use ottla_connect_api::Plugin;
 
 pub fn plugins() -> Vec<Plugin> {

@@ -223,7 +223,7 @@ mod tests {
             ("RENAME COLUMN a TO c, RENAME COLUMN c TO a", "c b a / c"),
             ("ADD b TEXT FIRST, DROP B", "b a c / a"),
             ("MODIFY a INT AFTER x, CHANGE c x INT", "b x a / a"),
-            ("ADD (x INT, y INT), ADD z INT AFTER x, DROP PRIMARY KEY, ADD UNIQUE (y)", "a b c x z y / y"),
+            ("ADD (x INT UNIQUE, y INT NOT NULL), ADD z INT AFTER x, DROP PRIMARY KEY, ADD UNIQUE (y)", "a b c x z y / y"),
             ("ADD IF NOT EXISTS b INT FIRST, DROP IF EXISTS x, MODIFY IF EXISTS y INT", "a b c / a"),
             ("ADD KEY k (b), DROP FOREIGN KEY c, DROP CHECK b, ALGORITHM=COPY, COMMENT 'DROP b'", "a b c / a"),
             ("/* DROP a, */ /*!50100 DROP b, */ ADD `x``y` INT -- , DROP c", "a c x`y / a"),
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_table_follows_its_name() {
-        let copied = "CREATE TABLE t (a INT); CREATE TABLE n LIKE t; ALTER TABLE n ADD b INT UNIQUE; RENAME TABLE t TO o, d.n TO t";
+        let copied = "CREATE TABLE t (a INT); CREATE TABLE n LIKE t; ALTER TABLE n ADD b SERIAL; RENAME TABLE t TO o, d.n TO t";
         assert_eq!(names(&format!("{copied}; CREATE TABLE IF NOT EXISTS t (x INT)")), "a b / b");
         assert_eq!(names(&format!("{copied}; DROP INDEX b ON t; DROP TEMPORARY TABLE t")), "a b / ");
     }

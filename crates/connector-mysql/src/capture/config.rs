@@ -46,6 +46,7 @@ const CLIENT_SECRETS: &[ConfigKey] = client_secrets!("producer", "consumer");
 const KEYS: &[ConfigKey] = &[
     ConfigKey::new("database.port", Int, "The server's port.").default("3306").between(1, 65_535),
     ConfigKey::new("database.server.id", Long, "An id that no server or replica has. The default is random.").between(1, u32::MAX as i64),
+    ConfigKey::new("database.dbname", Text, "The database in which the connector's own queries look for tables."),
     ConfigKey::new("database.include.list", Text, "Regular expressions for the databases to capture.").check(Patterns::check),
     ConfigKey::new("database.exclude.list", Text, "Regular expressions for the databases to leave out.").check(Patterns::check),
     ConfigKey::new("database.initial.statements", Text, "Statements that each connection runs. ; parts them, and ;; is a semicolon."),
@@ -126,6 +127,7 @@ impl Settings {
     pub(super) fn new(config: &Config, context: Context, connector: &'static str) -> Result<Settings> {
         let (host, port) = (config.string("database.hostname"), config.integer("database.port") as u16);
         let mut options = Options::new(host, port, config.string("database.user"), config.string("database.password"));
+        options.database = config.optional("database.dbname").map(str::to_owned);
         options.tls = TlsMode::parse(config.string("database.ssl.mode")).unwrap_or_default();
         options.truststore = config.optional("database.ssl.truststore").map(PathBuf::from);
         options.keystore = config.optional("database.ssl.keystore").map(PathBuf::from);

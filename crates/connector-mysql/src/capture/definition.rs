@@ -127,9 +127,14 @@ impl TableDefinition {
         self.columns.iter().position(|it| same_name(&it.name, column))
     }
 
-    /// Returns the places of the columns of the primary key, or else of the first unique index.
+    /// Returns the places of the columns of the primary key, or else of the first unique index whose
+    /// columns are all required. Many rows may have null in any other.
     pub(super) fn key(&self) -> Vec<usize> {
-        self.indexes.first().map_or(Vec::new(), |index| index.columns.iter().filter_map(|column| self.place_of(column)).collect())
+        let places = |index: &Index| {
+            let is_required = |place: &usize| index.name == PRIMARY || !self.columns[*place].is_optional;
+            index.columns.iter().map(|column| self.place_of(column).filter(is_required)).collect()
+        };
+        self.indexes.iter().find_map(places).unwrap_or_default()
     }
 }
 

@@ -105,9 +105,7 @@ pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: 
     }
     // The server also calls a unique index primary if all its columns are required.
     let key = map.primary_key.iter().map(|place| map.columns[*place].name.clone()).collect::<Vec<_>>();
-    let fits_table = |index: &&Index| index.columns.iter().all(|column| table.place_of(column).is_some());
-    let unique = known.and_then(|known| known.indexes.first()).filter(|index| index.name != PRIMARY).filter(fits_table).cloned();
-    table.indexes.extend(unique.or_else(|| (!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key })));
+    table.indexes.extend((!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key }));
     table
 }
 

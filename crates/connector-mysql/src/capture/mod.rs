@@ -14,6 +14,7 @@ mod config;
 mod ddl;
 mod definition;
 mod dump;
+mod fuzz;
 mod gtid;
 mod history;
 mod layout;
@@ -35,6 +36,7 @@ use ottla_connect_api::{
 };
 
 use self::config::{FILE_HISTORY, Settings, config_def};
+pub use self::fuzz::fuzz;
 use self::offset::Offset;
 use self::output::partition;
 use self::server::Server;
@@ -69,6 +71,7 @@ impl Connector for Capture {
         const FILE: &str = "schema.history.internal.file.filename";
         const TOPIC: &str = "schema.history.internal.kafka.topic";
         let mut problems = ottla_connector_capture::problems(config);
+        problems.extend(store::client_problems(config));
         if (config.string("schema.history.internal") == FILE_HISTORY) != config.optional(FILE).is_some() {
             problems.push(ConfigProblem::new(FILE, format!("Set both {FILE} and schema.history.internal={FILE_HISTORY}, or neither.")));
         }
@@ -89,10 +92,12 @@ impl SourceConnector for Capture {
         Ok(Box::new(Task::start(Settings::new(config, context, self.0)?, offset)?))
     }
 
-    /// A snapshot of MySQL without a lock may have changes that the binlog then repeats.
+    /// A snapshot of MySQL without a lock may have changes that the binlog then repeats, and the
+    /// mode `always` repeats every row.
     fn supports_exactly_once(&self, config: &Config) -> bool {
         let has_no_rows = matches!(config.string("snapshot.mode"), "no_data" | "schema_only");
-        self.0 == "mariadb" || has_no_rows || config.string("snapshot.locking.mode") != "none"
+        let is_exact = self.0 == "mariadb" || has_no_rows || config.string("snapshot.locking.mode") != "none";
+        is_exact && config.string("snapshot.mode") != "always"
     }
 
     async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {

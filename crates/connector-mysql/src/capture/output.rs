@@ -99,6 +99,7 @@ impl Output {
     pub(super) fn schema_change(&mut self, sql: &Sql, statement: &Statement, catalog: &Catalog, at: Provenance<'_>) -> Result<()> {
         let Some(schema_changes) = &self.schema_changes else { return Ok(()) };
         let (changes, database) = (table_changes(statement), statement.database().unwrap_or(&sql.database));
+        let first = self.records.len();
         if changes.is_empty() && (database.is_empty() || self.settings.follows_database(database)?) {
             self.records.push(schema_changes.record(database, &sql.text, None, catalog, self.source(database, None, at)));
         }
@@ -108,6 +109,7 @@ impl Output {
                 self.records.push(schema_changes.record(database, &sql.text, Some(change), catalog, source));
             }
         }
+        self.records[first..].iter_mut().for_each(|record| record.headers = self.events.headers().to_vec());
         self.bytes += sql.text.len() * changes.len();
         Ok(())
     }

@@ -115,7 +115,8 @@ impl Snapshot {
             }
             // Whatever else has changed meanwhile stays unknown.
             let is_stale = |it: Statement| {
-                it.tables().into_iter().any(|table| changed.has(table)) || it.database().is_some_and(|name| changed.databases.contains(name))
+                it.tables().into_iter().any(|table| changed.has(table))
+                    || it.database().is_some_and(|name| changed.databases.contains(name))
             };
             statements.retain(|sql| !parse(sql, facts.folds).is_ok_and(is_stale));
             if !by_gtids {

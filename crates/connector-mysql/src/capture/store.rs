@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use ottla_client::admin::{ConfigResource, NewTopic};
 use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
+use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition, properties};
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, ProducerRecord};
-use ottla_connect_api::{ConnectError, Result};
+use ottla_connect_api::{Config, ConfigProblem, ConnectError, Result};
 
 use super::config::{FILE_HISTORY, Settings};
 
@@ -21,7 +21,7 @@ pub(super) enum Store {
 }
 
 /// Returns the config of the history's `producer` or `consumer`. `timeout` names the key of its limit.
-pub(super) fn client_config(settings: &Settings, kind: ClientKind, timeout: &str) -> Result<ClientConfig> {
+fn client_config(settings: &Settings, kind: ClientKind, timeout: &str) -> Result<ClientConfig> {
     let (config, client) = (&settings.config, if kind == ClientKind::Consumer { "consumer" } else { "producer" });
     let mut properties = match config.optional("schema.history.internal.kafka.bootstrap.servers") {
         Some(servers) => [("bootstrap.servers".to_owned(), servers.to_owned())].into(),
@@ -38,6 +38,23 @@ pub(super) fn client_config(settings: &Settings, kind: ClientKind, timeout: &str
         .file(properties)
         .build()
         .map_err(|error| ConnectError::config(error).context(format!("the history's {client}")))
+}
+
+/// Returns the properties of the history's clients that would have no effect.
+pub(super) fn client_problems(config: &Config) -> Vec<ConfigProblem> {
+    let mut problems = Vec::new();
+    for (kind, prefix) in
+        [(ClientKind::Producer, "schema.history.internal.producer."), (ClientKind::Consumer, "schema.history.internal.consumer.")]
+    {
+        let known = properties(kind);
+        for key in config.with_prefix(prefix).into_keys() {
+            if !known.iter().any(|(name, _)| *name == key) && !key.starts_with("sasl.") && !key.starts_with("ssl.") {
+                problems
+                    .push(ConfigProblem::new(format!("{prefix}{key}"), format!("The history's client does not have {key}. Remove it.")));
+            }
+        }
+    }
+    problems
 }
 
 fn unavailable(error: ClientError) -> ConnectError {

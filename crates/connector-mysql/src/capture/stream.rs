@@ -129,6 +129,8 @@ impl Stream<'_> {
     fn provenance<'a>(&'a self, step: &Step, row: u64, query: Option<&'a str>) -> Provenance<'a> {
         let (gtid, thread) = (self.transaction.gtid.as_ref().map(|(_, text)| text.as_str()), self.transaction.thread);
         let (micros, server_id, pos) = (self.micros(step), step.server_id, step.pos);
+        // Debezium gives a statement only milliseconds.
+        let micros = if matches!(step.action, Action::Rows(_)) { micros } else { micros / 1000 * 1000 };
         Provenance { micros, snapshot: Snapshot::False, server_id, gtid, file: &self.file.0, pos, row, thread, query }
     }
 

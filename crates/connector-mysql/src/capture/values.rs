@@ -110,7 +110,8 @@ impl Converter {
                 }
                 match kind {
                     Kind::Date => modes.time.date(days as i32),
-                    Kind::Timestamp => zoned_timestamp(days * DAY_MICROS + moment.micros, digits(column)).into(),
+                    // Debezium leaves out the last zeros of a fraction, except in the stream.
+                    Kind::Timestamp => zoned_timestamp(days * DAY_MICROS + moment.micros, 0).into(),
                     _ => modes.time.timestamp(days * DAY_MICROS + moment.micros, digits(column))?,
                 }
             }
