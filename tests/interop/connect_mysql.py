@@ -1,5 +1,6 @@
 """Change capture from a real MySQL and a real MariaDB: their bad days, and Debezium beside ours."""
 
+import itertools
 import json
 import random
 import re
@@ -19,6 +20,7 @@ from harness.mysql import MariaDb, MySql
 CLASSES = {"mysql": "mysql.MySqlConnector", "mariadb": "mariadb.MariaDbConnector"}
 GTIDS = ["--loose-gtid-mode=ON", "--loose-enforce-gtid-consistency=ON"]
 TABLE = "CREATE TABLE t (id INT PRIMARY KEY, v LONGTEXT);"
+SCENES = itertools.count()
 
 
 def numbers(count):
@@ -39,7 +41,7 @@ class Scene:
     """A server with the table `shop.t`, a broker and a worker. The connector is called `db`."""
 
     def __init__(self, suite, kind, *options, exactly_once=False, properties=QUICK):
-        name = f"{kind.kind}-capture"
+        name = f"{kind.kind}-capture-{next(SCENES)}"
         self.suite, self.kind, self.server = suite, kind.kind, kind(suite, name, *options)
         self.servers, self.broker = [self.server], Ottla(suite, f"{name}-broker", *BROKER)
         self.server.sql(f"CREATE DATABASE shop; CREATE DATABASE other; USE shop; {TABLE}")
@@ -207,13 +209,13 @@ ALTERATIONS = [
     "ALTER TABLE t RENAME COLUMN a TO v, RENAME COLUMN v TO a",
     "ALTER TABLE t MODIFY b TEXT AFTER a, DROP v, ADD `x``é y` CHAR(9) COMMENT 'DROP a'",
     "ALTER TABLE t CONVERT TO CHARACTER SET utf16",
-    "CREATE TABLE other.n LIKE t; ALTER TABLE other.n ADD n TEXT, DROP b;"
-    "RENAME TABLE t TO other.o, other.n TO t",
+    ("CREATE TABLE other.n LIKE t; ALTER TABLE other.n ADD n TEXT, DROP b;"
+    "RENAME TABLE t TO other.o, other.n TO t"),
     "CREATE TABLE u LIKE t; ALTER TABLE u CHANGE n m TEXT; RENAME TABLE t TO s, u TO t, s TO u",
-    "DROP TABLE t; CREATE TABLE t (id INT PRIMARY KEY) SELECT 0 id, 'p' p, 'q' q FROM u LIMIT 0;"
-    "ALTER TABLE t MODIFY p TEXT, MODIFY q TEXT; CREATE TABLE IF NOT EXISTS t (id INT, z TEXT)",
-    "SET sql_mode = 'ANSI_QUOTES'; ALTER /* c */ TABLE \"t\" ADD \"r\" TEXT /*!50100 FIRST */"
-    " /*!99999 , DROP p */",
+    ("DROP TABLE t; CREATE TABLE t (id INT PRIMARY KEY) SELECT 0 id, 'p' p, 'q' q FROM u LIMIT 0;"
+    "ALTER TABLE t MODIFY p TEXT, MODIFY q TEXT; CREATE TABLE IF NOT EXISTS t (id INT, z TEXT)"),
+    ("SET sql_mode = 'ANSI_QUOTES'; ALTER /* c */ TABLE \"t\" ADD \"r\" TEXT /*!50100 FIRST */"
+    " /*!99999 , DROP p */"),
     "ALTER TABLE t ADD k VARCHAR(30), ADD UNIQUE (k), ADD INDEX (p(3)), ENGINE=InnoDB",
     "ALTER TABLE t DROP INDEX k PARTITION BY HASH (id) PARTITIONS 2",
 ]
@@ -328,7 +330,7 @@ def odd_transactions(suite, kind):
         it.resume()
         it.expect("c4 c1 c5 c3")
 
-        # A table without transactions makes the server log what it rolls back.
+        # A table without transactions makes MariaDB log what it rolls back.
         it.sql("CREATE TABLE other.m (id INT) ENGINE=MyISAM")
         it.sql(
             "BEGIN; INSERT INTO t VALUES (6, ''); SAVEPOINT a; INSERT INTO t VALUES (7, '');"
@@ -336,7 +338,7 @@ def odd_transactions(suite, kind):
             "INSERT INTO other.m VALUES (1); ROLLBACK TO b; INSERT INTO t VALUES (9, ''); COMMIT"
         )
         events = [row[-1] for row in it.sql(f"SHOW BINLOG EVENTS IN '{it.end()[0]}'")]
-        assert "ROLLBACK TO `b`" in events, events
+        assert "ROLLBACK TO `b`" in events or kind is MySql, events
         it.expect("c4 c1 c5 c3 c6 c7 c9")
 
         compress = "SET binlog_transaction_compression = ON;"
@@ -495,10 +497,11 @@ def killed_in_snapshot(suite, kind, exactly_once=False):
         gate.stdin.write(b"SELECT GET_LOCK('gate', 0);\n")
         gate.stdin.flush()
         wait_for(lambda: it.sql("SELECT IS_FREE_LOCK('gate')") == [["0"]], "the lock")
-        query = "SELECT * FROM shop.t WHERE id < 5000 OR GET_LOCK('gate', 600) >= 0 ORDER BY id"
+        query = "SELECT * FROM shop.t WHERE GET_LOCK(IF(id < 5000, 'free', 'gate'), 600) >= 0"
         keys = {"snapshot.select.statement.overrides.shop.t": query, "max_batch_size": 100}
         config = it.config(snapshot_select_statement_overrides="shop.t", **keys)
         it.worker.run("db", config)
+        wait_for(lambda: events_of(suite, it.broker, "db") or exactly_once, "a topic", pause=0.1)
         words = [suite.tool("kafka-get-offsets"), "--bootstrap-server", it.broker.bootstrap]
         wait_for(lambda: re.search(r"db.shop.t:0:\d{4}", sh(*words)), "the first rows", pause=0.1)
         wait_for(lambda: exactly_once or it.offset(), "the offset", pause=0.1)
