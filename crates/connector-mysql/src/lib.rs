@@ -2,13 +2,16 @@
 //!
 //! MySQL and MariaDB for ottla's Kafka Connect.
 
+mod capture;
 mod connection;
 mod jdbc;
 
+#[doc(hidden)]
+pub use capture::fuzz;
 use ottla_connect_api::Plugin;
 
 pub use crate::jdbc::MysqlDriver;
 
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    capture::plugins()
 }
