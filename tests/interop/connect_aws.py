@@ -8,7 +8,7 @@ import json
 import os
 from pathlib import Path
 
-from harness import Suite
+from harness import Suite, sh
 from harness.moto import Moto, without_aws
 from harness.web import PLAIN_JSON, Response, Rig, Scripted, dead_letters, fetch, run_tests
 
@@ -69,6 +69,26 @@ def objects(rig):
     rig.expect_objects("a/b/t/", expected, lambda body: sorted_keys(gzip.decompress(body)))
     expected = {"00/t+0+0000000000.json": lines[:2], "01/t+0+0000000002.json": lines[2:]}
     rig.expect_objects("time/t/day=1970-01-01/", expected, sorted_keys)
+
+
+def avro(rig):
+    """fastavro reads files of several blocks, and a new schema begins a new file."""
+    fields = [{"field": "n", "type": "int64"}, {"field": "text", "type": "string", "optional": True}]
+    old = [{"n": number, "text": "ü" * number if number else None} for number in range(500)]
+    new = {"n": 500, "text": "", "added": True}
+    wider = [*fields, {"field": "added", "type": "boolean"}]
+    rows = [(fields, row) for row in old] + [(wider, new)]
+    rig.produce("avro", [(None, {"schema": {"type": "struct", "fields": it}, "payload": row}) for it, row in rows])
+    program = "import fastavro, json, sys; r = fastavro.reader(sys.stdin.buffer); print(json.dumps([r.codec, *r]))"
+    for codec in ("null", "deflate", "snappy"):
+        keys = {"format.class": "io.confluent.connect.s3.format.avro.AvroFormat", "avro.codec": codec}
+        keys |= {"value.converter.schemas.enable": "true", "topics.dir": codec}
+        rig.worker.run(codec, rig.config("avro", 1000, keys, {"rotate.interval.ms": "3000"}))
+        rig.expect_committed(codec, 501)
+        files = sorted(rig.moto.objects(f"{codec}/avro/partition=0/").items())
+        read = [json.loads(sh(rig.suite.python(), "-c", program, input=body)) for _, body in files]
+        assert [row for it in read[:-1] for row in it[1:]] == old and read[-1] == [codec, new]
+        assert files[-1][0] == "avro+0+0000000500.avro"
 
 
 def large_objects(rig):
@@ -217,5 +237,5 @@ def functions(rig):
 
 
 def connect_aws(suite: Suite) -> None:
-    tests = [objects, large_objects, logins, topic_made_again, outages, kills, functions]
+    tests = [objects, avro, large_objects, logins, topic_made_again, outages, kills, functions]
     run_tests(suite, "connect-aws", lambda: AwsRig(suite), *tests)

@@ -3,11 +3,13 @@
 import base64
 import contextlib
 import json
+import re
 import ssl
 import threading
+from pathlib import Path
 from urllib.parse import parse_qsl
 
-from harness import Suite, sh
+from harness import ROOT, Suite, sh
 from harness.web import PLAIN_JSON, Response, Rig, Scripted, dead_letters, run_tests
 
 CONFLUENT = "io.confluent.connect.http.HttpSinkConnector"
@@ -181,5 +183,16 @@ def kills(rig):
         assert list(dict.fromkeys(n for it in got for n in json.loads(it.body))) == list(range(total))
 
 
+def examples(rig):
+    """The configs on the pages of all connectors over HTTP are valid. Validation reaches no server."""
+    pages = [Path(ROOT, f"docs/connect-{name}.md").read_text() for name in ("search", "http", "aws", "salesforce")]
+    blocks = re.findall(r"```properties\n(.*?)```", "".join(pages), re.DOTALL)
+    assert len(blocks) == 6
+    for block in blocks:
+        keys = dict(line.split("=", 1) for line in block.splitlines())
+        checked = rig.worker.ask("PUT", f"/connector-plugins/{keys['connector.class']}/config/validate", keys)
+        assert not [it["value"]["errors"] for it in checked["configs"] if it["value"]["errors"]], block
+
+
 def connect_http(suite: Suite) -> None:
-    run_tests(suite, "connect-http", lambda: Rig(suite, "http"), batches, bad_records, logins, tls, outages, kills)
+    run_tests(suite, "connect-http", lambda: Rig(suite, "http"), batches, bad_records, logins, tls, outages, kills, examples)

@@ -17,6 +17,7 @@ use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigType, Convert
 use ottla_connect_api::{Plugin, RecordHeader, Result, Type, async_trait};
 
 use crate::json::converter::JsonConverter;
+pub use crate::registry::avro::standalone::AvroWriter;
 use crate::simple::{BinaryConverter, StringConverter};
 use crate::values::SimpleHeaderConverter;
 

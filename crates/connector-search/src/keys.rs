@@ -48,7 +48,7 @@ const CONFLUENT: &[ConfigKey] = &[
     flag("connection.compression", "false", "Whether requests are compressed with gzip."),
     flag("flush.synchronously", "false", "Whether a commit must wait for the writes before it. It always does."),
     number("max.connection.idle.time.ms", "60000", 20_000, "The longest that an idle connection is used again."),
-    lacking("type.name", "_doc", "Elasticsearch 7 and OpenSearch have no types: remove the key"),
+    text("type.name", "Has no effect, as in the original, because servers have no mapping types any more."),
     lacking("proxy.host", "", NO_PROXY),
     lacking("kerberos.user.principal", "", "Kerberos is not supported: use connection.username and connection.password"),
 ];

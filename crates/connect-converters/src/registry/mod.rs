@@ -3,7 +3,7 @@
 //! Each format makes the text of a schema from Connect's schema, and a [`model::Plan`] from a
 //! registered text. The plan reads and writes records. `converter` talks to the registry.
 
-mod avro;
+pub(crate) mod avro;
 mod converter;
 mod json_schema;
 mod model;

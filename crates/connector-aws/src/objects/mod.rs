@@ -1,5 +1,6 @@
 //! The sink that cuts each partition into objects, with the keys of Confluent's S3 sink.
 
+mod avro;
 mod format;
 mod layout;
 mod spool;
@@ -20,10 +21,13 @@ use self::task::ObjectTask;
 const GENERATOR: &str = "io.confluent.connect.storage.hive.schema.DefaultSchemaGenerator";
 
 pub(crate) const KEYS: &[ConfigKey] = &[
-    text("format.class", "JsonFormat or ByteArrayFormat.").required(),
+    text("format.class", "JsonFormat, ByteArrayFormat or AvroFormat.").required(),
     text("format.bytearray.extension", "The end of a name, for ByteArrayFormat.").default(".bin"),
     text("format.bytearray.separator", "What follows each record, for ByteArrayFormat. The default is a line break."),
     choice("json.decimal.format", &["BASE64", "NUMERIC"], "How JSON holds a decimal."),
+    choice("avro.codec", format::AVRO_CODECS, "How the blocks of AvroFormat are compressed."),
+    flag("enhanced.avro.schema.support", "true", "Whether enums stay enums, and the members of a union keep their namespaces."),
+    flag("connect.meta.data", "true", "Whether the Avro schema keeps Connect's names, versions and parameters."),
     choice("s3.compression.type", &["none", "gzip"], "How objects are compressed."),
     number("s3.compression.level", "-1", -1, "The level of gzip.").between(-1, 9),
     ConfigKey::new("flush.size", ConfigType::Int, "The records of a partition after which its objects are written.").at_least(1).required(),

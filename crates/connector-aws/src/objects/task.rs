@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
 use ottla_connector_http::bad_records::{OnBadRecord, Stops, null_value};
 
-use super::format::Format;
+use super::format::{Format, is_same_schema};
 use super::layout::Layout;
 use super::spool::Spool;
 use super::store::{Content, Store, blocking};
@@ -23,8 +23,6 @@ const MAX_MEMORY_BYTES: usize = 16 << 20;
 const MAX_OPEN_BYTES: u64 = 4 << 30;
 /// A partition is cut before it has more open objects than this, unless the config says otherwise.
 const MAX_OPEN_OBJECTS: usize = 1000;
-/// How much of an existing object is compared with the one that would replace it.
-const COMPARED_BYTES: usize = 4096;
 
 /// The records of a partition since its last cut.
 struct Open {
@@ -91,7 +89,7 @@ impl ObjectTask {
         let ends_before = |open: &Open| {
             let is_new_object = !open.spool.has(&folder);
             offset <= open.last_offset
-                || open.schema != data.schema
+                || !is_same_schema(&open.schema, &data.schema)
                 || self.interval_ms.is_some_and(|interval_ms| time_ms.saturating_sub(open.first_time_ms) >= interval_ms)
                 || (is_new_object && (self.cuts_at_new_period || open.spool.object_count() >= self.max_objects))
         };
@@ -132,25 +130,25 @@ impl ObjectTask {
     /// Writes the open objects of a partition. After an error the records are gone from the task, so
     /// it must fail, and its successor reads them again.
     async fn cut(&mut self, partition: &TopicPartition) -> Result<()> {
-        let Some(Open { spool, .. }) = self.open.remove(partition) else { return Ok(()) };
+        let Some(Open { spool, schema, .. }) = self.open.remove(partition) else { return Ok(()) };
         self.memory_bytes -= spool.memory_bytes();
         for (folder, first_offset, content) in spool.into_objects() {
             let name = self.layout.name(&folder, partition, first_offset);
-            let written = self.write(&name, content).await;
+            let written = self.write(&name, &schema, content).await;
             written.map_err(|error| ConnectError::failed(format!("Cannot write {}: {error}", self.store.describe(&name))))?;
         }
         Ok(())
     }
 
-    async fn write(&mut self, name: &str, mut content: Content) -> Result<()> {
-        let stored = if self.checks_existing { self.store.beginning(name, 2 * COMPARED_BYTES).await? } else { Default::default() };
+    async fn write(&mut self, name: &str, schema: &Option<SchemaRef>, records: Content) -> Result<()> {
+        let (mut content, compared) = self.format.finish(schema, records)?;
+        let stored = if self.checks_existing { self.store.beginning(name, 2 * compared).await? } else { Default::default() };
         if !stored.is_empty() {
             let existing = self.format.decompressed(Box::new(Cursor::new(stored)));
             let (mut old, mut new) = (Vec::new(), Vec::new());
             // The beginning of a compressed object ends with an error, after the bytes that it has.
-            let _ = existing.take(COMPARED_BYTES as u64).read_to_end(&mut old);
-            (new, content) =
-                blocking(move || content.by_ref().take(COMPARED_BYTES as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
+            let _ = existing.take(compared as u64).read_to_end(&mut old);
+            (new, content) = blocking(move || content.by_ref().take(compared as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
             if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
                 return Err(ConnectError::failed(
                     "it exists, and holds other records. If the topic was made again or the config has changed, choose another topics.dir. \

@@ -65,8 +65,10 @@ async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
 
 #[tokio::test]
 async fn a_topic_that_was_made_again_does_not_replace_the_old_files() {
-    for compression in ["none", "gzip"] {
-        let (root, pairs) = (tempfile::tempdir().unwrap(), [("flush.size", "1"), ("s3.compression.type", compression)]);
+    for format in [("format.class", "JsonFormat"), ("s3.compression.type", "gzip"), ("format.class", "AvroFormat")] {
+        let (root, pairs) = (tempfile::tempdir().unwrap(), [("flush.size", "1"), format]);
+        // A replay may end an object earlier.
+        task(root.path(), &[("flush.size", "2"), format]).await.put(&[record(0, 0, "old"), record(0, 1, "next")]).await.unwrap();
         task(root.path(), &pairs).await.put(&[record(0, 0, "old")]).await.unwrap();
         let before = files(root.path());
         let error = task(root.path(), &pairs).await.put(&[record(0, 0, "new")]).await.unwrap_err();

@@ -114,7 +114,8 @@ impl Receiver for Endpoint {
             }
         };
         let group = settings.batch_key.as_ref().filter(|_| body.is_some()).map(|key| key.fill(record)).transpose()?;
-        Ok(Some(Item { url: settings.url.fill_url(record)?, group: group.unwrap_or_default(), body }))
+        let url = if body.is_some() { settings.url.fill_url(record) } else { settings.url.for_deletions().fill_url(record) }?;
+        Ok(Some(Item { url, group: group.unwrap_or_default(), body }))
     }
 
     async fn send(&mut self, items: &[Item]) -> Result<()> {
@@ -132,7 +133,7 @@ impl Receiver for Endpoint {
             };
             let status = reply.status.as_u16();
             // A deletion that is repeated finds nothing.
-            if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410) && self.settings.url.depends_on_record()) {
+            if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410)) {
                 return Ok(());
             }
             let error = self.error(&reply);

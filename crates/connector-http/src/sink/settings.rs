@@ -11,7 +11,7 @@ use super::oauth::{Oauth, OauthKeys};
 use super::template::Template;
 use crate::bad_records::OnBadRecord;
 use crate::client::{Client, basic};
-use crate::keys::{Checked, NO_PROXY, choice, flag, lacking, list, number, problem, secret, text, with_confluent_keys};
+use crate::keys::{Checked, NO_PROXY, choice, flag, lacking, number, problem, secret, text, with_confluent_keys};
 use crate::retries::Retries;
 use crate::tls::client_tls;
 
@@ -59,7 +59,7 @@ const AIVEN: &[ConfigKey] = &[
     choice("http.authorization.type", &["none", "static", "oauth2"], "How the connector logs in."),
     secret("http.headers.authorization", "The value of Authorization, for static."),
     text("http.headers.content.type", "The value of Content-Type."),
-    list("http.headers.additional", "More headers, as NAME:VALUE,NAME:VALUE."),
+    secret("http.headers.additional", "More headers, as NAME:VALUE,NAME:VALUE."),
     text("http.ssl.truststore.location", "The file of the authorities to trust. The default is the system's."),
     secret("http.ssl.truststore.password", "The password of the truststore."),
     text("oauth2.access.token.url", "The URL of the issuer of tokens."),
@@ -163,7 +163,7 @@ impl Settings {
 
     pub(super) fn of_aiven(config: &Config) -> Checked<Settings> {
         let mut headers = HeaderMap::new();
-        add_headers(&mut headers, "http.headers.additional", &mut config.list("http.headers.additional").iter().map(String::as_str))?;
+        add_headers(&mut headers, "http.headers.additional", &mut config.string("http.headers.additional").split(','))?;
         let login = config.string("http.authorization.type");
         if (login == "static") != config.optional("http.headers.authorization").is_some() {
             return Err(problem("http.headers.authorization", "set it together with http.authorization.type=static"));

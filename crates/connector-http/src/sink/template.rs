@@ -37,6 +37,18 @@ impl Template {
         self.0.iter().skip(1).step_by(2).any(|name| name != "topic")
     }
 
+    /// Returns the URL of a deletion. One that names no record gets the key as its last segment, or
+    /// else a tombstone would delete the whole collection.
+    pub(super) fn for_deletions(&self) -> Template {
+        let mut parts = self.0.clone();
+        if !self.depends_on_record() {
+            let place = parts.iter().position(|part| part.contains('?')).unwrap_or(parts.len() - 1);
+            let (path, query) = self.0[place].split_at(self.0[place].find('?').unwrap_or(self.0[place].len()));
+            parts.splice(place..=place, [format!("{}/", path.trim_end_matches('/')), "key".to_owned(), query.to_owned()]);
+        }
+        Template(parts)
+    }
+
     pub(super) fn fill(&self, record: &Record) -> Result<String> {
         self.fill_with(record, &|_, value| Ok(value))
     }
@@ -97,6 +109,14 @@ mod tests {
         for wrong in ["http://${key}/a", "http://h${key}", "${key}", "http://h/${key", "http://h/${file:/a:b}"] {
             assert!(Template::parse_url(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_deletion_names_its_record() {
+        let record = Record::new("t", Data::schemaless("k"), Data::default());
+        let deleted = |url| Template::parse_url(url).unwrap().for_deletions().fill_url(&record).unwrap();
+        let urls = ["http://h", "http://h/${topic}/?in=${topic}", "http://h/a?id=${key}"];
+        assert_eq!(urls.map(deleted), ["http://h/k", "http://h/t/k?in=t", "http://h/a?id=k"]);
     }
 
     proptest! {

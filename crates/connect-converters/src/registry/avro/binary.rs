@@ -186,7 +186,7 @@ fn write_primitive(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<
     Ok(())
 }
 
-fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
     let unfit = || misfit(value, &node.schema);
     match (&node.shape, value) {
         (Shape::Primitive, _) => write_primitive(&node.schema, value, out),
@@ -244,7 +244,7 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
     Err(failure.unwrap_or_else(|| misfit(value, &node.schema)))
 }
 
-fn write_anything(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn write_anything(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     let depth = deeper(depth)?;
     let (own, ty) = match value {
         Value::Null => ("", Type::Bytes),

@@ -3,6 +3,7 @@
 //! Source: `AvroData`, for the names and properties that others expect in a schema.
 
 mod binary;
+pub(crate) mod standalone;
 mod text;
 mod types;
 

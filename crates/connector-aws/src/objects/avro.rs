@@ -1,0 +1,103 @@
+//! Writes Avro's container files. Source: "Object Container Files" in the Avro specification.
+//!
+//! While an object is open, each of its records has its length before it. Reading the object puts
+//! them into blocks.
+
+use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
+
+use flate2::write::DeflateEncoder;
+use flate2::{Compression, Crc};
+use md5::{Digest, Md5};
+use ottla_connect_api::{ConnectError, Result, Value};
+use ottla_connect_converters::AvroWriter;
+use ottla_serdes::internal::write_long;
+
+use super::store::Content;
+
+/// A block ends with the record that reaches this size.
+const BLOCK_BYTES: usize = 64_000;
+const MARKER_BYTES: usize = 16;
+
+/// Appends a record to an open object.
+pub(super) fn write_record(writer: &AvroWriter, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+    let start = out.len() + 4;
+    out.resize(start, 0);
+    writer.write(value, out)?;
+    let length = u32::try_from(out.len() - start).map_err(|_| ConnectError::data("the record is larger than 4 GiB"))?;
+    out[start - 4..start].copy_from_slice(&length.to_le_bytes());
+    Ok(())
+}
+
+/// Returns the file for the records of an open object, and the length of its header.
+pub(super) fn container(writer: &AvroWriter, codec: &'static str, records: Content) -> (Content, usize) {
+    let mut header = b"Obj\x01".to_vec();
+    write_long(2, &mut header);
+    for text in ["avro.schema", writer.text(), "avro.codec", codec] {
+        write_long(text.len() as i64, &mut header);
+        header.extend_from_slice(text.as_bytes());
+    }
+    write_long(0, &mut header);
+    let length = header.len() + MARKER_BYTES;
+    let blocks = Blocks { records: BufReader::new(records), codec, marker: None, ready: Cursor::default() };
+    (Box::new(Cursor::new(header).chain(blocks)), length)
+}
+
+/// The marker that ends the header, and then the blocks.
+struct Blocks {
+    records: BufReader<Content>,
+    codec: &'static str,
+    /// It is the hash of the first record, and not random. A replay then writes the same file, and the
+    /// header shows with which record a file begins.
+    marker: Option<[u8; MARKER_BYTES]>,
+    ready: Cursor<Vec<u8>>,
+}
+
+impl Blocks {
+    /// Returns no bytes after the last block.
+    fn next_block(&mut self) -> io::Result<Vec<u8>> {
+        let (mut out, mut data, mut count) = (Vec::new(), Vec::new(), 0);
+        while data.len() < BLOCK_BYTES && !self.records.fill_buf()?.is_empty() {
+            let (mut length, start) = ([0; 4], data.len());
+            self.records.read_exact(&mut length)?;
+            data.resize(start + u32::from_le_bytes(length) as usize, 0);
+            self.records.read_exact(&mut data[start..])?;
+            count += 1;
+            if self.marker.is_none() {
+                out.extend_from_slice(self.marker.insert(Md5::digest(&data).into()));
+            }
+        }
+        let Some(marker) = self.marker.filter(|_| count > 0) else { return Ok(out) };
+        let data = compressed(self.codec, data)?;
+        write_long(count, &mut out);
+        write_long(data.len() as i64, &mut out);
+        out.extend(data);
+        out.extend(marker);
+        Ok(out)
+    }
+}
+
+impl Read for Blocks {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.ready.fill_buf()?.is_empty() {
+            self.ready = Cursor::new(self.next_block()?);
+        }
+        self.ready.read(buffer)
+    }
+}
+
+fn compressed(codec: &str, data: Vec<u8>) -> io::Result<Vec<u8>> {
+    match codec {
+        "deflate" => {
+            let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
+            encoder.write_all(&data)?;
+            encoder.finish()
+        }
+        "snappy" => {
+            let (mut out, mut crc) = (snap::raw::Encoder::new().compress_vec(&data)?, Crc::new());
+            crc.update(&data);
+            out.extend(crc.sum().to_be_bytes());
+            Ok(out)
+        }
+        _ => Ok(data),
+    }
+}
