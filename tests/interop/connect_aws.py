@@ -10,7 +10,15 @@ from pathlib import Path
 
 from harness import Suite, sh
 from harness.moto import Moto, without_aws
-from harness.web import PLAIN_JSON, Response, Rig, Scripted, dead_letters, fetch, run_tests
+from harness.web import (
+    PLAIN_JSON,
+    Response,
+    Rig,
+    Scripted,
+    dead_letters,
+    fetch,
+    run_tests,
+)
 
 BYTES = {
     "format.class": "io.confluent.connect.s3.format.bytearray.ByteArrayFormat",
@@ -33,13 +41,19 @@ class AwsRig(Rig):
         config = {"connector.class": "io.confluent.connect.s3.S3SinkConnector", "topics": topic}
         config |= {"storage.class": "io.confluent.connect.s3.storage.S3Storage"}
         config |= {"format.class": "io.confluent.connect.s3.format.json.JsonFormat"}
-        config |= {"s3.bucket.name": "records", "store.url": self.moto.url, "flush.size": str(flush_size)}
+        config |= {
+            "s3.bucket.name": "records",
+            "store.url": self.moto.url,
+            "flush.size": str(flush_size),
+        }
         for keys in (self.login(), {} if BYTES in more else PLAIN_JSON, *more):
             config |= keys
         return config
 
     def expect_objects(self, prefix, objects, read=bytes.decode):
-        self.expect(lambda: {name: read(body) for name, body in self.moto.objects(prefix).items()}, objects)
+        self.expect(
+            lambda: {name: read(body) for name, body in self.moto.objects(prefix).items()}, objects
+        )
 
     def stop(self):
         super().stop()
@@ -52,20 +66,47 @@ def objects(rig):
     rig.produce("t", [(None, row) for row in rows])
 
     def sorted_keys(body):
-        return [json.dumps(json.loads(line), separators=",:", ensure_ascii=False, sort_keys=True) for line in body.splitlines()]
+        return [
+            json.dumps(json.loads(line), separators=",:", ensure_ascii=False, sort_keys=True)
+            for line in body.splitlines()
+        ]
 
-    rig.worker.run("usual", rig.config("t", 2, {"s3.ssea.name": "AES256", "s3.send.digest": "true"}))
-    by_field = {"partitioner.class": f"{PARTITIONERS}.FieldPartitioner", "partition.field.name": "f"}
-    rig.worker.run("field", rig.config("t", 3, by_field, {"topics.dir": "a/b", "s3.compression.type": "gzip"}))
-    by_time = {"partitioner.class": f"{PARTITIONERS}.TimeBasedPartitioner", "partition.duration.ms": "3600000"}
-    by_time |= {"path.format": "'day'=YYYY-MM-dd/HH", "locale": "de-DE", "timezone": "UTC", "topics.dir": "time"}
-    by_time |= {"timestamp.extractor": "RecordField", "timestamp.field": "at", "rotate.schedule.interval.ms": "500"}
+    rig.worker.run(
+        "usual", rig.config("t", 2, {"s3.ssea.name": "AES256", "s3.send.digest": "true"})
+    )
+    by_field = {
+        "partitioner.class": f"{PARTITIONERS}.FieldPartitioner",
+        "partition.field.name": "f",
+    }
+    rig.worker.run(
+        "field", rig.config("t", 3, by_field, {"topics.dir": "a/b", "s3.compression.type": "gzip"})
+    )
+    by_time = {
+        "partitioner.class": f"{PARTITIONERS}.TimeBasedPartitioner",
+        "partition.duration.ms": "3600000",
+    }
+    by_time |= {
+        "path.format": "'day'=YYYY-MM-dd/HH",
+        "locale": "de-DE",
+        "timezone": "UTC",
+        "topics.dir": "time",
+    }
+    by_time |= {
+        "timestamp.extractor": "RecordField",
+        "timestamp.field": "at",
+        "rotate.schedule.interval.ms": "500",
+    }
     rig.worker.run("time", rig.config("t", 1000, by_time))
 
     rig.expect_objects("topics/t/", {"partition=0/t+0+0000000000.json": lines[:2]}, sorted_keys)
-    assert [it["sse"] for it in rig.moto.ask("objects", "topics/t/")["objects"].values()] == ["AES256"]
+    assert [it["sse"] for it in rig.moto.ask("objects", "topics/t/")["objects"].values()] == [
+        "AES256"
+    ]
     rig.expect_committed("usual", 2)
-    expected = {"f=a b+ü%2F../t+0+0000000000.json.gz": lines[:1], "f=c/t+0+0000000001.json.gz": lines[1:]}
+    expected = {
+        "f=a b+ü%2F../t+0+0000000000.json.gz": lines[:1],
+        "f=c/t+0+0000000001.json.gz": lines[1:],
+    }
     rig.expect_objects("a/b/t/", expected, lambda body: sorted_keys(gzip.decompress(body)))
     expected = {"00/t+0+0000000000.json": lines[:2], "01/t+0+0000000002.json": lines[2:]}
     rig.expect_objects("time/t/day=1970-01-01/", expected, sorted_keys)
@@ -73,15 +114,24 @@ def objects(rig):
 
 def avro(rig):
     """fastavro reads files of several blocks, and a new schema begins a new file."""
-    fields = [{"field": "n", "type": "int64"}, {"field": "text", "type": "string", "optional": True}]
+    fields = [
+        {"field": "n", "type": "int64"},
+        {"field": "text", "type": "string", "optional": True},
+    ]
     old = [{"n": number, "text": "ü" * number if number else None} for number in range(500)]
     new = {"n": 500, "text": "", "added": True}
     wider = [*fields, {"field": "added", "type": "boolean"}]
     rows = [(fields, row) for row in old] + [(wider, new)]
-    rig.produce("avro", [(None, {"schema": {"type": "struct", "fields": it}, "payload": row}) for it, row in rows])
+    rig.produce(
+        "avro",
+        [(None, {"schema": {"type": "struct", "fields": it}, "payload": row}) for it, row in rows],
+    )
     program = "import fastavro, json, sys; r = fastavro.reader(sys.stdin.buffer); print(json.dumps([r.codec, *r]))"
     for codec in ("null", "deflate", "snappy"):
-        keys = {"format.class": "io.confluent.connect.s3.format.avro.AvroFormat", "avro.codec": codec}
+        keys = {
+            "format.class": "io.confluent.connect.s3.format.avro.AvroFormat",
+            "avro.codec": codec,
+        }
         keys |= {"value.converter.schemas.enable": "true", "topics.dir": codec}
         rig.worker.run(codec, rig.config("avro", 1000, keys, {"rotate.interval.ms": "3000"}))
         rig.expect_committed(codec, 501)
@@ -98,6 +148,10 @@ def large_objects(rig):
     values = [f"{number:05}{os.urandom(size // 2).hex()[5:]}" for number in range(each)]
     producer = ["console-producer", "--topic", "large", "--partition"]
     keys = {"s3.part.size": str(5 << 20), "consumer.override.fetch.max.bytes": str(2 << 20)}
+    keys["consumer.override.max.poll.records"] = "20"
+    rig.worker.stop()
+    rig.worker.start()
+    idle = rig.worker.peak_memory_mb()
     rig.worker.run("large", rig.config("large", each, BYTES, keys))
     for part in (values[:-1], values[-1:]):
         for partition in range(partitions):
@@ -105,11 +159,16 @@ def large_objects(rig):
     rig.expect_committed("large", partitions * each)
     for partition in range(partitions):
         prefix = f"topics/large/partition={partition}/"
-        assert list(rig.moto.objects(prefix).values()) == ["".join(f"{it}\n" for it in values).encode()]
+        assert list(rig.moto.objects(prefix).values()) == [
+            "".join(f"{it}\n" for it in values).encode()
+        ]
     found = rig.moto.ask("objects", "topics/large/partition=0/")
-    assert found["uploads"] == 0 and all(it["etag"].endswith('-4"') for it in found["objects"].values())
-    rig.suite.note(f"the worker's memory peaked at {rig.worker.peak_memory_mb():.0f} MB")
-    assert rig.worker.peak_memory_mb() < 160
+    assert found["uploads"] == 0 and all(
+        it["etag"].endswith('-4"') for it in found["objects"].values()
+    )
+    grown = rig.worker.peak_memory_mb() - idle
+    rig.suite.note(f"the worker's memory grew by {grown:.0f} MB")
+    assert grown < 120
 
 
 def logins(rig):
@@ -119,14 +178,18 @@ def logins(rig):
     rig.expect_failure("guarded", "SignatureDoesNotMatch")
     rig.worker.put("guarded", config | {"s3.bucket.name": "missing"})
     rig.expect_failure("guarded", "NoSuchBucket")
-    rig.worker.put("guarded", {key: value for key, value in config.items() if not key.startswith("aws.")})
+    rig.worker.put(
+        "guarded", {key: value for key, value in config.items() if not key.startswith("aws.")}
+    )
     rig.expect_failure("guarded", "there are no AWS credentials")
     ran = rig.home / "ran"
     (rig.home / "config").write_text(f"[default]\ncredential_process = touch {ran}\n")
     rig.expect_failure("guarded", "a server runs no commands")
     assert not ran.exists()
     key, secret = rig.moto.keys["writer"]
-    (rig.home / "config").write_text(f"[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n")
+    (rig.home / "config").write_text(
+        f"[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n"
+    )
     rig.expect_objects("topics/guarded/partition=0/", {"guarded+0+0000000000.json": "1\n"})
     rig.expect_log("allow s3:GetObject")
     assert "wr0ng" not in rig.worker.said() and secret not in rig.worker.said()
@@ -198,9 +261,15 @@ def functions(rig):
     calls, faults = [], [Response(429, {"message": "Rate Exceeded."})]
 
     def invoke(request):
-        signed = {"url": server.url + request.path, "headers": request.headers, "region": "eu-west-1"}
+        signed = {
+            "url": server.url + request.path,
+            "headers": request.headers,
+            "region": "eu-west-1",
+        }
         if not rig.moto.ask("signature", json.dumps(signed | {"body": request.body.decode()})):
-            return Response(403, {"message": "No match"}, {"x-amzn-ErrorType": "InvalidSignatureException"})
+            return Response(
+                403, {"message": "No match"}, {"x-amzn-ErrorType": "InvalidSignatureException"}
+            )
         if faults:
             return faults.pop()
         payloads = [it["payload"] for it in json.loads(request.body)]
@@ -212,21 +281,37 @@ def functions(rig):
 
     server = Scripted(invoke)
     rig.produce("calls", [("k", {"a": 1}), (None, '"bad"'), ("k", None)])
-    config = {"connector.class": "io.confluent.connect.aws.lambda.AwsLambdaSinkConnector", "topics": "calls"}
-    config |= {"aws.lambda.function.name": ARN, "aws.lambda.endpoint.url": server.url, "retry.backoff.ms": "10"}
+    config = {
+        "connector.class": "io.confluent.connect.aws.lambda.AwsLambdaSinkConnector",
+        "topics": "calls",
+    }
+    config |= {
+        "aws.lambda.function.name": ARN,
+        "aws.lambda.endpoint.url": server.url,
+        "retry.backoff.ms": "10",
+    }
     config |= rig.login() | PLAIN_JSON | dead_letters("calls")
     rig.worker.put("calls", config | {"aws.secret.access.key": "wr0ng"})
     rig.expect_failure("calls", "InvalidSignatureException")
-    faults.append(Response(200, {"errorType": "Runtime.ImportModuleError"}, {"X-Amz-Function-Error": "Unhandled"}))
+    faults.append(
+        Response(
+            200, {"errorType": "Runtime.ImportModuleError"}, {"X-Amz-Function-Error": "Unhandled"}
+        )
+    )
     rig.worker.put("calls", config)
     rig.expect_committed("calls", 3)
-    assert "Runtime.ImportModuleError" in rig.worker.said() and rig.consume("calls-dead", 1) == ['"bad"']
+    assert "Runtime.ImportModuleError" in rig.worker.said() and rig.consume("calls-dead", 1) == [
+        '"bad"'
+    ]
     path = f"/2015-03-31/functions/{ARN.replace(':', '%3A')}/invocations"
     assert {call[:2] for call in calls} == {(path, "RequestResponse")}
     payloads = [payload for call in calls for payload in call[2]]
     assert all(payload.pop("timestamp") > 0 for payload in payloads)
     place = {"topic": "calls", "partition": 0, "key": "k"}
-    assert payloads == [place | {"offset": 0, "value": {"a": 1}}, place | {"offset": 2, "value": None}]
+    assert payloads == [
+        place | {"offset": 0, "value": {"a": 1}},
+        place | {"offset": 2, "value": None},
+    ]
     rig.worker.run("calls", config | {"aws.lambda.invocation.type": "async"})
     server.stop()
     rig.produce("calls", [(None, 4)])

@@ -59,14 +59,27 @@ def batches(rig):
         rig.worker.run("arrays", config("rows", server.url + "/in?t=${topic}", PLAIN_JSON, keys))
         rig.expect(bodies(got), ['[{"n":1},{"n":2}]', '[{"n":3}]'])
         assert (got[0].method, got[0].path) == ("POST", "/in?t=rows")
-        assert got[0].headers.items() >= {"x-a": "1", "x-b": "b:c", "content-type": "application/json"}.items()
+        assert (
+            got[0].headers.items()
+            >= {"x-a": "1", "x-b": "b:c", "content-type": "application/json"}.items()
+        )
     with receiver() as (server, got):
         keys = {"request.method": "PUT", "behavior.on.null.values": "delete", "batch.max.size": "9"}
         rig.worker.run("each", config("rows", server.url + "/items/${key}", keys))
-        expected = ["PUT /items/a%2Fb%20%C3%BC", "PUT /items/..%3F", "DELETE /items/a%2Fb%20%C3%BC", "PUT /items/c"]
+        expected = [
+            "PUT /items/a%2Fb%20%C3%BC",
+            "PUT /items/..%3F",
+            "DELETE /items/a%2Fb%20%C3%BC",
+            "PUT /items/c",
+        ]
         rig.expect(lambda: [f"{it.method} {it.path}" for it in got], expected)
     with receiver() as (server, got):
-        keys = {"connector.class": AIVEN, "topics": "rows", "http.url": server.url, "batching.enabled": "true"}
+        keys = {
+            "connector.class": AIVEN,
+            "topics": "rows",
+            "http.url": server.url,
+            "batching.enabled": "true",
+        }
         keys |= {"http.authorization.type": "static", "http.headers.authorization": "Token t"}
         rig.worker.run("lines", keys | PLAIN_JSON | {"errors.tolerance": "all"})
         rig.expect(bodies(got), ['{"n":1}\n{"n":2}\n{"n":3}\n'])
@@ -88,12 +101,18 @@ def bad_records(rig):
 
 def logins(rig):
     rig.produce("guarded", [(None, "a")])
-    with receiver(lambda it: it.headers.get("authorization") != basic("u:s3cret") and Response(401)) as (server, got):
-        keys = config("guarded", server.url + "/hook/t0ken", {"auth.type": "BASIC", "connection.user": "u"})
+    with receiver(
+        lambda it: it.headers.get("authorization") != basic("u:s3cret") and Response(401)
+    ) as (server, got):
+        keys = config(
+            "guarded", server.url + "/hook/t0ken", {"auth.type": "BASIC", "connection.user": "u"}
+        )
         # A wrong password skips no record, whatever the keys for errors say.
         keys |= {"errors.tolerance": "all", "behavior.on.error": "ignore"}
         rig.worker.put("basic", keys | {"connection.password": "wr0ng"})
-        rig.expect_failure("basic", "401 Unauthorized; check connection.user and connection.password")
+        rig.expect_failure(
+            "basic", "401 Unauthorized; check connection.user and connection.password"
+        )
         rig.worker.put("basic", keys | {"connection.password": "s3cret"})
         rig.expect(bodies(got), ["a"])
         rig.worker.delete("basic")
@@ -111,9 +130,15 @@ def logins(rig):
         return Response(200, {"access_token": tokens[-1], "expires_in": 3600})
 
     with receiver(guard) as (server, got):
-        keys = {"auth.type": "OAUTH2", "oauth2.token.url": server.url + "/token", "oauth2.client.id": "id"}
+        keys = {
+            "auth.type": "OAUTH2",
+            "oauth2.token.url": server.url + "/token",
+            "oauth2.client.id": "id",
+        }
         keys = config("guarded", server.url, keys, {"oauth2.client.scope": "a b"})
-        rig.worker.put("oauth", keys | {"oauth2.client.secret": "wr0ng", "oauth2.client.auth.mode": "url"})
+        rig.worker.put(
+            "oauth", keys | {"oauth2.client.secret": "wr0ng", "oauth2.client.auth.mode": "url"}
+        )
         rig.expect_failure("oauth", "invalid_client")
         rig.worker.put("oauth", keys | {"oauth2.client.secret": "s3cret&"})
         rig.produce("guarded", [(None, "b")])
@@ -139,7 +164,9 @@ def tls(rig):
         keys["https.ssl.truststore.location"] = f"{folder}/users/admin/ca.pem"
         keys["https.ssl.keystore.location"] = f"{folder}/users/admin/client.pem"
         missing = {"https.ssl.keystore.location": f"{folder}/missing"}
-        assert "ssl.keystore.location" in rig.worker.refusal("secured", config("secured", server.url, keys, missing))
+        assert "ssl.keystore.location" in rig.worker.refusal(
+            "secured", config("secured", server.url, keys, missing)
+        )
         rig.worker.put("secured", config("secured", server.url, keys))
         rig.expect(bodies(got), ["a"])
 
@@ -159,7 +186,12 @@ def outages(rig):
         rig.worker.put("shaky", config("shaky", server.url, keys))
         rig.expect(bodies(got), ["a"])
         released.set()
-        for words in ("503 Service", "trying again in 1000 ms", "no response within", "not followed"):
+        for words in (
+            "503 Service",
+            "trying again in 1000 ms",
+            "no response within",
+            "not followed",
+        ):
             assert words in rig.worker.said(), words
         server.stop()
         rig.produce("shaky", [(None, "b")])
@@ -173,26 +205,53 @@ def kills(rig):
     total = 3000 * rig.suite.kills
     rig.produce("flow", [(None, number) for number in range(total)])
     with receiver() as (server, got):
-        keys = config("flow", server.url, PLAIN_JSON, {"request.body.format": "json", "batch.max.size": "5"})
+        keys = config(
+            "flow", server.url, PLAIN_JSON, {"request.body.format": "json", "batch.max.size": "5"}
+        )
         rig.worker.put("flow", keys)
         for _ in range(rig.suite.kills):
             before = len(got)
-            rig.expect(lambda before=before: len(got) > before or got and str(total - 1) in bodies(got)()[-1], True)
+            rig.expect(
+                lambda before=before: (
+                    len(got) > before or got and str(total - 1) in bodies(got)()[-1]
+                ),
+                True,
+            )
             rig.kill_and_start("flow", keys)
         rig.expect_committed("flow", total)
-        assert list(dict.fromkeys(n for it in got for n in json.loads(it.body))) == list(range(total))
+        assert list(dict.fromkeys(n for it in got for n in json.loads(it.body))) == list(
+            range(total)
+        )
 
 
 def examples(rig):
     """The configs on the pages of all connectors over HTTP are valid. Validation reaches no server."""
-    pages = [Path(ROOT, f"docs/connect-{name}.md").read_text() for name in ("search", "http", "aws", "salesforce")]
+    pages = [
+        Path(ROOT, f"docs/connect-{name}.md").read_text()
+        for name in ("search", "http", "aws", "salesforce")
+    ]
     blocks = re.findall(r"```properties\n(.*?)```", "".join(pages), re.DOTALL)
     assert len(blocks) == 6
     for block in blocks:
         keys = dict(line.split("=", 1) for line in block.splitlines())
-        checked = rig.worker.ask("PUT", f"/connector-plugins/{keys['connector.class']}/config/validate", keys)
-        assert not [it["value"]["errors"] for it in checked["configs"] if it["value"]["errors"]], block
+        checked = rig.worker.ask(
+            "PUT", f"/connector-plugins/{keys['connector.class']}/config/validate", keys
+        )
+        assert not [it["value"]["errors"] for it in checked["configs"] if it["value"]["errors"]], (
+            block
+        )
 
 
 def connect_http(suite: Suite) -> None:
-    run_tests(suite, "connect-http", lambda: Rig(suite, "http"), batches, bad_records, logins, tls, outages, kills, examples)
+    run_tests(
+        suite,
+        "connect-http",
+        lambda: Rig(suite, "http"),
+        batches,
+        bad_records,
+        logins,
+        tls,
+        outages,
+        kills,
+        examples,
+    )

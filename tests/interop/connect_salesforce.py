@@ -27,7 +27,11 @@ def an_org():
 
 def config(org, topic, *more):
     keys = {"connector.class": "io.confluent.connect.salesforce.SalesforceBulkApiSourceConnector"}
-    keys |= {"salesforce.instance": org.login.url, "salesforce.object": "Lead", "kafka.topic": topic}
+    keys |= {
+        "salesforce.instance": org.login.url,
+        "salesforce.object": "Lead",
+        "kafka.topic": topic,
+    }
     keys |= {"salesforce.grant.type": "CLIENT_CREDENTIALS", "poll.interval.ms": "50"}
     for others in (APP, PLAIN_JSON, *more):
         keys |= others
@@ -71,9 +75,13 @@ def fields_change(rig):
         first = {"Id": "00Q000000000000001", "IsDeleted": False, "Name": "a"}
         assert rows(rig, "fields", 1) == [first | {"SystemModstamp": (org.now - 100) * 1000}]
         wide = {f"A_field_with_a_long_name_{number}__c": "double" for number in range(600)}
-        for count, (added, removed) in enumerate([({"N__c": "int"}, []), ({}, ["Name"]), (wide, [])], 2):
+        for count, (added, removed) in enumerate(
+            [({"N__c": "int"}, []), ({}, ["Name"]), (wide, [])], 2
+        ):
             with org.lock:
-                org.fields = {name: kind for name, kind in (org.fields | added).items() if name not in removed}
+                org.fields = {
+                    name: kind for name, kind in (org.fields | added).items() if name not in removed
+                }
                 org.change(1, N__c=count)
                 org.now += 100
             last = rows(rig, "fields", count)[-1]
@@ -87,14 +95,40 @@ def logins(rig):
     rig.suite.need("openssl")
     folder = Path(rig.suite.folder("salesforce-keys"))
     folder.mkdir()
-    words = ["-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=app", "-keyout", "key", "-out", "app"]
+    words = [
+        "-x509",
+        "-newkey",
+        "rsa:2048",
+        "-nodes",
+        "-subj",
+        "/CN=app",
+        "-keyout",
+        "key",
+        "-out",
+        "app",
+    ]
     sh("openssl", "req", *words, cwd=folder)
-    sh("openssl", "pkcs12", "-export", "-in", "app", "-inkey", "key", "-passout", "pass:st0re", "-out", "p12", cwd=folder)
+    sh(
+        "openssl",
+        "pkcs12",
+        "-export",
+        "-in",
+        "app",
+        "-inkey",
+        "key",
+        "-passout",
+        "pass:st0re",
+        "-out",
+        "p12",
+        cwd=folder,
+    )
 
     def is_signed(data, signature):
         (folder / "signature").write_bytes(signature)
         verify = ["openssl", "dgst", "-sha256", "-prverify", "key", "-signature", "signature"]
-        return not subprocess.run(verify, input=data, cwd=folder, capture_output=True, check=False).returncode
+        return not subprocess.run(
+            verify, input=data, cwd=folder, capture_output=True, check=False
+        ).returncode
 
     with an_org() as org:
         org.is_signed = is_signed
@@ -105,12 +139,21 @@ def logins(rig):
         by_password["salesforce.password.token"] = "TOKEN"
         rig.worker.put("password", by_password | {"salesforce.object": "Leed"})
         rig.expect_failure("password", "check salesforce.object")
-        assert "API name" in rig.worker.refusal("password", by_password | {"salesforce.object": "Lead,User"})
+        assert "API name" in rig.worker.refusal(
+            "password", by_password | {"salesforce.object": "Lead,User"}
+        )
         rig.worker.put("password", by_password)
-        by_key = {"salesforce.grant.type": "JWT_BEARER", "salesforce.jwt.keystore.path": str(folder / "p12")}
-        rig.worker.put("jwt", config(org, "jwt", USER, by_key, {"salesforce.jwt.keystore.password": "wr0ng"}))
+        by_key = {
+            "salesforce.grant.type": "JWT_BEARER",
+            "salesforce.jwt.keystore.path": str(folder / "p12"),
+        }
+        rig.worker.put(
+            "jwt", config(org, "jwt", USER, by_key, {"salesforce.jwt.keystore.password": "wr0ng"})
+        )
         rig.expect_failure("jwt", "has another password")
-        rig.worker.put("jwt", config(org, "jwt", USER, by_key, {"salesforce.jwt.keystore.password": "st0re"}))
+        rig.worker.put(
+            "jwt", config(org, "jwt", USER, by_key, {"salesforce.jwt.keystore.password": "st0re"})
+        )
         assert names(rig, "password", 1) == names(rig, "jwt", 1) == ["a"]
         with org.lock:
             org.sessions.clear()
@@ -119,7 +162,9 @@ def logins(rig):
             org.now += 100
         assert names(rig, "password", 2) == names(rig, "jwt", 2) == ["a", "b"]
         assert len(org.grants) == before + 2 and "INVALID_SESSION_ID" not in rig.worker.said()
-    assert not [it for it in ("s3cret", "pa&ss", "st0re", "wr0ng", "t0ken") if it in rig.worker.said()]
+    assert not [
+        it for it in ("s3cret", "pa&ss", "st0re", "wr0ng", "t0ken") if it in rig.worker.said()
+    ]
 
 
 def limits_and_outages(rig):
@@ -134,7 +179,10 @@ def limits_and_outages(rig):
         org.used, org.limit = 0, 1_000_000
         assert names(rig, "limited", 1) == ["a"]
         released = threading.Event()
-        org.faults += [lambda: error(503, "SERVER_UNAVAILABLE", "later"), lambda: released.wait() and None]
+        org.faults += [
+            lambda: error(503, "SERVER_UNAVAILABLE", "later"),
+            lambda: released.wait() and None,
+        ]
         rig.expect_log("no response within 2000 ms")
         released.set()
         org.org.stop()
@@ -147,12 +195,21 @@ def limits_and_outages(rig):
 
 def exactly_once(rig):
     """A worker that is killed in the middle of rows with one time reads each row once."""
-    worker = Worker(rig.suite, "salesforce-once", rig.broker, "exactly.once.source.support=enabled", group="once")
+    worker = Worker(
+        rig.suite,
+        "salesforce-once",
+        rig.broker,
+        "exactly.once.source.support=enabled",
+        group="once",
+    )
     with an_org() as org:
         total = 2000 * rig.suite.kills
         for number in range(total):
             org.change(number, age=100, Name=str(number))
-        worker.run("once", config(org, "once", {"exactly.once.support": "required", "batch.max.rows": "20"}))
+        worker.run(
+            "once",
+            config(org, "once", {"exactly.once.support": "required", "batch.max.rows": "20"}),
+        )
         for _ in range(rig.suite.kills):
             before = org.used
             rig.expect(lambda before=before: org.used > before + 10, True)

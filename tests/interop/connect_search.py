@@ -9,7 +9,15 @@ import json
 
 from harness import Suite, free_port
 from harness.opensearch import OpenSearch
-from harness.web import PLAIN_JSON, Response, Rig, Scripted, dead_letters, fetch, run_tests
+from harness.web import (
+    PLAIN_JSON,
+    Response,
+    Rig,
+    Scripted,
+    dead_letters,
+    fetch,
+    run_tests,
+)
 
 CONFLUENT = "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector"
 AIVEN = "io.aiven.kafka.connect.opensearch.OpensearchSinkConnector"
@@ -26,7 +34,10 @@ class SearchRig(Rig):
         super().__init__(suite, "search")
 
     def forward(self, request):
-        if request.headers.get("authorization") != "Basic " + base64.b64encode(b"kafka:s3cret").decode():
+        if (
+            request.headers.get("authorization")
+            != "Basic " + base64.b64encode(b"kafka:s3cret").decode()
+        ):
             return Response(401)
         response = fetch(self.search.port, request)
         if request.path.startswith("/_bulk"):
@@ -51,7 +62,9 @@ class SearchRig(Rig):
 def documents(rig):
     odd = 'a"}\\/ü'
     for topic in ("Docs", "merged", "all"):
-        rig.produce(topic, [("a", {"n": 1}), (odd, {"n": 2}), ("a", {"m": 3}), ("b", {}), ("b", None)])
+        rig.produce(
+            topic, [("a", {"n": 1}), (odd, {"n": 2}), ("a", {"m": 3}), ("b", {}), ("b", None)]
+        )
     rig.worker.run("Docs", rig.config("Docs", DELETES, {"connection.compression": "true"}))
     rig.expect_documents("docs", {"a": {"m": 3}, odd: {"n": 2}})
     rig.worker.run("merged", rig.config("merged", DELETES, {"write.method": "upsert"}))
@@ -69,7 +82,12 @@ def documents(rig):
 
 def mappings(rig):
     def logical(field, kind, name, **more):
-        return {"field": field, "type": kind, "name": f"org.apache.kafka.connect.data.{name}", **more}
+        return {
+            "field": field,
+            "type": kind,
+            "name": f"org.apache.kafka.connect.data.{name}",
+            **more,
+        }
 
     fields = [{"field": "name", "type": "string"}, {"field": "small", "type": "int16"}]
     fields += [logical("day", "int32", "Date"), logical("at", "int64", "Timestamp")]
@@ -79,7 +97,9 @@ def mappings(rig):
     fields = [*fields, {"field": "added", "type": "boolean"}]
     second = {"schema": {"type": "struct", "fields": fields}, "payload": payload | {"added": True}}
     rig.produce("typed", [("gone", None), ("a", first), ("b", second)])
-    rig.worker.run("typed", rig.config("typed", DELETES, {"value.converter.schemas.enable": "true"}))
+    rig.worker.run(
+        "typed", rig.config("typed", DELETES, {"value.converter.schemas.enable": "true"})
+    )
     stored = payload | {"day": 20000 * 86_400_000, "price": 12.34}
     rig.expect_documents("typed", {"a": stored, "b": stored | {"added": True}})
     mapping = rig.search.call("GET", "/typed/_mapping")["typed"]["mappings"]["properties"]
@@ -148,7 +168,10 @@ def data_streams(rig):
         rig.worker.delete(name)
     aiven = {"connector.class": AIVEN, "data.stream.enabled": "true", "key.ignore": "true"}
     rig.worker.run("aiven", rig.config("events", aiven, {"data.stream.prefix": "own"}))
-    rig.expect(lambda: [list(it) for it in rig.search.documents("own-events").values()], [["at", "@timestamp"]] * 2)
+    rig.expect(
+        lambda: [list(it) for it in rig.search.documents("own-events").values()],
+        [["at", "@timestamp"]] * 2,
+    )
     assert rig.search.call("GET", "/_data_stream/own-events")["data_streams"]
     rig.worker.delete("aiven")
     rig.tool("topics", "--delete", "--topic", "events")
@@ -164,14 +187,22 @@ def busy_shards(rig):
     rig.worker.run("busy", rig.config("busy", {"retry.backoff.ms": "10"}))
     rig.expect_committed("busy", 1000)
     assert rig.search.documents("busy") == {str(n % 40): {"n": n} for n in range(960, 1000)}
-    statuses = {item["index"]["status"] for _, body in rig.bulks for item in json.loads(body).get("items", [])}
+    statuses = {
+        item["index"]["status"]
+        for _, body in rig.bulks
+        for item in json.loads(body).get("items", [])
+    }
     assert 429 in statuses, statuses
 
 
 def outages(rig):
-    rig.worker.put("away", rig.config("away", {"connection.password": "wr0ng"}, dead_letters("away")))
+    rig.worker.put(
+        "away", rig.config("away", {"connection.password": "wr0ng"}, dead_letters("away"))
+    )
     rig.expect_failure("away", "401 Unauthorized; check connection.username")
-    refusal = rig.worker.refusal("away", rig.config("away", {"connection.url": "http://u:wr0ng@localhost"}))
+    refusal = rig.worker.refusal(
+        "away", rig.config("away", {"connection.url": "http://u:wr0ng@localhost"})
+    )
     assert "holds a login" in refusal and "wr0ng" not in refusal + rig.worker.said(), refusal
     # The first node is down all the time.
     urls = {"connection.url": f"http://127.0.0.1:{free_port()},{rig.relay.url}"}
@@ -198,7 +229,9 @@ def kills(rig):
     config, expected, total = rig.config("flow", DELETES, {"batch.size": "50"}), {}, 0
     rig.worker.run("flow", config)
     for _ in range(rig.suite.kills):
-        records = [(str(n % 101), None if n % 7 == 0 else {"n": n}) for n in range(total, total + 3000)]
+        records = [
+            (str(n % 101), None if n % 7 == 0 else {"n": n}) for n in range(total, total + 3000)
+        ]
         expected, total, before = expected | dict(records), total + len(records), len(rig.bulks)
         rig.produce("flow", records)
         rig.expect(lambda before=before: len(rig.bulks) > before + 3, True)

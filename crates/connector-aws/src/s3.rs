@@ -62,6 +62,8 @@ struct Bucket {
     /// What a request has that makes an object.
     headers: Vec<(&'static str, String)>,
     part_size: usize,
+    /// The next part takes its memory. The allocator would keep some thirty parts that were freed.
+    last_part: Bytes,
     sends_digest: bool,
     retries: Retries,
     context: Context,
@@ -94,6 +96,7 @@ pub(crate) fn open(config: &Config, context: Context) -> Checked<Box<dyn Store>>
         path,
         headers: headers.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).collect(),
         part_size: config.count("s3.part.size"),
+        last_part: Bytes::new(),
         sends_digest: config.boolean("s3.send.digest"),
         retries: Retries::new(config.count("s3.part.retries"), config.millis("s3.retry.backoff.ms")),
         context,
@@ -140,20 +143,24 @@ impl Bucket {
     }
 
     /// Reads the next part, and returns the request that uploads it.
-    async fn next_part(&self, mut content: Content, path: &str) -> Result<(Call, Content)> {
+    async fn next_part(&mut self, mut content: Content, path: &str) -> Result<(Call, Content)> {
         let (size, sends_digest, mut call) = (self.part_size, self.sends_digest, Call::new(Method::PUT, path));
-        blocking(move || {
-            // Pages that stay unused take no memory, and a vector that grows would be copied.
-            let mut part = Vec::with_capacity(size);
+        // Pages that stay unused take no memory, and a vector that grows would be copied.
+        let mut part = std::mem::take(&mut self.last_part).try_into_mut().map(Vec::from).unwrap_or_default();
+        part.clear();
+        part.reserve_exact(size);
+        let (call, content) = blocking(move || {
             content.by_ref().take(size as u64).read_to_end(&mut part)?;
             call.headers.extend(sends_digest.then(|| ("content-md5", STANDARD.encode(Md5::digest(&part)))));
             call.body = part.into();
             Ok((call, content))
         })
-        .await
+        .await?;
+        self.last_part = call.body.clone();
+        Ok((call, content))
     }
 
-    async fn upload_parts(&self, mut part: Call, mut content: Content, id: &str) -> Result<()> {
+    async fn upload_parts(&mut self, mut part: Call, mut content: Content, id: &str) -> Result<()> {
         let (path, mut list) = (part.path.clone(), String::new());
         for number in 1.. {
             part.query = vec![("partNumber", number.to_string()), ("uploadId", id.to_owned())];

@@ -41,7 +41,11 @@ moto = create_backend_app("s3")
 
 def objects(prefix):
     found = {
-        name: {"body": base64.b64encode(key.value).decode(), "etag": key.etag, "sse": key.encryption}
+        name: {
+            "body": base64.b64encode(key.value).decode(),
+            "etag": key.etag,
+            "sse": key.encryption,
+        }
         for name, key in list(bucket.keys.items())
         if name.startswith(prefix)
     }
