@@ -19,3 +19,10 @@ mod worker;
 pub use herder::fuzz;
 pub use rest::{DEFAULT_PORT, NewConnector, PortInUse, encoded};
 pub use server::{Server, Settings};
+
+/// Reads any bytes as a file of offsets, and as a value in a connector's config.
+#[doc(hidden)]
+pub fn fuzz_worker(bytes: &[u8]) {
+    worker::fuzz(bytes);
+    config::fuzz(&String::from_utf8_lossy(bytes));
+}

@@ -125,3 +125,8 @@ fn look_up(providers: &Properties, reference: &str) -> Result<String, String> {
         Err(error) => Err(error.to_string()),
     }
 }
+
+/// Reads any text as a value with references and URLs. There is no provider, so it opens no file.
+pub(crate) fn fuzz(text: &str) {
+    resolve(&Properties::new(), &[], Properties::from([(String::new(), text.to_owned())])).redactor.redact(text);
+}
