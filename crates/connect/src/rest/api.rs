@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use super::browsers::Browsers;
-use super::call::Call;
+use super::call::{Call, segments};
 use super::connectors::{self, Connectors};
 use super::error::{Refusal, Result, ok, with_error, with_json};
 use super::forward::Peers;
@@ -146,9 +146,9 @@ fn health(health: Health) -> Response<Bytes> {
 fn trouble(health: Health) -> Option<String> {
     match health {
         Health::Healthy => None,
-        Health::Starting(detail) => Some(format!("Worker is still starting up. {detail}")),
+        Health::Starting(detail) => Some(format!("Worker is still starting up: {detail}")),
         Health::Unhealthy(detail) => {
-            Some(format!("Worker was unable to handle this request and may be unable to handle other requests. {detail}"))
+            Some(format!("Worker was unable to handle this request and may be unable to handle other requests: {detail}"))
         }
     }
 }
@@ -185,14 +185,17 @@ impl Api for Rest {
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
         with_error(status, message)
     }
+
+    fn is_open(&self, method: &Method, path: &str) -> bool {
+        // The flows have only requests between workers, and the usual probes.
+        if self.backend().is_some() { routes::is_open(method, path) } else { segments(path).len() > 2 }
+    }
 }
 
 impl Observed for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
-        Box::pin(async move {
-            let Some(backend) = self.backend() else { return String::new() };
-            metrics::text(&backend.herder, &backend.worker_id, format).await
-        })
+        let text = self.backend().map(|backend| metrics::text(&backend.herder, &backend.worker_id, format));
+        Box::pin(std::future::ready(text.unwrap_or_default()))
     }
 
     // A worker that has lost its brokers finds them again without a restart.
