@@ -2,12 +2,13 @@
 //!
 //! It is a worker of Kafka Connect. `server` starts one: `rest` takes requests, `herder` decides what
 //! runs where and keeps that in `storage`, and `worker` runs the connectors and tasks, which it makes
-//! from `plugins` and their `config`.
+//! from `plugins` and their `config`. `flows` starts several workers for MirrorMaker.
 //!
 //! Invariant: it knows no foreign system. Connectors come from the caller.
 //! Invariant: no response shows a secret.
 
 mod config;
+mod flows;
 mod herder;
 mod plugins;
 mod rest;
@@ -15,9 +16,11 @@ mod server;
 mod storage;
 mod worker;
 
+pub use config::is_source_key;
+pub use flows::{FlowSettings, Flows};
 #[doc(hidden)]
 pub use herder::fuzz;
-pub use rest::{DEFAULT_PORT, NewConnector, encoded};
+pub use rest::{DEFAULT_PORT, NewConnector, encoded, is_rest_key};
 pub use server::{Server, Settings};
 
 /// Reads any bytes as a file of offsets, and as a value in a connector's config.

@@ -164,7 +164,7 @@ async fn run(
 }
 
 /// Waits for the brokers, which often start at the same time. A refused login ends the wait.
-async fn cluster_id(config: &WorkerConfig, patience: Duration) -> anyhow::Result<String> {
+pub(crate) async fn cluster_id(config: &WorkerConfig, patience: Duration) -> anyhow::Result<String> {
     let client = client_config(ClientKind::Admin, &config.client_properties(ClientKind::Admin))?;
     let (began, mut has_warned) = (Instant::now(), false);
     loop {

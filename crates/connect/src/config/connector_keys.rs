@@ -117,6 +117,12 @@ pub(super) fn definition(ty: PluginType) -> ConfigDef {
     ConfigDef::new(&keys(ty).map(|(key, _)| key.clone()).collect::<Vec<_>>())
 }
 
+/// Returns whether the worker itself reads a key of a source's config.
+pub fn is_source_key(key: &str) -> bool {
+    let parts = ["transforms.", "predicates.", "topic.creation.", "key.converter.", "value.converter.", "header.converter."];
+    keys(PluginType::Source).any(|(known, _)| known.facts().name == key) || parts.iter().any(|part| key.starts_with(part))
+}
+
 fn check_name(name: &str) -> Result<(), String> {
     match name {
         "" => Err("String may not be empty".to_owned()),

@@ -16,6 +16,7 @@ mod worker_keys;
 
 pub(crate) use self::clients::{Clients, client_config};
 pub(crate) use self::connector::{ConnectorConfig, Stage, Transform};
+pub use self::connector_keys::is_source_key;
 pub(crate) use self::infos::describe;
 pub(crate) use self::references::{Redactor, Resolved, fuzz};
 pub(crate) use self::secrets::{hide_secrets, restore_secrets};

@@ -47,7 +47,7 @@ const KEYS: [&str; 11] = [
 ];
 
 /// Returns whether this file reads the key.
-pub(crate) fn is_rest_key(key: &str) -> bool {
+pub fn is_rest_key(key: &str) -> bool {
     let is_for_tls = |prefix| key.strip_prefix(prefix).is_some_and(|key| key.starts_with("ssl."));
     KEYS.contains(&key) || is_for_tls(TLS_PREFIX) || is_for_tls(ADMIN_TLS_PREFIX)
 }

@@ -34,7 +34,7 @@ pub use self::bodies::NewConnector;
 use self::browsers::Browsers;
 pub use self::call::encoded;
 pub use self::config::DEFAULT_PORT;
-pub(crate) use self::config::is_rest_key;
+pub use self::config::is_rest_key;
 use self::config::{Endpoint, RestConfig};
 use self::forward::Peers;
 pub(crate) use self::loggers::set_level;
