@@ -35,7 +35,7 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("connector-file", &["connect-api", "wire"]),
     ("connector-http", &["connect-api", "connect-converters", "security", "service", "wire"]),
     ("connector-jdbc", &["connect-api", "security", "wire"]),
-    ("connector-mirror", &["client", "connect", "connect-api", "security", "service", "wire"]),
+    ("connector-mirror", &["cli", "client", "connect", "connect-api", "service", "wire"]),
     ("connector-mongodb", &["connect-api", "security", "wire"]),
     ("connector-mysql", &["client", "connect-api", "connector-capture", "connector-jdbc", "security", "wire"]),
     ("connector-postgres", &["connect-api", "connector-capture", "connector-jdbc", "security", "wire"]),

@@ -1,0 +1,58 @@
+//! Translates an offset that no run covers, by reading both logs from a known pair of offsets.
+//!
+//! That is needed among the records that Java has copied, and where syncs were lost or forgotten. It is
+//! safe because it passes a record of the target only if it equals the next one that the group has read
+//! in the source. At the first difference it stops, which leaves the group behind.
+
+use std::time::Duration;
+
+use ottla_client::{ConsumerError, ConsumerRecord};
+use ottla_connect_api::{Result, TimestampType, TopicPartition};
+use tokio::time::timeout;
+
+use super::reader::Reader;
+use crate::flow::{Flow, Side};
+use crate::runs::Pair;
+
+const LIMIT: Duration = Duration::from_secs(5);
+/// A fetch that waits at the end of one partition would hold up the next comparison.
+const QUICK: (&str, &str) = ("fetch.max.wait.ms", "50");
+
+pub(super) struct Comparison {
+    source: Reader,
+    target: Reader,
+}
+
+impl Comparison {
+    pub(super) async fn connect(flow: &Flow) -> Result<Comparison> {
+        let source = Reader::connect(flow, Side::Source, &[QUICK]).await?;
+        Ok(Comparison { source, target: Reader::connect(flow, Side::Target, &[QUICK, ("isolation.level", "read_committed")]).await? })
+    }
+
+    /// Moves `pair` towards `offset` in the source, and returns whether more time would get it further.
+    pub(super) async fn advance(&mut self, partitions: [&TopicPartition; 2], pair: &mut Pair, offset: i64) -> Result<bool, ConsumerError> {
+        let start = *pair;
+        let walk = async {
+            self.source.seek(partitions[0], Some(pair.upstream))?;
+            self.target.seek(partitions[1], Some(pair.downstream))?;
+            let (source_end, target_end) = (offset.min(self.source.stable_end().await?), self.target.stable_end().await?);
+            while let Some(original) = self.source.next(source_end).await? {
+                let Some(copy) = self.target.next(target_end).await?.filter(|copy| is_copy(&original, copy)) else { break };
+                *pair = Pair { upstream: original.offset + 1, downstream: copy.offset + 1 };
+            }
+            Ok(())
+        };
+        match timeout(LIMIT, walk).await {
+            // Retention has taken the records on one side.
+            Ok(Ok(()) | Err(ConsumerError::OffsetOutOfRange { .. })) => Ok(false),
+            Ok(Err(error)) => Err(error),
+            Err(_) => Ok(*pair != start),
+        }
+    }
+}
+
+fn is_copy(original: &ConsumerRecord, copy: &ConsumerRecord) -> bool {
+    let has_own_time = copy.timestamp_type == TimestampType::LogAppendTime || original.timestamp < 0;
+    (has_own_time || original.timestamp == copy.timestamp)
+        && (&original.key, &original.value, &original.headers) == (&copy.key, &copy.value, &copy.headers)
+}

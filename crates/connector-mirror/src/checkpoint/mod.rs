@@ -1,0 +1,130 @@
+//! `MirrorCheckpointConnector`, which divides the source's groups among its tasks. A task works in
+//! `rounds`: it reads the offset syncs with a `reader`, translates by them or by a `comparison` of
+//! records, and gives the target's groups the `commits`.
+//!
+//! Source: `MirrorCheckpointConnector`, `MirrorCheckpointTask`.
+
+mod commits;
+mod comparison;
+mod reader;
+mod rounds;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ottla_client::admin::{GroupListing, ListGroupsFilter};
+use ottla_connect_api::{
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Properties, Result, SourceBatch, SourceConnector, SourceTask,
+};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::rounds::Rounds;
+use crate::flow::{Flow, Side, interval};
+use crate::formats::{Checkpoint, check_offsets, json_map};
+use crate::topics::{ensure_compacted, ensure_offset_syncs};
+
+const ASSIGNED: &str = "task.assigned.groups";
+const LONGEST_POLL: Duration = Duration::from_millis(500);
+
+pub(crate) struct MirrorCheckpoint;
+
+fn is_active(config: &Config) -> bool {
+    config.boolean("enabled") && config.boolean("emit.offset-syncs.enabled") && interval(config, "emit.checkpoints").is_some()
+}
+
+#[async_trait]
+impl Connector for MirrorCheckpoint {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        let mut problems = Flow::problems(config, true);
+        let key = "sync.group.offsets.enabled";
+        if config.boolean("enabled") && config.boolean(key) && !is_active(config) {
+            problems.push(ConfigProblem::new(key, format!("{key} needs emit.checkpoints.enabled and emit.offset-syncs.enabled.")));
+        }
+        problems
+    }
+
+    async fn task_configs(&mut self, config: &Config, context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+        if !is_active(config) {
+            return Ok(Vec::new());
+        }
+        let flow = Flow::new(config, &context.admin)?;
+        let (source, target) = (flow.admin(Side::Source).await?, flow.admin(Side::Target).await?);
+        ensure_compacted(&flow, Side::Target, &target, &flow.checkpoints_topic(), "checkpoints.topic.replication.factor").await?;
+        ensure_offset_syncs(&flow, &source, &target).await?;
+        let listed = source.list_groups(&ListGroupsFilter::default()).await;
+        let listed = listed.map_err(|error| flow.failure(Side::Source, "list the groups", &error))?;
+        for (broker, error) in &listed.errors {
+            context.warn(&flow.failure(Side::Source, &format!("list the groups of the broker {broker}"), error).to_string());
+        }
+        let is_chosen = |it: &GroupListing| ["", "consumer", "streams"].contains(&it.protocol.as_str()) && flow.selects_group(&it.group_id);
+        let names: BTreeSet<String> = listed.groups.into_iter().filter(is_chosen).map(|group| group.group_id).collect();
+        let mut groups = Vec::new();
+        for group in names {
+            // After an error the group stays, and its task reports what is wrong.
+            let offsets = source.list_group_offsets(&group, None, false).await;
+            if offsets.is_ok_and(|offsets| !offsets.keys().any(|partition| flow.selects_topic(&partition.topic))) {
+                continue;
+            } else if group.contains(',') {
+                context.warn(&format!("the group {group} gets no checkpoints, because {ASSIGNED} cannot hold a name with a comma"));
+                continue;
+            }
+            groups.push(group);
+        }
+        let shares = groups.chunks(groups.len().div_ceil(max_tasks).max(1));
+        let task =
+            |(index, share): (usize, &[String])| [(ASSIGNED.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
+        Ok(shares.enumerate().map(task).map(Properties::from).collect())
+    }
+
+    fn refresh_interval(&self, config: &Config) -> Option<Duration> {
+        interval(config, "refresh.groups").filter(|_| is_active(config))
+    }
+}
+
+#[async_trait]
+impl SourceConnector for MirrorCheckpoint {
+    async fn start_task(&self, config: &Config, context: Context, _offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+        let flow = Flow::new(config, &context.admin)?;
+        let groups = config.originals().get(ASSIGNED).iter().flat_map(|all| all.split(',')).map(str::to_owned).collect();
+        let (topic, (sender, checkpoints), mut rounds) = (flow.checkpoints_topic(), mpsc::channel(1), JoinSet::new());
+        rounds.spawn(Rounds::start(flow, groups, context).await?.run(sender));
+        Ok(Box::new(Task { topic, checkpoints, rounds }))
+    }
+
+    async fn alter_offsets(&self, _config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+        check_offsets(offsets, &["group", "topic", "partition"], false)
+    }
+}
+
+/// A round may take longer than a poll should, so the rounds run beside the task.
+struct Task {
+    topic: String,
+    checkpoints: mpsc::Receiver<Vec<Checkpoint>>,
+    rounds: JoinSet<Result<()>>,
+}
+
+#[async_trait]
+impl SourceTask for Task {
+    async fn poll(&mut self) -> Result<SourceBatch> {
+        let mut batch = SourceBatch::default();
+        let Ok(received) = timeout(LONGEST_POLL, self.checkpoints.recv()).await else { return Ok(batch) };
+        let Some(checkpoints) = received else {
+            self.rounds.join_next().await.transpose().map_err(ConnectError::failed)?.transpose()?;
+            return Err(ConnectError::failed("the task has no more work; restart the connector"));
+        };
+        for checkpoint in checkpoints {
+            batch.records.push(checkpoint.record(&self.topic));
+            let Checkpoint { group, partition, .. } = checkpoint;
+            let key = json_map(&[("partition", partition.partition.into()), ("topic", partition.topic.into()), ("group", group.into())]);
+            batch.offsets.insert(key, json_map(&[("offset", 0.into())]));
+        }
+        Ok(batch)
+    }
+
+    async fn stop(&mut self) {
+        self.rounds.shutdown().await;
+    }
+}

@@ -1,0 +1,54 @@
+//! Reads one partition, record by record, up to an offset.
+
+use std::time::Duration;
+use std::vec;
+
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::{Admin, Consumer, ConsumerError, ConsumerRecord};
+use ottla_connect_api::{Result, TopicPartition};
+
+use crate::flow::{Flow, Side};
+
+/// How long it takes to notice that only markers were left before the end.
+const POLL: Duration = Duration::from_millis(20);
+
+pub(super) struct Reader {
+    consumer: Consumer,
+    partition: TopicPartition,
+    fetched: vec::IntoIter<ConsumerRecord>,
+}
+
+impl Reader {
+    pub(super) async fn connect(flow: &Flow, side: Side, fixed: &[(&str, &str)]) -> Result<Reader> {
+        let consumer = flow.consumer(side, fixed).await?;
+        Ok(Reader { consumer, partition: TopicPartition::new("", 0), fetched: vec::IntoIter::default() })
+    }
+
+    /// `None` is the start of the log.
+    pub(super) fn seek(&mut self, partition: &TopicPartition, offset: Option<i64>) -> Result<(), ConsumerError> {
+        (self.partition, self.fetched) = (partition.clone(), vec::IntoIter::default());
+        self.consumer.assign([partition.clone()]);
+        match offset {
+            Some(offset) => self.consumer.seek(partition, offset),
+            None => self.consumer.seek_to_beginning(std::slice::from_ref(partition)),
+        }
+    }
+
+    /// Returns the offset up to which all transactions have ended.
+    pub(super) async fn stable_end(&self) -> Result<i64, ConsumerError> {
+        let (admin, latest) = (Admin::new(self.consumer.cluster().clone()), [(self.partition.clone(), OffsetSpec::Latest)].into());
+        let listed = admin.list_offsets(&latest, IsolationLevel::ReadCommitted).await.remove(&self.partition);
+        Ok(listed.transpose()?.map_or(0, |listed| listed.offset))
+    }
+
+    /// Returns the next record, unless none is left before `end`. The caller limits the time.
+    pub(super) async fn next(&mut self, end: i64) -> Result<Option<ConsumerRecord>, ConsumerError> {
+        loop {
+            match self.fetched.as_slice().first() {
+                Some(record) if record.offset < end => return Ok(self.fetched.next()),
+                None if self.consumer.position(&self.partition).await? < end => self.fetched = self.consumer.poll(POLL).await?.into_iter(),
+                _ => return Ok(None),
+            }
+        }
+    }
+}

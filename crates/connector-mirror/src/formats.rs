@@ -1,0 +1,167 @@
+//! The records of the internal topics, and the offsets that the worker stores for the connectors.
+//!
+//! Source: `OffsetSync`, `Checkpoint`, `Heartbeat`, `MirrorUtils`.
+//!
+//! Differs: an offset sync has a header with runs, which Java does not look at.
+
+use bytes::{Buf, BufMut, Bytes};
+use ottla_connect_api::{ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value};
+use ottla_wire::common::clock::{Clock, SystemClock};
+
+use crate::runs::{Pair, Run};
+
+/// Its value has four int64 for each run: `from`, `upstream`, `downstream` and `count`.
+const RUNS_HEADER: &[u8] = b"ottla.runs";
+const VERSION: i16 = 0;
+/// No log gets this far, and the sum of two such numbers does not overflow.
+const MAX_OFFSET: i64 = 1 << 61;
+
+/// Kafka's protocol has limited the length of each string that gets here.
+fn put_string(bytes: &mut Vec<u8>, text: &str) {
+    bytes.put_i16(text.len() as i16);
+    bytes.put_slice(text.as_bytes());
+}
+
+fn string(bytes: &mut &[u8]) -> Option<String> {
+    let length = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
+    let (text, rest) = bytes.split_at_checked(length)?;
+    *bytes = rest;
+    String::from_utf8(text.to_vec()).ok()
+}
+
+fn offset(bytes: &mut &[u8]) -> Option<i64> {
+    bytes.try_get_i64().ok().filter(|offset| (0..MAX_OFFSET).contains(offset))
+}
+
+fn partition(bytes: &mut &[u8]) -> Option<TopicPartition> {
+    Some(TopicPartition::new(string(bytes)?, bytes.try_get_i32().ok()?))
+}
+
+pub(crate) fn sync_key(partition: &TopicPartition) -> Vec<u8> {
+    let mut key = Vec::new();
+    put_string(&mut key, &partition.topic);
+    key.put_i32(partition.partition);
+    key
+}
+
+/// Returns the value and the header of an offset sync. The value names the last record of the runs.
+pub(crate) fn sync_value(runs: &[Run]) -> Option<(Vec<u8>, RecordHeader)> {
+    let end = runs.last()?.end();
+    let numbers = runs.iter().flat_map(|run| [run.from, run.upstream, run.downstream, run.count]);
+    let header = RecordHeader { key: Bytes::from_static(RUNS_HEADER), value: Some(numbers.flat_map(i64::to_be_bytes).collect()) };
+    Some(([end.upstream - 1, end.downstream - 1].map(i64::to_be_bytes).concat(), header))
+}
+
+pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<Run>> {
+    let (bytes, mut runs) = (&mut bytes, Vec::new());
+    while !bytes.is_empty() {
+        let run = Run { from: offset(bytes)?, upstream: offset(bytes)?, downstream: offset(bytes)?, count: offset(bytes)? };
+        runs.push(Some(run).filter(|run| run.from <= run.upstream && run.count > 0)?);
+    }
+    Some(runs)
+}
+
+/// Reads an offset sync. One of Java's is a run of one record.
+pub(crate) fn read_sync(mut key: &[u8], mut value: &[u8], headers: &[RecordHeader]) -> Option<(TopicPartition, Vec<Run>)> {
+    let (upstream, downstream) = (offset(&mut value)?, offset(&mut value)?);
+    let runs = headers.iter().find(|header| header.key == RUNS_HEADER).and_then(|header| read_runs(header.value.as_ref()?));
+    Some((partition(&mut key)?, runs.unwrap_or_else(|| vec![Run { from: upstream, upstream, downstream, count: 1 }])))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Checkpoint {
+    pub(crate) group: String,
+    /// As the target calls it.
+    pub(crate) partition: TopicPartition,
+    pub(crate) offsets: Pair,
+    pub(crate) metadata: String,
+}
+
+impl Checkpoint {
+    pub(crate) fn read(mut key: &[u8], mut value: &[u8]) -> Option<Checkpoint> {
+        let (group, partition, value) = (string(&mut key)?, partition(&mut key)?, &mut value);
+        value.try_get_i16().ok().filter(|version| *version == VERSION)?;
+        let offsets = Pair { upstream: offset(value)?, downstream: offset(value)? };
+        Some(Checkpoint { group, partition, offsets, metadata: string(value)? })
+    }
+
+    pub(crate) fn record(&self, topic: &str) -> Record {
+        let (mut key, mut value) = (Vec::new(), VERSION.to_be_bytes().to_vec());
+        put_string(&mut key, &self.group);
+        key.extend(sync_key(&self.partition));
+        value.put_i64(self.offsets.upstream);
+        value.put_i64(self.offsets.downstream);
+        put_string(&mut value, &self.metadata);
+        record(topic, key, value, SystemClock::new().now_ms())
+    }
+}
+
+pub(crate) fn heartbeat(topic: &str, source: &str, target: &str, timestamp: i64) -> Record {
+    let (mut key, mut value) = (Vec::new(), VERSION.to_be_bytes().to_vec());
+    put_string(&mut key, source);
+    put_string(&mut key, target);
+    value.put_i64(timestamp);
+    record(topic, key, value, timestamp)
+}
+
+fn record(topic: &str, key: Vec<u8>, value: Vec<u8>, timestamp: i64) -> Record {
+    let data = |bytes: Vec<u8>| Data::new(Schema::shared(Type::Bytes, false), Value::Bytes(bytes.into()));
+    let mut record = Record::new(topic, data(key), data(value));
+    (record.partition, record.timestamp) = (Some(0), Some(timestamp));
+    record
+}
+
+/// Returns a source partition or an offset in it, with its keys in this order.
+pub(crate) fn json_map(entries: &[(&str, serde_json::Value)]) -> JsonMap {
+    entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
+}
+
+/// Checks the offsets that a user wants to store. `keys` are those of the connector's partitions.
+pub(crate) fn check_offsets(offsets: &[(JsonMap, Option<JsonMap>)], keys: &[&str], is_position: bool) -> Result<bool> {
+    for (partition, offset) in offsets.iter().filter_map(|(partition, offset)| Some((partition, offset.as_ref()?))) {
+        let fits = |key: &str| partition.get(key).is_some_and(|value| if key == "partition" { value.is_u64() } else { value.is_string() });
+        if let Some(key) = keys.iter().find(|key| !fits(key)) {
+            let kind = if *key == "partition" { "a number that is not negative" } else { "a string" };
+            return Err(ConnectError::config(format!("A source partition needs the key '{key}' with {kind}")));
+        }
+        let (allowed, kind) = if is_position { (0..MAX_OFFSET, "that of the last record that was copied") } else { (0..1, "0") };
+        if !offset.get("offset").and_then(serde_json::Value::as_i64).is_some_and(|offset| allowed.contains(&offset)) {
+            return Err(ConnectError::config(format!("A source offset needs the key 'offset' with a number, which is {kind}")));
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn java_reads_a_sync_as_the_last_record_of_its_runs() {
+        let runs = [Run { from: 0, upstream: 2, downstream: 0, count: 3 }, Run { from: 5, upstream: 7, downstream: 4, count: 2 }];
+        let (partition, (value, header)) = (TopicPartition::new("t", 1), sync_value(&runs).unwrap());
+        let key = sync_key(&partition);
+        assert_eq!((&key[..], &value[..]), (&b"\0\x01t\0\0\0\x01"[..], &b"\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x05"[..]));
+        assert_eq!(read_sync(&key, &value, &[header]), Some((partition.clone(), runs.to_vec())));
+        assert_eq!(read_sync(&key, &value, &[]), Some((partition, vec![Run { from: 8, upstream: 8, downstream: 5, count: 1 }])));
+    }
+
+    proptest! {
+        #[test]
+        fn a_checkpoint_is_read_as_it_was_written(group in ".{0,9}", metadata in ".{0,9}", upstream in 0..MAX_OFFSET) {
+            let offsets = Pair { upstream, downstream: 7 };
+            let checkpoint = Checkpoint { group, partition: TopicPartition::new("A.t", 3), offsets, metadata };
+            let record = checkpoint.record("checkpoints");
+            let (Value::Bytes(key), Value::Bytes(value)) = (record.key.value, record.value.value) else { panic!("not bytes") };
+            prop_assert_eq!(Checkpoint::read(&key, &value[..value.len() - 1]), None);
+            prop_assert_eq!(Checkpoint::read(&key, &value), Some(checkpoint));
+        }
+
+        #[test]
+        fn no_bytes_cause_a_panic(numbers in prop::collection::vec(prop_oneof![9 => 0..9i64, 1 => any::<i64>()], 0..5).prop_map(|it| it.repeat(4))) {
+            crate::fuzz(&numbers.into_iter().flat_map(i64::to_be_bytes).collect::<Vec<_>>());
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! `ottla mirror-maker`, which runs the flows of a file. `plan` reads that file.
+//!
+//! Standard output gets one line, when all flows have started. If they cannot start, standard error
+//! gets the reason in one line.
+//!
+//! Source: `MirrorMaker`.
+
+mod plan;
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::ExitCode;
+
+use anyhow::{Context, anyhow};
+use clap::{Arg, Command, ValueHint};
+use ottla_cli::args::{self, Options, flag, value, values};
+use ottla_cli::connect::properties_file;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::help::{help, version};
+use ottla_cli::session::Session;
+use ottla_connect::{FlowSettings, Flows};
+use ottla_connect_api::{Plugin, Properties};
+use ottla_service::loggers::{self, LogFormat};
+use ottla_service::open_files;
+use ottla_service::signals::StopSignals;
+use tracing::warn;
+
+use self::plan::Plan;
+
+/// Returns the command line of `ottla mirror-maker`.
+pub fn command() -> Command {
+    let file = Arg::new("mirror-file").value_name("FILE").num_args(0..).value_hint(ValueHint::FilePath);
+    let command = args::command("mirror-maker", "Copy topics and the offsets of groups between clusters, continuously")
+        .override_usage("ottla mirror-maker FILE [--clusters ALIAS...]")
+        .arg(file.help("The properties of the clusters and flows, as for MirrorMaker 2"))
+        .args([
+            values("clusters", "ALIAS", "Run only the flows to these clusters"),
+            value("override", "KEY=VALUE", "Set one property, over the file; may be repeated"),
+            value("log-format", "FORMAT", "Write log messages as lines of text (the default) or as one JSON object a line")
+                .value_parser(["text", "json"]),
+            flag("until-stdin-ends", "Stop when standard input ends: then it does not outlive the program that started it"),
+        ])
+        .after_help(
+            "It runs until SIGTERM or Ctrl-C. The smallest file is:\n  \
+             clusters=A,B\n  \
+             A.bootstrap.servers=localhost:9092\n  \
+             B.bootstrap.servers=localhost:9192\n  \
+             A->B.enabled=true\n\n\
+             Examples:\n  \
+             ottla mirror-maker mm2.properties\n  \
+             ottla mirror-maker mm2.properties --clusters B",
+        );
+    args::with_general_args(command)
+}
+
+/// Runs the command with the arguments after its name.
+pub fn main(words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
+    let mut session = Session::of_process("ottla mirror-maker".to_owned(), Exit(2));
+    let result = run(&mut session, words, plugins);
+    session.conclude(result).into()
+}
+
+fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> anyhow::Result<Exit> {
+    let words = args::utf8(words)?;
+    session.hide_secrets_of(&words);
+    let options = Options::parse(command(), &words, false)?;
+    let like_kafka = session.compat();
+    session.choose(&options);
+    if options.has("help") {
+        return help(session, command(), true, true);
+    }
+    if options.has("version") {
+        return version(session);
+    }
+    let [path] = options.stray() else { return Err(Usage::new("name one properties file, before --clusters").into()) };
+    let mut properties = properties_file(session, path)?;
+    for text in options.values("override") {
+        let (key, value) = text.split_once('=').ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
+        properties.insert(key.trim().to_owned(), value.to_owned());
+    }
+    let targets: Vec<&str> = options.values("clusters").into_iter().collect();
+    let Plan { flows, rest, warnings } = Plan::new(&properties, &targets, like_kafka).with_context(|| path.clone())?;
+    let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
+    loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
+    warnings.iter().for_each(|warning| warn!("{warning}"));
+    open_files::raise_limit();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(flows, rest, plugins, like_kafka, options.has("until-stdin-ends")));
+    runtime.shutdown_background();
+    result.map(|()| Exit::SUCCESS)
+}
+
+async fn serve(
+    settings: Vec<FlowSettings>,
+    rest: Option<Properties>,
+    plugins: Vec<Plugin>,
+    like_kafka: bool,
+    until_stdin_ends: bool,
+) -> anyhow::Result<()> {
+    let mut stop = StopSignals::new(until_stdin_ends)?;
+    let names: Vec<_> = settings.iter().map(FlowSettings::name).collect();
+    let mut flows = Flows::start(settings, rest, plugins, like_kafka).await?;
+    let work = async {
+        flows.ready().await?;
+        let _ = writeln!(std::io::stdout(), "mirror-maker ready for {}", names.join(", "));
+        Err(flows.failed().await)
+    };
+    let result = tokio::select! {
+        result = work => result,
+        () = stop.received() => Ok(()),
+    };
+    tokio::select! {
+        () = flows.stop() => result,
+        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+    }
+}

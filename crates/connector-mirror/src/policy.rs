@@ -1,0 +1,83 @@
+//! The names of copies and of internal topics.
+//!
+//! Source: `DefaultReplicationPolicy`, `IdentityReplicationPolicy`, `MirrorSourceConnector.isCycle`.
+
+use ottla_connect_api::Config;
+
+use crate::keys::IDENTITY_POLICY;
+
+pub(crate) const HEARTBEATS: &str = "heartbeats";
+
+pub(crate) struct Policy {
+    pub(crate) is_identity: bool,
+    separator: String,
+    internal_separator: String,
+}
+
+impl Policy {
+    pub(crate) fn new(config: &Config) -> Policy {
+        let separator = config.string("replication.policy.separator").to_owned();
+        let is_shared = config.boolean("replication.policy.internal.topic.separator.enabled");
+        let internal_separator = if is_shared { separator.clone() } else { ".".to_owned() };
+        Policy { is_identity: config.string("replication.policy.class") == IDENTITY_POLICY, separator, internal_separator }
+    }
+
+    /// Heartbeats have a prefix under both policies, because their names tell the way they took.
+    fn has_prefix(&self, topic: &str) -> bool {
+        !self.is_identity || topic.ends_with(HEARTBEATS)
+    }
+
+    pub(crate) fn remote_topic(&self, source: &str, topic: &str) -> String {
+        if self.has_prefix(topic) { format!("{source}{}{topic}", self.separator) } else { topic.to_owned() }
+    }
+
+    /// Returns whether a topic's name says that its records have been in this cluster.
+    pub(crate) fn has_passed(&self, topic: &str, cluster: &str) -> bool {
+        // An alias may contain the separator, so the name is not split at it.
+        let (separator, prefix) = (&self.separator, format!("{cluster}{}", self.separator));
+        self.has_prefix(topic) && (topic.starts_with(&prefix) || topic.contains(&format!("{separator}{prefix}")))
+    }
+
+    pub(crate) fn is_heartbeats(&self, topic: &str) -> bool {
+        topic.strip_suffix(HEARTBEATS).is_some_and(|way| way.is_empty() || way.ends_with(&self.separator))
+    }
+
+    pub(crate) fn is_internal(&self, topic: &str) -> bool {
+        let is_of_mirror = topic.starts_with("mm2") && topic.ends_with(&format!("{}internal", self.internal_separator));
+        is_of_mirror || topic.ends_with(&self.checkpoints_topic("")) || topic.starts_with("__") || topic.starts_with('.')
+    }
+
+    pub(crate) fn offset_syncs_topic(&self, other_cluster: &str) -> String {
+        ["mm2-offset-syncs", other_cluster, "internal"].join(&self.internal_separator)
+    }
+
+    pub(crate) fn checkpoints_topic(&self, source: &str) -> String {
+        [source, "checkpoints", "internal"].join(&self.internal_separator)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn policy(is_identity: bool, separator: &str) -> Policy {
+        Policy { is_identity, separator: separator.to_owned(), internal_separator: separator.to_owned() }
+    }
+
+    #[test]
+    fn a_name_tells_the_clusters_that_a_topic_has_passed() {
+        let default = policy(false, ".");
+        assert_eq!(default.remote_topic("A", "B.orders"), "A.B.orders");
+        assert!(default.has_passed("B.orders", "B") && default.has_passed("C.B.orders", "B") && default.has_passed("eu.1.orders", "eu.1"));
+        assert!(!default.has_passed("orders.B", "B") && !default.has_passed("AB.orders", "B"));
+    }
+
+    #[test]
+    fn the_identity_policy_prefixes_only_heartbeats() {
+        let identity = policy(true, "_");
+        assert_eq!([identity.remote_topic("A", "orders"), identity.remote_topic("A", "heartbeats")], ["orders", "A_heartbeats"]);
+        assert!(!identity.has_passed("B_orders", "B") && identity.has_passed("B_heartbeats", "B"));
+        assert!(identity.is_heartbeats("B_heartbeats") && !identity.is_heartbeats("myheartbeats"));
+        assert!(identity.is_internal("A_checkpoints_internal") && identity.is_internal(&identity.offset_syncs_topic("B")));
+    }
+}

@@ -1,0 +1,211 @@
+//! Where the copies of a partition's records are, and the translation of an offset by that.
+//!
+//! Differs: `OffsetSyncStore` keeps 64 single pairs of offsets, so a group goes back to the last pair
+//! before it. A run covers all records that follow each other on both sides.
+
+/// The least number of runs that a partition may keep.
+pub(crate) const FEWEST_RUNS: usize = 64;
+
+/// Records that have consecutive offsets in the source and in the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    /// The source has nothing to copy from this offset up to `upstream`.
+    pub(crate) from: i64,
+    pub(crate) upstream: i64,
+    pub(crate) downstream: i64,
+    pub(crate) count: i64,
+}
+
+/// An offset in the source, and one in the target from which a reader misses nothing after it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pair {
+    pub(crate) upstream: i64,
+    pub(crate) downstream: i64,
+}
+
+impl Run {
+    pub(crate) fn end(&self) -> Pair {
+        Pair { upstream: self.upstream + self.count, downstream: self.downstream + self.count }
+    }
+
+    /// Takes in the next run if it continues this one, and returns whether it does.
+    pub(crate) fn extend(&mut self, next: &Run) -> bool {
+        let continues = self.end() == Pair { upstream: next.upstream, downstream: next.downstream };
+        self.count += if continues { next.count } else { 0 };
+        continues
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Translation {
+    Exact(i64),
+    /// No run covers the offset.
+    Between {
+        /// The end of the run before it.
+        before: Option<Pair>,
+        /// Where the run after it begins in the target.
+        after: Option<i64>,
+    },
+}
+
+/// The runs of one partition, which ascend on both sides.
+#[derive(Default)]
+pub(crate) struct Runs(Vec<Run>);
+
+impl Runs {
+    /// Adds the newest run, and keeps at most `limit`.
+    pub(crate) fn add(&mut self, run: Run, limit: usize) {
+        // A task that starts again copies all from there once more, so the later copies suffice.
+        self.0.truncate(self.0.partition_point(|old| old.upstream < run.from));
+        if let Some(last) = self.0.last_mut() {
+            last.count = last.count.min(run.from - last.upstream);
+        }
+        // The target has lost records or was made again, so the old runs may point at other records.
+        if self.0.last().is_some_and(|last| last.end().downstream > run.downstream) {
+            self.0.clear();
+        }
+        if !self.0.last_mut().is_some_and(|last| last.extend(&run)) {
+            self.0.push(run);
+        }
+        self.limit(limit);
+    }
+
+    /// Forgets every second run of the older half. A group there falls back to the run before.
+    pub(crate) fn limit(&mut self, limit: usize) {
+        while self.0.len() > limit.max(FEWEST_RUNS) {
+            let (half, mut index) = (self.0.len() / 2, 0..);
+            self.0.retain(|_| index.next().is_some_and(|index| index >= half || index % 2 == 0));
+            self.0.shrink_to(limit + 1);
+        }
+    }
+
+    pub(crate) fn translate(&self, offset: i64) -> Translation {
+        let (earlier, later) = self.0.split_at(self.0.partition_point(|run| run.from <= offset));
+        match earlier.last() {
+            Some(run) if offset <= run.end().upstream => Translation::Exact(run.downstream + (offset - run.upstream).max(0)),
+            last => Translation::Between { before: last.map(Run::end), after: later.first().map(|run| run.downstream) },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[derive(Clone, Copy, Debug)]
+    enum Step {
+        Copy(usize),
+        /// The target gets a marker, or the records of an aborted transaction.
+        Marker,
+        /// The task starts again so many records earlier.
+        Restart(usize),
+        /// Records are copied, and the notes about them are lost.
+        Unnoted(usize),
+        /// Java copies records, and notes only the last.
+        Java(usize),
+        TargetMadeAgain,
+    }
+
+    /// The source's offsets that have records, and for each offset of the target what it is a copy of.
+    struct Model {
+        source: Vec<i64>,
+        target: Vec<Option<i64>>,
+        /// How many of the source's records the task has passed.
+        passed: usize,
+        runs: Runs,
+    }
+
+    impl Model {
+        fn run(gaps: &[i64], steps: &[Step], limit: usize) -> Model {
+            let source = gaps.iter().scan(-1, |offset, gap| Some(*offset + 1 + gap).inspect(|next| *offset = *next)).collect();
+            let mut model = Model { source, target: Vec::new(), passed: 0, runs: Runs::default() };
+            for step in steps {
+                match *step {
+                    Step::Copy(count) => model.copy(count).into_iter().for_each(|run| model.runs.add(run, limit)),
+                    Step::Marker => model.target.push(None),
+                    Step::Restart(back) => {
+                        model.passed = model.passed.saturating_sub(back);
+                        model.copy(1).into_iter().for_each(|run| model.runs.add(run, limit));
+                    }
+                    Step::Unnoted(count) => drop(model.copy(count)),
+                    Step::Java(count) => {
+                        model.copy(count).pop().into_iter().for_each(|run| model.runs.add(Run { from: run.upstream, ..run }, limit));
+                    }
+                    Step::TargetMadeAgain if model.passed < model.source.len() => {
+                        model.target.clear();
+                        model.copy(1).into_iter().for_each(|run| model.runs.add(run, limit));
+                    }
+                    Step::TargetMadeAgain => {}
+                }
+            }
+            model
+        }
+
+        fn copy(&mut self, count: usize) -> Vec<Run> {
+            let mut runs = Vec::new();
+            for index in self.passed..(self.passed + count).min(self.source.len()) {
+                let from = index.checked_sub(1).map_or(0, |before| self.source[before] + 1);
+                runs.push(Run { from, upstream: self.source[index], downstream: self.target.len() as i64, count: 1 });
+                self.target.push(Some(self.source[index]));
+            }
+            self.passed += runs.len();
+            runs
+        }
+
+        fn translated(&self, offset: i64) -> Option<usize> {
+            match self.runs.translate(offset) {
+                Translation::Exact(downstream) => Some(downstream as usize),
+                Translation::Between { before, .. } => before.map(|pair| pair.downstream as usize),
+            }
+        }
+
+        fn end(&self) -> i64 {
+            self.source.last().map_or(0, |last| last + 3)
+        }
+    }
+
+    fn gaps() -> impl Strategy<Value = Vec<i64>> {
+        prop::collection::vec(prop_oneof![2 => Just(0), 1 => 1..4i64], 1..400)
+    }
+
+    fn noted() -> impl Strategy<Value = Step> {
+        prop_oneof![4 => (1..30usize).prop_map(Step::Copy), 2 => Just(Step::Marker), 1 => (0..20usize).prop_map(Step::Restart)]
+    }
+
+    fn any_step() -> impl Strategy<Value = Step> {
+        let (unnoted, java) = ((1..20usize).prop_map(Step::Unnoted), (1..20usize).prop_map(Step::Java));
+        prop_oneof![30 => noted(), 5 => unnoted, 5 => java, 1 => Just(Step::TargetMadeAgain)]
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn a_group_never_misses_a_record(gaps in gaps(), steps in prop::collection::vec(any_step(), 0..50)) {
+            let mut model = Model::run(&gaps, &steps, FEWEST_RUNS);
+            prop_assert!(model.runs.0.len() <= FEWEST_RUNS);
+            model.copy(gaps.len());
+            for offset in 0..model.end() {
+                let Some(downstream) = model.translated(offset) else { continue };
+                let mut unread = model.target[downstream..].iter().flatten().copied().collect::<Vec<_>>();
+                unread.sort_unstable();
+                let missed = model.source.iter().find(|record| **record >= offset && unread.binary_search(record).is_err());
+                prop_assert_eq!(missed, None, "from {} in the source and {} in the target", offset, downstream);
+            }
+        }
+
+        #[test]
+        fn a_group_goes_on_with_the_last_copy_of_its_next_record(gaps in gaps(), mut steps in prop::collection::vec(noted(), 0..50)) {
+            steps.push(Step::Copy(gaps.len()));
+            let model = Model::run(&gaps, &steps, usize::MAX);
+            for offset in 0..model.end() {
+                let downstream = model.translated(offset).expect("a translation");
+                let first_read = (downstream..model.target.len()).find(|index| model.target[*index].is_some());
+                let next = model.source.iter().find(|record| **record >= offset);
+                prop_assert_eq!(first_read, next.and_then(|next| model.target.iter().rposition(|copy| *copy == Some(*next))));
+            }
+        }
+    }
+}

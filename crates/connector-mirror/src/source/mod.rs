@@ -1,0 +1,121 @@
+//! `MirrorSourceConnector`, which divides the source's partitions among its tasks. `target` prepares
+//! the topics, a `task` copies records, and `syncs` notes where the copies are.
+//!
+//! Source: `MirrorSourceConnector`.
+
+mod syncs;
+mod target;
+mod task;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ottla_client::ClientKind;
+use ottla_connect_api::{
+    Config, ConfigProblem, Connector, Context, JsonMap, Offsets, Properties, Result, SourceConnector, SourceTask, TopicPartition,
+};
+use tokio::time::{Instant, timeout};
+
+use self::target::{Clusters, PartitionCounts};
+use self::task::{ASSIGNED, Task};
+use crate::flow::{Flow, Side, interval};
+use crate::formats::check_offsets;
+use crate::topics::ensure_offset_syncs;
+
+const TOPICS: &str = "refresh.topics";
+const CONFIGS: &str = "sync.topic.configs";
+const ACLS: &str = "sync.topic.acls";
+/// How long a validation waits for the clusters. Without their answer the config passes, as in Java.
+const VALIDATION_LIMIT: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct MirrorSource {
+    /// The topics that are being copied. It is `None` before the first look.
+    topics: Option<PartitionCounts>,
+    /// When each activity last began.
+    began: BTreeMap<&'static str, Instant>,
+}
+
+impl MirrorSource {
+    fn is_due(&mut self, flow: &Flow, activity: &'static str) -> bool {
+        let is_due = flow.interval(activity).is_some_and(|pause| self.began.get(activity).is_none_or(|began| began.elapsed() >= pause));
+        if is_due {
+            self.began.insert(activity, Instant::now());
+        }
+        is_due
+    }
+}
+
+#[async_trait]
+impl Connector for MirrorSource {
+    async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
+        let problems = Flow::problems(config, true);
+        let flow = Flow::new(config, &Properties::new()).ok().filter(|_| problems.is_empty() && config.boolean("enabled"));
+        let Some(flow) = flow else { return problems };
+        let look = async { Clusters::connect(&flow).await.ok()?.selected_topics().await.err() };
+        let error = timeout(VALIDATION_LIMIT, look).await.ok().flatten();
+        let refusal = error.filter(|error| error.kind() == ottla_connect_api::ErrorKind::Config);
+        refusal.map(|error| ConfigProblem::new("topics", error.to_string())).into_iter().collect()
+    }
+
+    async fn task_configs(&mut self, config: &Config, context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+        if !config.boolean("enabled") {
+            return Ok(Vec::new());
+        }
+        let flow = Flow::new(config, &context.admin)?;
+        let clusters = Clusters::connect(&flow).await?;
+        if self.topics.is_none() {
+            clusters.check_worker(context).await?;
+        }
+        if self.is_due(&flow, TOPICS) || self.topics.is_none() {
+            let selected = clusters.selected_topics().await?;
+            if config.boolean("emit.offset-syncs.enabled") {
+                ensure_offset_syncs(&flow, &clusters.source, &clusters.target).await?;
+            }
+            self.topics = Some(clusters.prepare(&selected, context).await?);
+        }
+        let (has_configs, has_acls) = (self.is_due(&flow, CONFIGS), self.is_due(&flow, ACLS));
+        let topics = self.topics.get_or_insert_default();
+        if has_configs {
+            clusters.sync_configs(topics, context).await;
+        }
+        if has_acls && let Err(error) = clusters.sync_acls().await {
+            context.warn(&format!("{error}; grant the right, or set {ACLS}.enabled=false"));
+        }
+        let partitions = topics.iter().flat_map(|(topic, count)| (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index)));
+        let mut shares: Vec<Vec<String>> = Vec::new();
+        for (index, partition) in partitions.enumerate() {
+            match shares.get_mut(index % max_tasks) {
+                Some(share) => share.push(partition.to_string()),
+                None => shares.push(vec![partition.to_string()]),
+            }
+        }
+        let task =
+            |(index, share): (usize, &Vec<String>)| [(ASSIGNED.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
+        Ok(shares.iter().enumerate().map(task).map(Properties::from).collect())
+    }
+
+    fn refresh_interval(&self, config: &Config) -> Option<Duration> {
+        let left = |activity| Some(interval(config, activity)?.saturating_sub(self.began.get(activity)?.elapsed()));
+        // An activity that is overdue has met an error, and the clusters get a moment to recover.
+        let pause = |left: Duration| if left.is_zero() { Duration::from_secs(1) } else { left };
+        [TOPICS, CONFIGS, ACLS].into_iter().filter_map(left).min().map(pause)
+    }
+}
+
+#[async_trait]
+impl SourceConnector for MirrorSource {
+    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+        Ok(Box::new(Task::start(Flow::new(config, &context.admin)?, context, &offsets).await?))
+    }
+
+    fn supports_exactly_once(&self, config: &Config) -> bool {
+        let level = |flow: Flow| flow.properties(Side::Source, ClientKind::Consumer).remove("isolation.level");
+        Flow::new(config, &Properties::new()).ok().and_then(level).is_none_or(|level| level.trim() == "read_committed")
+    }
+
+    async fn alter_offsets(&self, _config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+        check_offsets(offsets, &["cluster", "topic", "partition"], true)
+    }
+}

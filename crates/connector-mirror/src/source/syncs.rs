@@ -1,0 +1,115 @@
+//! Writes offset syncs, which say where the copies of records are.
+//!
+//! A sync that is lost only makes groups fall behind, so the records never wait long for one.
+//!
+//! Source: `OffsetSyncWriter`.
+
+use std::time::Duration;
+
+use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord};
+use ottla_connect_api::{Context, Result, TopicPartition};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use crate::flow::Flow;
+use crate::formats::{sync_key, sync_value};
+use crate::runs::Run;
+
+/// How long a copy may stay without a sync.
+const MAX_DELAY: Duration = Duration::from_millis(500);
+/// The runs after which a sync is written whatever `offset.lag.max` says, which bounds its size.
+const MAX_RUNS: usize = 1000;
+const CLOSE_LIMIT: Duration = Duration::from_secs(2);
+/// How long syncs are left out after the producer has refused one.
+const BACKOFF: Duration = Duration::from_secs(10);
+
+struct Partition {
+    key: Vec<u8>,
+    /// The last run of the last sync, and those after it. Each sync repeats that run from its start,
+    /// so it outlasts the compaction of the earlier syncs.
+    runs: Vec<Run>,
+    /// The records that no sync covers yet.
+    unsynced: i64,
+}
+
+pub(super) struct Syncs {
+    producer: Producer,
+    topic: String,
+    context: Context,
+    max_lag: i64,
+    partitions: Vec<Partition>,
+    flushed: Instant,
+    resumes: Instant,
+    /// They hold one failure until the next flush reports it.
+    failure: mpsc::Sender<ClientError>,
+    failures: mpsc::Receiver<ClientError>,
+}
+
+impl Syncs {
+    pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<Syncs> {
+        let (side, topic) = flow.offset_syncs();
+        let config = flow.client(side, ClientKind::Producer, &[("max.block.ms", "2000"), ("linger.ms", "50")], &[])?;
+        let producer = Producer::connect(&config).await.map_err(|error| flow.failure(side, "connect", &error))?;
+        let partitions = partitions.iter().map(|it| Partition { key: sync_key(it), runs: Vec::new(), unsynced: 0 }).collect();
+        let (max_lag, now) = (flow.config.integer("offset.lag.max").max(1), Instant::now());
+        let (failure, failures) = mpsc::channel(1);
+        Ok(Syncs { producer, topic, context: context.clone(), max_lag, partitions, flushed: now, resumes: now, failure, failures })
+    }
+
+    /// Notes the copy of one record, and returns whether [`Syncs::send`] is due for its partition.
+    pub(super) fn note(&mut self, index: usize, copy: Run) -> bool {
+        let partition = &mut self.partitions[index];
+        // Java translates no offset before the first sync.
+        let is_first = partition.runs.is_empty();
+        if !partition.runs.last_mut().is_some_and(|last| last.from <= copy.from && last.extend(&copy)) {
+            partition.runs.push(copy);
+        }
+        partition.unsynced += 1;
+        is_first || partition.unsynced >= self.max_lag || partition.runs.len() >= MAX_RUNS
+    }
+
+    pub(super) async fn send(&mut self, index: usize) {
+        let partition = &mut self.partitions[index];
+        let Some((value, header)) = sync_value(&partition.runs) else { return };
+        partition.runs.drain(..partition.runs.len() - 1);
+        partition.unsynced = 0;
+        if Instant::now() < self.resumes {
+            return;
+        }
+        let (key, headers) = (Some(&partition.key[..]), &[header]);
+        let record = ProducerRecord { topic: &self.topic, partition: Some(0), timestamp: None, key, value: Some(&value), headers };
+        let failure = self.failure.clone();
+        let keep = move |result: Result<_, ClientError>| drop(result.map_err(|error| failure.try_send(error)));
+        if let Err(error) = self.producer.send_with(record, keep).await {
+            self.resumes = Instant::now() + BACKOFF;
+            let _ = self.failure.try_send(error);
+        }
+    }
+
+    fn report(&mut self) {
+        if let Ok(error) = self.failures.try_recv() {
+            self.context.warn(&format!("cannot write to {}, so translated offsets fall behind: {error}", self.topic));
+        }
+    }
+
+    pub(super) async fn flush_if_due(&mut self) {
+        if self.flushed.elapsed() >= MAX_DELAY {
+            self.flush().await;
+        }
+    }
+
+    async fn flush(&mut self) {
+        self.flushed = Instant::now();
+        self.report();
+        for index in 0..self.partitions.len() {
+            if self.partitions[index].unsynced > 0 {
+                self.send(index).await;
+            }
+        }
+    }
+
+    pub(super) async fn close(&mut self) {
+        self.flush().await;
+        self.producer.close(CLOSE_LIMIT).await;
+    }
+}

@@ -1,0 +1,238 @@
+//! Selects the topics of the source, and gives the target their partitions, configs and ACLs.
+//!
+//! Source: `MirrorSourceConnector`, `DefaultConfigPropertyFilter`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::admin::{
+    AclBinding, AclBindingFilter, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource, NewPartitions, NewTopic,
+    Results, TopicListing,
+};
+use ottla_client::{Admin, ClientConfig, ClientKind, ErrorCode};
+use ottla_connect_api::{ConnectError, Context, Result};
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use tracing::info;
+
+use crate::flow::{Flow, Side};
+use crate::topics::{not_created, replicas};
+
+/// The number of partitions of each topic, by its name in the source.
+pub(super) type PartitionCounts = BTreeMap<String, i32>;
+
+pub(super) struct Clusters<'a> {
+    flow: &'a Flow,
+    pub(super) source: Admin,
+    pub(super) target: Admin,
+}
+
+impl<'a> Clusters<'a> {
+    pub(super) async fn connect(flow: &'a Flow) -> Result<Clusters<'a>> {
+        Ok(Clusters { flow, source: flow.admin(Side::Source).await?, target: flow.admin(Side::Target).await? })
+    }
+
+    /// Refuses a worker that would write the records to another cluster than the target.
+    pub(super) async fn check_worker(&self, context: &Context) -> Result<()> {
+        let is_redirected = self.flow.config.is_set("producer.override.bootstrap.servers");
+        let config = ClientConfig::builder(ClientKind::Admin).file(context.admin.clone()).build();
+        let Some(config) = config.ok().filter(|_| !is_redirected) else { return Ok(()) };
+        match Admin::connect(&config).await {
+            Ok(worker) if cluster_id(&worker) != cluster_id(&self.target) => Err(ConnectError::config(format!(
+                "this worker writes to another cluster than {}; run the connector on a worker of that cluster, or set \
+                 producer.override.bootstrap.servers",
+                self.flow.alias(Side::Target)
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    async fn list(&self, side: Side) -> Result<Vec<TopicListing>> {
+        let admin = if side == Side::Source { &self.source } else { &self.target };
+        admin.list_topics().await.map_err(|error| self.flow.failure(side, "list the topics", &error))
+    }
+
+    /// Returns the topics to copy. Its error has the kind `Config` if the flow would feed itself.
+    pub(super) async fn selected_topics(&self) -> Result<Vec<String>> {
+        let (flow, all) = (self.flow, self.list(Side::Source).await?);
+        let mut names: Vec<_> = all.iter().filter(|it| !it.is_internal && flow.copies(&it.name)).map(|it| it.name.clone()).collect();
+        if cluster_id(&self.source) != cluster_id(&self.target) {
+            return Ok(names);
+        }
+        // Clusters from one container image often have one id, but their topics have different ones.
+        let of_target: BTreeMap<_, _> = self.list(Side::Target).await?.into_iter().map(|it| (it.name, it.topic_id)).collect();
+        if !all.iter().any(|topic| of_target.get(&topic.name) == Some(&topic.topic_id)) {
+            return Ok(names);
+        }
+        names.retain(|name| !flow.policy.is_heartbeats(name));
+        match names.iter().find(|name| flow.copies(&flow.remote_topic(name))) {
+            Some(name) => Err(ConnectError::config(format!(
+                "{} and {} are the same cluster, so the flow would copy {name} to {} and read that again without end; correct \
+                 bootstrap.servers, or let topics select no copy",
+                flow.alias(Side::Source),
+                flow.alias(Side::Target),
+                flow.remote_topic(name)
+            ))),
+            None => Ok(names),
+        }
+    }
+
+    /// Creates what the target lacks, and returns the partitions that both have. A topic that cannot
+    /// be created does not hold up the others.
+    pub(super) async fn prepare(&self, names: &[String], context: &Context) -> Result<PartitionCounts> {
+        let flow = self.flow;
+        let mut counts = self.partition_counts(Side::Source, names, context).await?;
+        let remote_names: Vec<_> = counts.keys().map(|name| flow.remote_topic(name)).collect();
+        let existing = self.partition_counts(Side::Target, &remote_names, context).await?;
+        let missing: Vec<_> = counts.keys().filter(|name| !existing.contains_key(&flow.remote_topic(name))).cloned().collect();
+        let created = self.create(&missing, &counts, context).await;
+        counts.retain(|name, _| created.contains(name) || existing.contains_key(&flow.remote_topic(name)));
+        for (name, count) in &mut counts {
+            let remote = flow.remote_topic(name);
+            let Some(present) = existing.get(&remote).filter(|present| **present < *count) else { continue };
+            let more = [(remote.clone(), NewPartitions { total_count: *count, assignments: None })].into();
+            if let Some(Err(error)) = self.target.create_partitions(&more, false).await.remove(&remote) {
+                context.warn(&flow.failure(Side::Target, &format!("add partitions to {remote}"), &error).to_string());
+                *count = *present;
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Leaves out the topics that do not exist, or that this user may not see.
+    async fn partition_counts(&self, side: Side, names: &[String], context: &Context) -> Result<PartitionCounts> {
+        let (admin, mut counts) = (if side == Side::Source { &self.source } else { &self.target }, PartitionCounts::new());
+        if names.is_empty() {
+            return Ok(counts);
+        }
+        for (name, result) in admin.describe_topics(names).await {
+            let failure = |error| self.flow.failure(side, &format!("describe the topic {name}"), error);
+            match &result {
+                Ok(topic) => drop(counts.insert(name, topic.partitions.len() as i32)),
+                Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
+                Err(error) if error.code().is_some() && !error.recovery().is_retriable() => context.warn(&failure(error).to_string()),
+                Err(error) => return Err(failure(error)),
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Returns the topics whose copies now exist.
+    async fn create(&self, names: &[String], counts: &PartitionCounts, context: &Context) -> BTreeSet<String> {
+        let (flow, key) = (self.flow, "replication.factor");
+        let (mut topics, mut origins) = (Vec::new(), BTreeMap::new());
+        for (resource, entries) in configs(&self.source, names.to_vec()).await {
+            // With the target's defaults, a copy could delete records that the source keeps.
+            let Some(entries) = self.readable(Side::Source, &resource, entries, context) else { continue };
+            let name = flow.remote_topic(&resource.name);
+            topics.push(NewTopic {
+                name: name.clone(),
+                num_partitions: counts.get(&resource.name).copied(),
+                replication_factor: replicas(flow, key, &self.target),
+                configs: self.wanted(entries).into_iter().filter_map(|(key, value)| Some((key, value?))).collect(),
+                ..NewTopic::default()
+            });
+            origins.insert(name, resource.name);
+        }
+        if topics.is_empty() {
+            return BTreeSet::new();
+        }
+        for (name, result) in self.target.create_topics(&topics, false).await {
+            match result {
+                Ok(_) => info!("created the topic {name} in the cluster {}", flow.alias(Side::Target)),
+                Err(error) => {
+                    context.warn(&not_created(flow, Side::Target, &name, key, &error).to_string());
+                    origins.remove(&name);
+                }
+            }
+        }
+        origins.into_values().collect()
+    }
+
+    fn readable(&self, side: Side, topic: &ConfigResource, entries: Described, context: &Context) -> Option<Vec<ConfigEntry>> {
+        let warn = |error: &_| context.warn(&self.flow.failure(side, &format!("read the config of {}", topic.name), error).to_string());
+        entries.inspect_err(|error: &ottla_client::ClientError| warn(error)).ok()
+    }
+
+    /// Returns the configs that a copy follows. `None` is the target's default.
+    fn wanted(&self, entries: Vec<ConfigEntry>) -> BTreeMap<String, Option<String>> {
+        let copies_defaults = self.flow.config.string("use.defaults.from") == "source";
+        let is_copied = |it: &ConfigEntry| {
+            !it.is_read_only
+                && !it.is_sensitive
+                && it.source != ConfigSource::StaticBrokerConfig
+                && !self.flow.excluded_configs.has(&it.name)
+        };
+        let value = |it: &ConfigEntry| it.value.clone().filter(|_| copies_defaults || !it.is_default());
+        entries.into_iter().filter(is_copied).map(|it| (it.name.clone(), value(&it))).collect()
+    }
+
+    /// Changes only the configs that differ.
+    pub(super) async fn sync_configs(&self, topics: &PartitionCounts, context: &Context) {
+        let flow = self.flow;
+        let remote_names: Vec<_> = topics.keys().map(|name| flow.remote_topic(name)).collect();
+        let (mut of_target, mut changes) = (configs(&self.target, remote_names).await, BTreeMap::new());
+        for (resource, entries) in configs(&self.source, topics.keys().cloned().collect::<Vec<_>>()).await {
+            let Some(entries) = self.readable(Side::Source, &resource, entries, context) else { continue };
+            let remote = ConfigResource::topic(flow.remote_topic(&resource.name));
+            // Without the right to read them, all are written.
+            let present = of_target.remove(&remote).and_then(Result::ok);
+            let own = |all: &[ConfigEntry], name: &str| {
+                all.iter().find(|it| it.name == name && it.source == ConfigSource::DynamicTopicConfig).and_then(|it| it.value.clone())
+            };
+            let mut operations = Vec::new();
+            for (name, value) in self.wanted(entries) {
+                if present.as_ref().is_none_or(|present| own(present, &name) != value) {
+                    let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
+                    operations.push(AlterConfigOp { name, type_, value });
+                }
+            }
+            if !operations.is_empty() {
+                changes.insert(remote, operations);
+            }
+        }
+        if changes.is_empty() {
+            return;
+        }
+        for (resource, result) in self.target.incremental_alter_configs(&changes, false).await {
+            if let Err(error) = result {
+                context.warn(&flow.failure(Side::Target, &format!("change the config of {}", resource.name), &error).to_string());
+            }
+        }
+    }
+
+    pub(super) async fn sync_acls(&self) -> Result<()> {
+        let filter = AclBindingFilter { resource_type: ResourceType::Topic, pattern_type: PatternType::Literal, ..AclBindingFilter::ANY };
+        let bindings = match self.source.describe_acls(&filter).await {
+            Err(error) if error.is(ErrorCode::SecurityDisabled) => return Ok(()),
+            result => result.map_err(|error| self.flow.failure(Side::Source, "read the ACLs", &error))?,
+        };
+        let copies: BTreeSet<_> = bindings.into_iter().filter_map(|binding| copy_of(self.flow, binding)).collect();
+        if copies.is_empty() {
+            return Ok(());
+        }
+        let results = self.target.create_acls(&Vec::from_iter(copies)).await;
+        results.into_values().try_for_each(|result| result.map_err(|error| self.flow.failure(Side::Target, "create ACLs", &error)))
+    }
+}
+
+type Described = Result<Vec<ConfigEntry>, ottla_client::ClientError>;
+
+async fn configs(admin: &Admin, names: Vec<String>) -> Results<ConfigResource, Vec<ConfigEntry>> {
+    let resources: Vec<_> = names.into_iter().map(ConfigResource::topic).collect();
+    if resources.is_empty() { Results::new() } else { admin.describe_configs(&resources, None, false, false).await }
+}
+
+fn cluster_id(admin: &Admin) -> Option<String> {
+    admin.cluster().metadata().cluster_id.clone()
+}
+
+/// Only the flow writes to a copy, so nobody gets that right.
+fn copy_of(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
+    match (binding.entry.permission_type, binding.entry.operation) {
+        _ if !flow.copies(&binding.pattern.name) => return None,
+        (AclPermissionType::Allow, AclOperation::Write) => return None,
+        (AclPermissionType::Allow, AclOperation::All) => binding.entry.operation = AclOperation::Read,
+        _ => {}
+    }
+    binding.pattern.name = flow.remote_topic(&binding.pattern.name);
+    Some(binding)
+}

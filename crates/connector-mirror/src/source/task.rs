@@ -1,0 +1,259 @@
+//! Copies the records of some partitions. Their bytes stay in the buffers of the fetch until the
+//! worker's producer takes them.
+//!
+//! Source: `MirrorSourceTask`.
+//!
+//! Differs: a stored offset also has the id of its topic, so a task notices a topic that was made
+//! again while it was down. Java reads only `offset`.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
+use ottla_connect_api::{
+    Bytes, ConnectError, Context, Data, Header, JsonMap, Offsets, Record, Result, Schema, SchemaRef, SourceBatch, SourceTask,
+    TopicPartition, Type, Value, Written,
+};
+use tokio::time::{Instant, sleep};
+
+use super::syncs::Syncs;
+use crate::flow::{Flow, Side};
+use crate::formats::json_map;
+use crate::runs::Run;
+
+pub(super) const ASSIGNED: &str = "task.assigned.partitions";
+const TOPIC_ID: &str = "topic_id";
+const LONGEST_POLL: Duration = Duration::from_millis(500);
+/// The time before the log gets the same error of the consumer again.
+const REPEAT_AFTER: Duration = Duration::from_secs(60);
+
+struct Partition {
+    id: TopicPartition,
+    remote_topic: Arc<str>,
+    /// `None` if the brokers have no ids, or the topic is missing.
+    topic_id: Option<String>,
+    /// The offset after the last record that was read, or where reading began.
+    next: i64,
+}
+
+/// Records of one partition that have consecutive offsets, and are on their way to the target.
+struct Span {
+    index: usize,
+    /// As [`Run::from`].
+    from: i64,
+    upstream: i64,
+    count: usize,
+}
+
+pub(super) struct Task {
+    flow: Flow,
+    context: Context,
+    consumer: Consumer,
+    partitions: Vec<Partition>,
+    indexes: HashMap<TopicPartition, usize>,
+    in_flight: VecDeque<Vec<Span>>,
+    syncs: Option<Syncs>,
+    schema: SchemaRef,
+    last_error: Option<(ConsumerError, Instant)>,
+}
+
+impl Task {
+    pub(super) async fn start(flow: Flow, context: Context, offsets: &Offsets) -> Result<Task> {
+        let assigned = flow.config.originals().get(ASSIGNED).map_or("", String::as_str);
+        let parse =
+            |text: &str| text.trim().rsplit_once('-').and_then(|(topic, index)| Some(TopicPartition::new(topic, index.parse().ok()?)));
+        let ids: Option<Vec<_>> = assigned.split(',').map(parse).collect();
+        let ids = ids.ok_or_else(|| ConnectError::config(format!("{ASSIGNED} is not a list of partitions; restart the connector")))?;
+        let consumer = flow.consumer(Side::Source, &[]).await?;
+        let mut names: Vec<_> = ids.iter().map(|id| id.topic.clone()).collect();
+        names.dedup();
+        let topics = consumer.cluster().topics(&names, AutoCreate::Never).await;
+        let topics = topics.map_err(|error| flow.failure(Side::Source, "describe the topics", &error))?;
+        let has_syncs = flow.config.boolean("emit.offset-syncs.enabled");
+        let syncs = if has_syncs { Some(Syncs::connect(&flow, &ids, &context).await?) } else { None };
+        let partition = |id: &TopicPartition| {
+            let topic = topics.get(&id.topic).and_then(|topic| topic.as_ref().ok());
+            let topic_id = topic.filter(|topic| !topic.id.is_zero()).map(|topic| topic.id.to_string());
+            Partition { id: id.clone(), remote_topic: flow.remote_topic(&id.topic).into(), topic_id, next: 0 }
+        };
+        let (partitions, indexes) = (ids.iter().map(partition).collect(), ids.iter().cloned().zip(0..).collect());
+        consumer.assign(ids);
+        let schema = Schema::shared(Type::Bytes, true);
+        let mut task = Task { flow, context, consumer, partitions, indexes, in_flight: VecDeque::new(), syncs, schema, last_error: None };
+        task.seek_to_stored(offsets).await.map_err(|error| task.flow.failure(Side::Source, "find where to begin", &error))?;
+        Ok(task)
+    }
+
+    async fn seek_to_stored(&mut self, offsets: &Offsets) -> Result<(), ConsumerError> {
+        let mut new = Vec::new();
+        for index in 0..self.partitions.len() {
+            let stored = offsets.get(&self.source_partition(index));
+            let last = stored.and_then(|stored| stored.get("offset")?.as_i64()).filter(|last| *last >= 0);
+            let stored_id = stored.and_then(|stored| stored.get(TOPIC_ID)?.as_str());
+            let partition = &mut self.partitions[index];
+            match (last, stored_id.zip(partition.topic_id.as_deref())) {
+                (None, _) => new.push(partition.id.clone()),
+                (_, Some((stored, present))) if stored != present => self.begin_again(index)?,
+                (Some(last), _) => {
+                    partition.next = last.saturating_add(1);
+                    self.consumer.seek(&partition.id, partition.next)?;
+                    partition.topic_id = partition.topic_id.take().or(stored_id.map(str::to_owned));
+                }
+            }
+        }
+        let reset = self.flow.properties(Side::Source, ClientKind::Consumer).remove("auto.offset.reset");
+        match reset.as_deref().map(str::trim) {
+            _ if new.is_empty() => Ok(()),
+            Some("latest") => self.consumer.seek_to_end(&new),
+            Some("none") => Err(ConsumerError::NoOffsetForPartition(new)),
+            _ => self.consumer.seek_to_beginning(&new),
+        }
+    }
+
+    fn source_partition(&self, index: usize) -> JsonMap {
+        let (id, cluster) = (&self.partitions[index].id, self.flow.alias(Side::Source));
+        json_map(&[("cluster", cluster.into()), ("partition", id.partition.into()), ("topic", id.topic.as_str().into())])
+    }
+
+    fn begin_again(&mut self, index: usize) -> Result<(), ConsumerError> {
+        let Partition { id, remote_topic, next, .. } = &mut self.partitions[index];
+        self.context.warn(&format!(
+            "the topic {} was deleted and made again in the cluster {}; {id} is copied from its start, after the old records in \
+             {remote_topic}",
+            id.topic,
+            self.flow.alias(Side::Source)
+        ));
+        *next = 0;
+        self.consumer.seek_to_beginning(std::slice::from_ref(id))
+    }
+
+    /// Finds out why the source no longer has a position, says so, and goes on with what it has.
+    async fn recover(&mut self, id: &TopicPartition, diverges_at: Option<i64>) -> Result<(), ConsumerError> {
+        let Some(&index) = self.indexes.get(id) else { return Ok(()) };
+        self.consumer.cluster().expire_topic(&id.topic);
+        let topic = self.consumer.partitions_for(&id.topic).await?;
+        let partition = &mut self.partitions[index];
+        if !topic.id.is_zero() && partition.topic_id.replace(topic.id.to_string()).is_some_and(|old| old != topic.id.to_string()) {
+            return self.begin_again(index);
+        }
+        let start = self.consumer.beginning_offsets(std::slice::from_ref(id)).await.remove(id).transpose()?.map_or(0, |it| it.offset);
+        let (cluster, next) = (self.flow.alias(Side::Source), partition.next);
+        partition.next = diverges_at.unwrap_or(start).max(start);
+        if next < start {
+            self.context.warn(&format!(
+                "the cluster {cluster} deleted the offsets {next} to {} of {id} before they were copied, so {} lacks their records; \
+                 raise the topic's retention",
+                start - 1,
+                partition.remote_topic
+            ));
+        } else if next > partition.next {
+            self.context.warn(&format!(
+                "{id} in the cluster {cluster} has lost records before the offset {next}, or its topic was made again; it is copied \
+                 again from the offset {}",
+                partition.next
+            ));
+        }
+        self.consumer.seek(id, partition.next)
+    }
+
+    async fn handle(&mut self, error: ConsumerError) -> Result<()> {
+        let recovered = match &error {
+            ConsumerError::OffsetOutOfRange { partition, .. } => self.recover(partition, None).await,
+            ConsumerError::LogTruncation { partition, end_offset, .. } => self.recover(partition, *end_offset).await,
+            ConsumerError::NoOffsetForPartition(partitions) => {
+                let mut result = Ok(());
+                for partition in partitions {
+                    result = result.and(self.recover(partition, None).await);
+                }
+                result
+            }
+            // A topic that this user may not read must not hold up the others.
+            ConsumerError::Client(cause) if cause.authentication().is_none() => {
+                if self.last_error.as_ref().is_none_or(|(last, said)| *last != error || said.elapsed() >= REPEAT_AFTER) {
+                    self.context.warn(&self.flow.failure(Side::Source, "read", &error).to_string());
+                    self.last_error = Some((error, Instant::now()));
+                }
+                sleep(Duration::from_millis(10)).await;
+                return Ok(());
+            }
+            _ => Err(error),
+        };
+        recovered.map_err(|error| self.flow.failure(Side::Source, "read", &error))
+    }
+
+    fn convert(&mut self, records: Vec<ConsumerRecord>) -> SourceBatch {
+        let (mut batch, mut spans) = (SourceBatch::default(), Vec::<Span>::new());
+        batch.records.reserve(records.len());
+        let data = |bytes: Option<Bytes>| Data { schema: Some(self.schema.clone()), value: bytes.map_or(Value::Null, Value::Bytes) };
+        let mut index = 0;
+        for record in records {
+            let last = &self.partitions[index].id;
+            if last.partition != record.partition || *last.topic != *record.topic {
+                index = self.indexes[&TopicPartition::new(&*record.topic, record.partition)];
+            }
+            let partition = &mut self.partitions[index];
+            match spans.last_mut() {
+                Some(span) if span.index == index && partition.next == record.offset => span.count += 1,
+                _ => spans.push(Span { index, from: partition.next.min(record.offset), upstream: record.offset, count: 1 }),
+            }
+            partition.next = record.offset + 1;
+            let mut copy = Record::new(partition.remote_topic.clone(), data(record.key), data(record.value));
+            (copy.partition, copy.timestamp) = (Some(record.partition), Some(record.timestamp).filter(|timestamp| *timestamp >= 0));
+            for header in record.headers {
+                copy.headers.push(Header { key: String::from_utf8_lossy(&header.key).into_owned(), data: data(header.value) });
+            }
+            batch.records.push(copy);
+        }
+        for index in spans.chunk_by(|one, next| one.index == next.index).map(|spans| spans[0].index) {
+            let mut offset = json_map(&[("offset", (self.partitions[index].next - 1).into())]);
+            offset.extend(self.partitions[index].topic_id.as_deref().map(|id| (TOPIC_ID.to_owned(), id.into())));
+            batch.offsets.insert(self.source_partition(index), offset);
+        }
+        if !spans.is_empty() {
+            self.in_flight.push_back(spans);
+        }
+        batch
+    }
+}
+
+#[async_trait]
+impl SourceTask for Task {
+    async fn poll(&mut self) -> Result<SourceBatch> {
+        if let Some(syncs) = &mut self.syncs {
+            syncs.flush_if_due().await;
+        }
+        // The worker reports copies only between polls, and their syncs should not wait for that.
+        let longest = if self.in_flight.is_empty() { LONGEST_POLL } else { LONGEST_POLL / 10 };
+        match self.consumer.poll(self.flow.config.millis("consumer.poll.timeout.ms").min(longest)).await {
+            Ok(records) => Ok(self.convert(records)),
+            Err(error) => self.handle(error).await.map(|()| SourceBatch::default()),
+        }
+    }
+
+    async fn written(&mut self, records: &[Option<Written>]) -> Result<()> {
+        let (Some(spans), Some(syncs)) = (self.in_flight.pop_front(), &mut self.syncs) else { return Ok(()) };
+        let mut records = records.iter();
+        for Span { index, mut from, upstream, count } in spans {
+            for (upstream, written) in (upstream..).zip(records.by_ref().take(count)) {
+                // A transform may have dropped the record, or moved it to another partition.
+                let Some(written) = written.filter(|it| it.partition == self.partitions[index].id.partition && it.offset >= 0) else {
+                    continue;
+                };
+                if syncs.note(index, Run { from, upstream, downstream: written.offset, count: 1 }) {
+                    syncs.send(index).await;
+                }
+                from = upstream + 1;
+            }
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self) {
+        if let Some(syncs) = &mut self.syncs {
+            syncs.close().await;
+        }
+    }
+}

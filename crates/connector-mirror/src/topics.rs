@@ -1,0 +1,47 @@
+//! Creates the topics that a flow needs.
+//!
+//! Source: `MirrorUtils.createSinglePartitionCompactedTopic`.
+
+use ottla_client::admin::NewTopic;
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{Admin, ClientError, ErrorCode};
+use ottla_connect_api::{ConnectError, Result};
+
+use crate::flow::{Flow, Side};
+
+/// Returns the replicas that `key` asks for. Its default needs no more brokers than there are.
+pub(crate) fn replicas(flow: &Flow, key: &str, admin: &Admin) -> Option<i16> {
+    let brokers = admin.cluster().metadata().brokers.len().max(1) as i64;
+    let wanted = flow.config.integer(key);
+    Some(if flow.config.is_set(key) { wanted } else { wanted.min(brokers) } as i16).filter(|count| *count != -1)
+}
+
+/// Returns the error of a topic that was to get the replicas of `key`.
+pub(crate) fn not_created(flow: &Flow, side: Side, name: &str, key: &str, error: &ClientError) -> ConnectError {
+    let advice = if error.is(ErrorCode::InvalidReplicationFactor) { format!("; lower or remove {key}") } else { String::new() };
+    flow.failure(side, &format!("create the topic {name}"), &format!("{}{advice}", error.to_string().trim_end_matches('.')))
+}
+
+/// Creates a compacted topic with one partition, unless it exists. `key` gives its replicas.
+pub(crate) async fn ensure_compacted(flow: &Flow, side: Side, admin: &Admin, name: &str, key: &str) -> Result<()> {
+    // A user who may not create topics can still use those that exist.
+    if admin.cluster().topic(name, AutoCreate::Never).await.is_ok() {
+        return Ok(());
+    }
+    let topic = NewTopic {
+        name: name.to_owned(),
+        num_partitions: Some(1),
+        replication_factor: replicas(flow, key, admin),
+        configs: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
+        ..NewTopic::default()
+    };
+    match admin.create_topics(&[topic], false).await.remove(name) {
+        Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => Err(not_created(flow, side, name, key, &error)),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) async fn ensure_offset_syncs(flow: &Flow, source: &Admin, target: &Admin) -> Result<()> {
+    let (side, name) = flow.offset_syncs();
+    ensure_compacted(flow, side, if side == Side::Source { source } else { target }, &name, "offset-syncs.topic.replication.factor").await
+}
