@@ -2,6 +2,7 @@
 
 mod distributed;
 mod fixture;
+mod mirror;
 mod scripted;
 mod sink_tasks;
 mod source_tasks;

@@ -1,5 +1,6 @@
-//! Runs the flows of MirrorMaker in one process: a distributed worker for each, whose leader stores the
-//! flow's connectors. The workers share one port, on which only other workers call them, or have none.
+//! Runs the flows of MirrorMaker in one process: a distributed worker for each, whose leader stores
+//! the flow's connectors. The workers share one port, on which only other workers call them, or
+//! have none.
 //!
 //! Source: `MirrorMaker`, `MirrorHerder`.
 

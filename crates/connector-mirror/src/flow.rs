@@ -180,7 +180,8 @@ impl Flow {
         Admin::connect(&config).await.map_err(|error| self.failure(side, "connect", &error))
     }
 
-    /// Returns a consumer that reports a lost position, and reads only committed records by default.
+    /// Returns a consumer that reports a lost position, and reads only committed records by
+    /// default.
     pub(crate) async fn consumer(&self, side: Side, fixed: &[(&str, &str)]) -> Result<Consumer> {
         let defaults = [("isolation.level", "read_committed"), ("max.poll.records", "2000")];
         let fixed = [&[("auto.offset.reset", "none"), ("allow.auto.create.topics", "false")], fixed].concat();

@@ -1,5 +1,5 @@
-//! The keys of the three connectors. Each accepts all of them, because MirrorMaker gives the three the
-//! same config.
+//! The keys of the three connectors. Each accepts all of them, because MirrorMaker gives the three
+//! the same config.
 //!
 //! Source: `MirrorConnectorConfig`, `MirrorSourceConfig`, `MirrorCheckpointConfig`,
 //! `MirrorHeartbeatConfig`.
@@ -99,8 +99,8 @@ pub(crate) fn is_own(key: &str) -> bool {
     KEYS.iter().any(|own| own.facts().name == key)
 }
 
-/// Returns whether a client's key says where a cluster is or how to log in, so that it suits each kind
-/// of client.
+/// Returns whether a client's key says where a cluster is or how to log in, so that it suits each
+/// kind of client.
 pub(crate) fn is_of_connection(key: &str) -> bool {
     ["bootstrap.servers", "security.protocol"].contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl.")
 }

@@ -1,10 +1,12 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!
-//! It is MirrorMaker 2. The connectors `source`, `checkpoint` and `heartbeat` share their `keys`, from
-//! which each reads its `flow`. `policy` names the topics, `formats` has the records of the internal
-//! ones, and `runs` translates offsets. `maker` is the command that runs the flows of a file.
+//! It is MirrorMaker 2. The connectors `source`, `checkpoint` and `heartbeat` share their `keys`,
+//! from which each reads its `flow`. `policy` names the topics, `formats` has the records of the
+//! internal ones, and `runs` translates offsets. `maker` is the command that runs the flows of a
+//! file.
 //!
-//! Invariant: a translated offset is never after the copy of a record that the group has yet to read.
+//! Invariant: a translated offset is never after the copy of a record that the group has yet to
+//! read.
 //!
 //! Source: `org.apache.kafka.connect.mirror`, KIP-382.
 

@@ -1,6 +1,7 @@
 //! The names of copies and of internal topics.
 //!
-//! Source: `DefaultReplicationPolicy`, `IdentityReplicationPolicy`, `MirrorSourceConnector.isCycle`.
+//! Source: `DefaultReplicationPolicy`, `IdentityReplicationPolicy`,
+//! `MirrorSourceConnector.isCycle`.
 
 use ottla_connect_api::Config;
 

@@ -1,7 +1,7 @@
 //! Where the copies of a partition's records are, and the translation of an offset by that.
 //!
-//! Differs: `OffsetSyncStore` keeps 64 single pairs of offsets, so a group goes back to the last pair
-//! before it. A run covers all records that follow each other on both sides.
+//! Differs: `OffsetSyncStore` keeps 64 single pairs of offsets, so a group goes back to the last
+//! pair before it. A run covers all records that follow each other on both sides.
 
 /// The least number of runs that a partition may keep.
 pub(crate) const FEWEST_RUNS: usize = 64;
@@ -60,7 +60,8 @@ impl Runs {
         if let Some(last) = self.0.last_mut() {
             last.count = last.count.min(run.from - last.upstream);
         }
-        // The target has lost records or was made again, so the old runs may point at other records.
+        // The target has lost records or was made again, so the old runs may point at other
+        // records.
         if self.0.last().is_some_and(|last| last.end().downstream > run.downstream) {
             self.0.clear();
         }
@@ -108,7 +109,8 @@ mod tests {
         TargetMadeAgain,
     }
 
-    /// The source's offsets that have records, and for each offset of the target what it is a copy of.
+    /// The source's offsets that have records, and for each offset of the target what it is a copy
+    /// of.
     struct Model {
         source: Vec<i64>,
         target: Vec<Option<i64>>,

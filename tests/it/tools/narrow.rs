@@ -57,11 +57,10 @@ async fn all_configs_keep_their_names_values_and_meanings() {
 #[tokio::test]
 async fn examples_can_be_pasted() {
     let mut continued = 0;
-    for line in tools()
-        .into_iter()
-        .filter(|tool| tool != "ottla")
-        .chain(["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse", "ottla connect"].map(str::to_owned))
-    {
+    for line in tools().into_iter().filter(|tool| tool != "ottla").chain(
+        ["ottla profile", "ottla completion", "ottla copy", "ottla health", "ottla browse", "ottla connect", "ottla mirror-maker"]
+            .map(str::to_owned),
+    ) {
         let help = shown(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };
         assert_fits(examples, 80);
@@ -114,7 +113,7 @@ async fn the_long_overview_has_every_command_once() {
         vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
-    expected.extend(["connect", "connect-distributed", "connect-mirror-maker", "connect-standalone"]);
+    expected.extend(["connect", "connect-distributed", "connect-mirror-maker", "connect-standalone", "mirror-maker"]);
     expected.extend(["produce", "consume", "lag", "browse"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);

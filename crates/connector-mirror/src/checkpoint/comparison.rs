@@ -1,8 +1,8 @@
 //! Translates an offset that no run covers, by reading both logs from a known pair of offsets.
 //!
-//! That is needed among the records that Java has copied, and where syncs were lost or forgotten. It is
-//! safe because it passes a record of the target only if it equals the next one that the group has read
-//! in the source. At the first difference it stops, which leaves the group behind.
+//! That is needed among the records that Java has copied, and where syncs were lost or forgotten.
+//! It is safe because it passes a record of the target only if it equals the next one that the
+//! group has read in the source. At the first difference it stops, which leaves the group behind.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ impl Comparison {
         Ok(Comparison { source, target: Reader::connect(flow, Side::Target, &[QUICK, ("isolation.level", "read_committed")]).await? })
     }
 
-    /// Moves `pair` towards `offset` in the source, and returns whether more time would get it further.
+    /// Moves `pair` towards `offset` in the source, and returns whether more time would get it
+    /// further.
     pub(super) async fn advance(&mut self, partitions: [&TopicPartition; 2], pair: &mut Pair, offset: i64) -> Result<bool, ConsumerError> {
         let start = *pair;
         let walk = async {

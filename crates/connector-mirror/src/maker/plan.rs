@@ -3,8 +3,8 @@
 //!
 //! Source: `MirrorMakerConfig`.
 //!
-//! Differs: Java also starts a worker for each flow that is not enabled, to write heartbeats, and so
-//! creates four more topics in a cluster that is only read. Here the file has to ask for that.
+//! Differs: Java also starts a worker for each flow that is not enabled, to write heartbeats, and
+//! so creates four more topics in a cluster that is only read. Here the file has to ask for that.
 
 use std::collections::BTreeSet;
 
@@ -98,7 +98,8 @@ impl<'a> File<'a> {
         self.properties.iter().filter(|(key, _)| is_wanted(key)).map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
-    /// Returns a cluster's keys without its alias. An address or a login without an alias is for all.
+    /// Returns a cluster's keys without its alias. An address or a login without an alias is for
+    /// all.
     fn cluster(&self, alias: &str) -> Properties {
         let mut properties = self.select(&is_of_connection);
         properties.extend(self.with_prefix(&format!("{alias}.")));
@@ -133,7 +134,8 @@ impl<'a> File<'a> {
             let (name, mut config) = (class.rsplit('.').next().unwrap_or(class).to_owned(), self.connector(source, target));
             config.extend([("name".to_owned(), name.clone()), ("connector.class".to_owned(), class.to_owned())]);
             if class != SOURCE_CLASS {
-                // Only the records of topics have a position, and so only they can be copied exactly once.
+                // Only the records of topics have a position, and so only they can be copied
+                // exactly once.
                 config.remove("exactly.once.support");
             }
             (name, config)
@@ -210,7 +212,8 @@ impl<'a> File<'a> {
     fn refuse_circles(&self) -> anyhow::Result<()> {
         let mut flows = Vec::new();
         for (source, target) in &self.pairs {
-            // The validation of the connectors reports what is wrong, after it has resolved references.
+            // The validation of the connectors reports what is wrong, after it has resolved
+            // references.
             let config = definition().parse(&self.connector(source, target)).ok().filter(|config| config.boolean("enabled"));
             flows.extend(config.and_then(|config| Flow::new(&config, &Properties::new()).ok()).filter(|flow| flow.policy.is_identity));
         }

@@ -1,5 +1,5 @@
-//! `MirrorSourceConnector`, which divides the source's partitions among its tasks. `target` prepares
-//! the topics, a `task` copies records, and `syncs` notes where the copies are.
+//! `MirrorSourceConnector`, which divides the source's partitions among its tasks. `target`
+//! prepares the topics, a `task` copies records, and `syncs` notes where the copies are.
 //!
 //! Source: `MirrorSourceConnector`.
 
@@ -26,7 +26,8 @@ use crate::topics::ensure_offset_syncs;
 const TOPICS: &str = "refresh.topics";
 const CONFIGS: &str = "sync.topic.configs";
 const ACLS: &str = "sync.topic.acls";
-/// How long a validation waits for the clusters. Without their answer the config passes, as in Java.
+/// How long a validation waits for the clusters. Without their answer the config passes, as in
+/// Java.
 const VALIDATION_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -50,7 +51,12 @@ impl MirrorSource {
 #[async_trait]
 impl Connector for MirrorSource {
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
-        let problems = Flow::problems(config, true);
+        let mut problems = Flow::problems(config, true);
+        for key in ["consumer.auto.offset.reset", "source.consumer.auto.offset.reset"] {
+            if config.originals().get(key).is_some_and(|reset| !["earliest", "latest", "none"].contains(&reset.trim())) {
+                problems.push(ConfigProblem::new(key, format!("{key} must be earliest, latest or none.")));
+            }
+        }
         let flow = Flow::new(config, &Properties::new()).ok().filter(|_| problems.is_empty() && config.boolean("enabled"));
         let Some(flow) = flow else { return problems };
         let look = async { Clusters::connect(&flow).await.ok()?.selected_topics().await.err() };

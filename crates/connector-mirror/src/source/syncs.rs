@@ -25,8 +25,8 @@ const BACKOFF: Duration = Duration::from_secs(10);
 
 struct Partition {
     key: Vec<u8>,
-    /// The last run of the last sync, and those after it. Each sync repeats that run from its start,
-    /// so it outlasts the compaction of the earlier syncs.
+    /// The last run of the last sync, and those after it. Each sync repeats that run from its
+    /// start, so it outlasts the compaction of the earlier syncs.
     runs: Vec<Run>,
     /// The records that no sync covers yet.
     unsynced: i64,

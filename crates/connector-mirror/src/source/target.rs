@@ -57,7 +57,8 @@ impl<'a> Clusters<'a> {
         if cluster_id(&self.source) != cluster_id(&self.target) {
             return Ok(names);
         }
-        // Clusters from one container image often have one id, but their topics have different ones.
+        // Clusters from one container image often have one id, but their topics have different
+        // ones.
         let of_target: BTreeMap<_, _> = self.list(Side::Target).await?.into_iter().map(|it| (it.name, it.topic_id)).collect();
         if !all.iter().any(|topic| of_target.get(&topic.name) == Some(&topic.topic_id)) {
             return Ok(names);
@@ -75,8 +76,8 @@ impl<'a> Clusters<'a> {
         }
     }
 
-    /// Creates what the target lacks, and returns the partitions that both have. A topic that cannot
-    /// be created does not hold up the others.
+    /// Creates what the target lacks, and returns the partitions that both have. A topic that
+    /// cannot be created does not hold up the others.
     pub(super) async fn prepare(&self, names: &[String], context: &Context) -> Result<PartitionCounts> {
         let flow = self.flow;
         let mut counts = self.partition_counts(Side::Source, names, context).await?;
@@ -235,4 +236,29 @@ fn copy_of(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
     }
     binding.pattern.name = flow.remote_topic(&binding.pattern.name);
     Some(binding)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::admin::{AccessControlEntry, ResourcePattern};
+    use ottla_connect_api::Properties;
+
+    use super::*;
+
+    #[test]
+    fn a_copied_acl_never_allows_writing() {
+        use AclOperation::{All, Describe, Read, Write};
+        use AclPermissionType::{Allow, Deny};
+        let properties = [("source.cluster.alias", "A"), ("topics", "t")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
+        let acl = |topic: &str, permission_type, operation| AclBinding {
+            pattern: ResourcePattern { resource_type: ResourceType::Topic, name: topic.to_owned(), pattern_type: PatternType::Literal },
+            entry: AccessControlEntry { principal: "User:ann".to_owned(), host: "*".to_owned(), operation, permission_type },
+        };
+        assert_eq!(copy_of(&flow, acl("t", Allow, Write)), None);
+        assert_eq!(copy_of(&flow, acl("other", Allow, Read)), None);
+        assert_eq!(copy_of(&flow, acl("t", Allow, All)), Some(acl("A.t", Allow, Read)));
+        assert_eq!(copy_of(&flow, acl("t", Allow, Describe)), Some(acl("A.t", Allow, Describe)));
+        assert_eq!(copy_of(&flow, acl("t", Deny, All)), Some(acl("A.t", Deny, All)));
+    }
 }

@@ -1,0 +1,241 @@
+//! MirrorMaker between two of our brokers.
+
+use std::fs::File;
+
+use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use rustix::process::Signal;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::fixture::{Broker, Process, Worker, eventually, lines_of, ottla};
+
+const QUICK: &str = "clusters=A,B\nA->B.enabled=true\nsync.group.offsets.enabled=true\nsync.group.offsets.interval.seconds=0\n\
+                     emit.checkpoints.interval.seconds=0\nrefresh.topics.interval.seconds=0\nrefresh.groups.interval.seconds=0\n\
+                     sync.topic.configs.interval.seconds=0\noffset.storage.partitions=1\nstatus.storage.partitions=1\n\
+                     B.session.timeout.ms=2000\nB.heartbeat.interval.ms=100";
+const IDENTITY: &str = "replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
+
+/// Two clusters, and the file of a flow between them. A test that fails shows the log.
+struct Mirror {
+    a: Broker,
+    b: Broker,
+    dir: TempDir,
+}
+
+impl Mirror {
+    fn new(lines: &[&str]) -> Mirror {
+        let mirror = Mirror { a: Broker::start(), b: Broker::start(), dir: tempfile::tempdir().expect("a directory") };
+        let servers = format!("A.bootstrap.servers={}\nB.bootstrap.servers={}", mirror.a.address, mirror.b.address);
+        std::fs::write(mirror.dir.path().join("mm2.properties"), [&[QUICK, &servers], lines].concat().join("\n")).expect("written");
+        mirror
+    }
+
+    fn start(&self) -> Process {
+        let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log");
+        let mut command = ottla(&["connect-mirror-maker", "mm2.properties", "--clusters", "B"]);
+        let (process, flows) =
+            Process::start(command.current_dir(&self.dir).env("KAFKA_LOG", "info").stderr(log), "mirror-maker ready for ");
+        assert_eq!(flows.as_deref(), Some("A->B"));
+        process
+    }
+
+    fn log(&self) -> String {
+        lines_of(&self.dir.path().join("log")).join("\n")
+    }
+
+    fn copies(&self, topic: &str, count: usize) -> Vec<String> {
+        eventually(topic, || self.b.tool(&["topics", "--list"]).lines().any(|line| line == topic).then_some(()));
+        self.b.consume(topic, count)
+    }
+
+    /// Waits until a group of B would read this value of `A.t` next.
+    fn wait_for_next(&self, group: &str, value: &str) {
+        eventually(&format!("{group} is before {value}"), || {
+            let offset = committed(&self.b, group)?.to_string();
+            let from = ["console-consumer", "--topic", "A.t", "--partition", "0", "--offset", &offset, "--timeout-ms", "1000"];
+            (self.b.tool(&[&from[..], &["--max-messages", "1", "--isolation-level", "read_committed"]].concat()).trim() == value)
+                .then_some(())
+        });
+    }
+}
+
+impl Drop for Mirror {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let _ = std::io::Write::write_all(&mut std::io::stderr(), self.log().as_bytes());
+        }
+    }
+}
+
+fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
+    range.map(|number| number.to_string()).collect()
+}
+
+fn produce(broker: &Broker, topic: &str, range: std::ops::Range<usize>) {
+    broker.produce(topic, &numbers(range).iter().map(String::as_str).collect::<Vec<_>>());
+}
+
+fn commit(broker: &Broker, group: &str, topic: &str, offset: i64) {
+    broker.tool(&[
+        "consumer-groups",
+        "--group",
+        group,
+        "--topic",
+        topic,
+        "--reset-offsets",
+        "--to-offset",
+        &offset.to_string(),
+        "--execute",
+    ]);
+}
+
+fn committed(broker: &Broker, group: &str) -> Option<i64> {
+    let output = ottla(&["consumer-groups", "--bootstrap-server", &broker.address, "--describe", "--group", group]).output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    text.lines().find(|line| line.starts_with(group))?.split_whitespace().nth(3)?.parse().ok()
+}
+
+/// Writes each list of values to `t` in a transaction, and aborts those that begin with "aborted".
+fn transact(broker: &Broker, transactions: &[&[&str]]) {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
+        let config =
+            ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", &broker.address).flag("transactional.id", "test");
+        let producer = Producer::connect(&config.build().expect("a config")).await.expect("connected");
+        producer.init_transactions().await.expect("initialized");
+        for values in transactions {
+            producer.begin_transaction().expect("begun");
+            for value in *values {
+                producer.send(ProducerRecord { topic: "t", value: Some(value.as_bytes()), ..Default::default() }).await.expect("sent");
+            }
+            producer.flush().await;
+            let ended = if values[0] == "aborted" { producer.abort_transaction().await } else { producer.commit_transaction().await };
+            ended.expect("ended");
+        }
+    });
+}
+
+#[test]
+fn topics_and_groups_follow_the_source() {
+    let mirror = Mirror::new(&["topcs=t"]);
+    let (a, b) = (&mirror.a, &mirror.b);
+    a.tool(&["topics", "--create", "--topic", "t", "--config", "retention.ms=123456789", "--config", "min.insync.replicas=1"]);
+    produce(a, "t", 0..2000);
+    let groups = [("start", 0), ("early", 200), ("late", 1950), ("end", 2000)];
+    groups.iter().for_each(|(group, offset)| commit(a, group, "t", *offset));
+    let mut process = mirror.start();
+    assert_eq!(mirror.copies("A.t", 2000), numbers(0..2000));
+    for (group, offset) in groups {
+        eventually(group, || (committed(b, group) == Some(offset)).then_some(()));
+    }
+    // A group that is further in the target stays there.
+    commit(b, "early", "A.t", 900);
+    commit(a, "early", "t", 300);
+    commit(a, "late", "t", 1960);
+    eventually("late moves", || (committed(b, "late") == Some(1960)).then_some(()));
+    assert_eq!(committed(b, "early"), Some(900));
+
+    let described = || b.tool(&["topics", "--describe", "--topic", "A.t"]);
+    assert!(described().contains("retention.ms=123456789"), "{}", described());
+    a.tool(&["topics", "--alter", "--topic", "t", "--partitions", "3"]);
+    a.tool(&["configs", "--alter", "--topic", "t", "--delete-config", "retention.ms", "--add-config", "segment.ms=7654321"]);
+    let has_followed = |text: &String| text.contains("PartitionCount: 3") && text.contains("=7654321") && !text.contains("123456789");
+    eventually("the copy follows", || Some(described()).filter(has_followed));
+    assert_eq!(a.tool(&["topics", "--list", "--exclude-internal"]), "mm2-offset-syncs.B.internal\nt\n");
+    assert!(mirror.log().contains("topcs has no effect: did you mean topics?"));
+    assert_eq!(process.end(Signal::TERM), Some(0));
+}
+
+#[test]
+fn exactly_once_survives_a_kill_and_leaves_out_aborted_records() {
+    let mirror =
+        Mirror::new(&["B.exactly.once.source.support=enabled", "dedicated.mode.enable.internal.rest=true", "listeners=http://127.0.0.1:0"]);
+    mirror.a.tool(&["topics", "--create", "--topic", "t"]);
+    transact(&mirror.a, &[&["a", "b"], &["aborted", "aborted"], &["c"]]);
+    let mut first = mirror.start();
+    assert_eq!(mirror.copies("A.t", 3), ["a", "b", "c"]);
+    let _second = mirror.start();
+    first.end(Signal::KILL);
+    transact(&mirror.a, &[&["d", "e"]]);
+    assert_eq!(mirror.copies("A.t", 5), ["a", "b", "c", "d", "e"]);
+    // The source has a, b, a marker, two aborted records, a marker, c, a marker, d, e and a marker.
+    for (offset, next) in [(1, "b"), (3, "c"), (7, "d"), (9, "e")] {
+        commit(&mirror.a, "readers", "t", offset);
+        mirror.wait_for_next("readers", next);
+    }
+}
+
+#[test]
+fn records_that_were_copied_without_syncs_are_compared() {
+    let mirror = Mirror::new(&[]);
+    let (file, key) = (mirror.dir.path().join("mm2.properties"), "emit.offset-syncs.enabled");
+    let with_syncs = std::fs::read_to_string(&file).expect("read");
+    for (part, text) in
+        [with_syncs.clone(), format!("{with_syncs}\n{key}=false\nsync.group.offsets.enabled=false"), with_syncs].iter().enumerate()
+    {
+        std::fs::write(&file, text).expect("written");
+        let mut process = mirror.start();
+        produce(&mirror.a, "t", part * 100..part * 100 + 100);
+        assert_eq!(mirror.copies("A.t", part * 100 + 100), numbers(0..part * 100 + 100));
+        if part == 2 {
+            commit(&mirror.a, "readers", "t", 150);
+            mirror.wait_for_next("readers", "150");
+        }
+        assert_eq!(process.end(Signal::TERM), Some(0));
+    }
+}
+
+#[test]
+fn lost_records_and_a_topic_that_was_made_again_are_in_the_status() {
+    let (a, b) = (Broker::start(), Broker::start());
+    let bytes = "org.apache.kafka.connect.converters.ByteArrayConverter";
+    let worker = Worker::standalone(&b, &[&format!("key.converter={bytes}"), &format!("value.converter={bytes}")]);
+    let make_again = |range| {
+        a.tool(&["topics", "--delete", "--topic", "t"]);
+        a.tool(&["topics", "--create", "--topic", "t"]);
+        produce(&a, "t", range);
+    };
+    let while_stopped = |change: &dyn Fn()| {
+        worker.ask("PUT", "/connectors/m/stop", None);
+        worker.wait_for_state("m", "STOPPED", 0);
+        change();
+        worker.ask("PUT", "/connectors/m/resume", None);
+    };
+    let says = |text: &str| drop(worker.wait_for_status("m", |status| status.to_string().contains(text)));
+    produce(&a, "t", 0..5);
+    let config =
+        json!({"connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "source.cluster.bootstrap.servers": a.address});
+    worker.put("m", &config);
+    worker.wait_for_state("m", "RUNNING", 1);
+    assert_eq!(b.consume("A.t", 5), numbers(0..5));
+    while_stopped(&|| {
+        produce(&a, "t", 5..10);
+        let file = worker.path("delete.json");
+        std::fs::write(&file, json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 8}]}).to_string())
+            .expect("written");
+        a.tool(&["delete-records", "--offset-json-file", file.to_str().expect("UTF-8")]);
+    });
+    says("deleted the offsets 5 to 7 of t-0 before they were copied");
+    assert_eq!(b.consume("A.t", 7)[5..], numbers(8..10));
+    // The new topic is longer than the old one, so the stored offset alone would pass for a valid
+    // one.
+    while_stopped(&|| make_again(100..120));
+    says("the topic t was deleted and made again");
+    assert_eq!(b.consume("A.t", 27)[7..], numbers(100..120));
+    make_again(200..230);
+    assert_eq!(b.consume("A.t", 57)[27..], numbers(200..230));
+    assert_eq!(worker.log().matches("the topic t was deleted and made again").count(), 2);
+}
+
+#[test]
+fn a_flow_that_would_feed_itself_is_refused() {
+    let mirror = Mirror::new(&[]);
+    produce(&mirror.a, "t", 0..1);
+    let same = format!("B.bootstrap.servers={}", mirror.a.address);
+    for (overrides, reason) in [(&[same.as_str()][..], "are the same cluster"), (&[IDENTITY, "B->A.enabled=true"], "in a circle")] {
+        let mut command = ottla(&["mirror-maker", "mm2.properties"]);
+        let output = command.args(overrides.iter().flat_map(|it| ["--override", it])).current_dir(&mirror.dir).output().expect("it runs");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && said.contains(reason), "{said}");
+    }
+    assert!(!mirror.a.tool(&["topics", "--list"]).contains("A.t"));
+}
