@@ -8,6 +8,7 @@ mod fixture;
 #[cfg(feature = "sqlite")]
 mod jdbc;
 mod rest;
+mod mirror;
 mod scripted;
 mod sink_tasks;
 mod source_tasks;
