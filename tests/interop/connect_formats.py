@@ -60,7 +60,7 @@ DOCUMENTS = [
 ]
 TYPED = [
     (of("int8"), '1 300 -1.9 "1" null'), (of("int64"), "1e3 1e70 18446744073709551617"), (of("boolean"), 'true 1 "true"'),
-    (of("float"), '0.1 1e10 16777217 1e39 "NaN"'), (of("double"), "1e7 1e-4 100"), (TEXT, '"a" 1'), (DEFAULTED, "null 1"),
+    (of("float"), '0.1 1e10 16777217 1e39'), (of("double"), "1e7 1e-4 100"), (TEXT, '"a" 1'), (DEFAULTED, "null 1"),
     (of("bytes"), '"AQID" "" "AQ" "!"'), (DECIMAL, '"AJY=" "/2o=" "AA==" 1.50 -0.05 "" true'),
     (DATE, '0 20000 -719162 1.0 "1" 3000000000'), (TIME, "0 86400000 86400001 -1"), (STAMP, "1767139200123 -1 86400000 1.5"),
     (of("array", items=DEFAULTED), '[1,null] {"a":1} 1'), (of("map", keys=TEXT, values=INT), '{"z":1,"b":2} {} []'),

@@ -135,6 +135,15 @@ fn any_json() -> impl Strategy<Value = serde_json::Value> {
     })
 }
 
+#[test]
+fn a_float_that_json_lacks_comes_back() {
+    for number in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
+        let (data, mut converter) = (Data::new(Schema::new(Type::Float64), number), json_converter());
+        let bytes = converter.encode(&data).unwrap();
+        assert_eq!(converter.decode(bytes.as_ref()).unwrap().value.to_string(), data.value.to_string());
+    }
+}
+
 proptest! {
     #[test]
     fn json_means_what_it_means_to_serde(document in any_json()) {

@@ -166,6 +166,11 @@ impl Reader {
             (Type::Int16, _) => Value::Int16(long_value(node)? as i16),
             (Type::Int32, _) => Value::Int32(long_value(node)? as i32),
             (Type::Int64, _) => Value::Int64(long_value(node)?),
+            // JSON lacks these numbers, so they are written as strings. Java reads them back as 0.
+            (Type::Float32 | Type::Float64, Node::Text(text)) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
+                let number: f64 = text.parse().unwrap_or_default();
+                if schema.ty == Type::Float32 { Value::Float32(number as f32) } else { Value::Float64(number) }
+            }
             (Type::Float32, _) => Value::Float32(float_text(node).parse().unwrap_or_default()),
             (Type::Float64, _) => Value::Float64(float_text(node).parse().unwrap_or_default()),
             (Type::String, Node::Text(text)) => text.as_ref().into(),
