@@ -12,7 +12,7 @@ const COMPANIONS: &[Companion] = &[
     Companion {
         name: "connect",
         default_port: ottla_connect_cli::DEFAULT_PORT,
-        // Its connectors read and write files, so `--with all` must not offer it to the network.
+        // Its connectors read and write files, so `--with all` leaves it out.
         is_local: true,
         start: |surroundings| ottla_connect_cli::start_beside(surroundings, plugins()),
     },

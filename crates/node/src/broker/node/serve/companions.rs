@@ -20,15 +20,22 @@ pub(super) fn add_option(serve: Command, known: &[Companion]) -> Command {
         return serve;
     }
     let help = format!(
-        "Also run these services: {}, or all. NAME=PORT or NAME=HOST:PORT says where one listens, and --override NAME.KEY=VALUE sets \
-         its properties",
-        names(known)
+        "Also run these services: {}, or all, which is only {}. NAME=PORT or NAME=HOST:PORT says where one listens, and --override \
+         NAME.KEY=VALUE sets its properties",
+        names(known),
+        names(&of_all(known))
     );
     serve.arg(Arg::new("with").long("with").value_name("SERVICES").help(help).action(ArgAction::Append).value_delimiter(','))
 }
 
 fn names(known: &[Companion]) -> String {
     known.iter().map(|companion| companion.name).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the services of `--with all`. A local one gives its users this machine's files, so an
+/// upgrade must not start it.
+fn of_all(known: &[Companion]) -> Vec<Companion> {
+    known.iter().filter(|companion| !companion.is_local).copied().collect()
 }
 
 /// A service that the command line asks for.
@@ -53,7 +60,7 @@ pub(super) fn choose(
     let mut places: BTreeMap<&str, &str> = BTreeMap::new();
     for word in words {
         match word.split_once('=').unwrap_or((word.as_str(), "")) {
-            ("all", "") => known.iter().for_each(|companion| _ = places.entry(companion.name).or_default()),
+            ("all", "") => of_all(known).iter().for_each(|companion| _ = places.entry(companion.name).or_default()),
             (name, place) if known.iter().any(|companion| companion.name == name) => _ = places.insert(name, place),
             _ => return Err(format!("--with takes {} or all, not '{word}'", names(known))),
         }
@@ -151,9 +158,10 @@ mod tests {
     }
 
     #[test]
-    fn a_local_service_leaves_localhost_only_if_its_own_host_is_named() {
+    fn a_local_service_runs_only_by_name_and_leaves_localhost_only_if_its_host_is_named() {
         let local = [Companion { is_local: true, ..KNOWN[0] }];
         let listen = |word: &str| choose(&local, &[word.to_owned()], "0.0.0.0:9092", &mut Vec::new()).expect("valid").remove(0).listen;
-        assert_eq!(["all", "one=7", "one=0.0.0.0:7"].map(listen), ["localhost:81", "localhost:7", "0.0.0.0:7"]);
+        assert_eq!(["one", "one=7", "one=0.0.0.0:7"].map(listen), ["localhost:81", "localhost:7", "0.0.0.0:7"]);
+        assert!(choose(&local, &["all".to_owned()], "0.0.0.0:9092", &mut Vec::new()).expect("valid").is_empty());
     }
 }
