@@ -7,6 +7,8 @@ use crate::client::text;
 
 pub(crate) struct Subscription {
     pub(crate) group: String,
+    /// Whether it names its own brokers, which may be of another cluster than the worker's.
+    pub(crate) has_own_brokers: bool,
     names: Vec<String>,
     pattern: Option<Pattern>,
 }
@@ -17,6 +19,7 @@ impl Subscription {
         let config = |key: &str| Some(text(&info["config"][key]).trim()).filter(|value| !value.is_empty());
         Subscription {
             group: config("consumer.override.group.id").map_or_else(|| format!("connect-{}", text(&info["name"])), str::to_owned),
+            has_own_brokers: config("consumer.override.bootstrap.servers").is_some(),
             names: config("topics").into_iter().flat_map(|names| names.split(',')).map(|name| name.trim().to_owned()).collect(),
             pattern: config("topics.regex").and_then(|pattern| Pattern::whole(pattern).ok()),
         }

@@ -41,6 +41,11 @@ type Plan = BTreeMap<String, Target>;
 pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
     let (to_topic, is_dry) = (options.value("to-topic")?, options.has("dry-run"));
     let mut queue = Queue::open(session, options, client, connector).await?;
+    // The records would go to a topic of the same name in the wrong cluster, and count as sent.
+    if queue.subscription.has_own_brokers {
+        let message = format!("'{connector}' has consumer.override.bootstrap.servers, so it may read another cluster than the worker's");
+        return Err(Failure::new(message).advise("send its dead letters there with 'ottla copy'").into());
+    }
     let mut plan = count(&mut queue, to_topic).await?;
     inspect(&queue, &mut plan).await?;
     for (topic, target) in &plan {
