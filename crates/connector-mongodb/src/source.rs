@@ -122,6 +122,11 @@ fn token(offset: &JsonMap) -> Option<Document> {
     parse(offset.get("_id")?.as_str()?).ok()?.as_document().filter(|token| token.contains_key("_data")).cloned()
 }
 
+/// A pipeline may have removed an event's type.
+fn is_deletion(event: &Document) -> bool {
+    event.get_str("operationType").map_or_else(|_| !event.contains_key("fullDocument"), |operation| operation == "delete")
+}
+
 pub(crate) struct MongoSource;
 
 #[async_trait]
@@ -198,10 +203,19 @@ struct Copy {
 impl Task {
     async fn watch(&mut self) -> Result<ChangeStream<Document>> {
         let (config, client, mut options) = (&self.config, &self.connection.client, ChangeStreamOptions::default());
-        let full = if config.boolean(ONLY_DOCUMENTS) { Some("updateLookup") } else { None };
-        options.full_document = config.optional("change.stream.full.document").or(full).map(|it| FullDocumentType::Other(it.to_owned()));
-        let before = config.optional("change.stream.full.document.before.change");
-        options.full_document_before_change = before.map(|it| FullDocumentBeforeChangeType::Other(it.to_owned()));
+        // Without the lookup an update may have no document, and so would not be published.
+        let full = if config.boolean(ONLY_DOCUMENTS) { "updateLookup" } else { config.string("change.stream.full.document") };
+        options.full_document = match full {
+            "updateLookup" => Some(FullDocumentType::UpdateLookup),
+            "whenAvailable" => Some(FullDocumentType::WhenAvailable),
+            "required" => Some(FullDocumentType::Required),
+            _ => None,
+        };
+        options.full_document_before_change = match config.string("change.stream.full.document.before.change") {
+            "whenAvailable" => Some(FullDocumentBeforeChangeType::WhenAvailable),
+            "required" => Some(FullDocumentBeforeChangeType::Required),
+            _ => None,
+        };
         options.show_expanded_events = config.boolean("change.stream.show.expanded.events").then_some(true);
         options.batch_size = config.count("batch.size").try_into().ok().filter(|size| *size > 0);
         options.max_await_time = Some(WAIT.min(config.millis("poll.await.time.ms")));
@@ -317,9 +331,7 @@ impl Task {
         let value = match (self.config.boolean(ONLY_DOCUMENTS), event.get_document("fullDocument")) {
             (false, _) => self.data(event, "output.format.value")?,
             (true, Ok(document)) => self.data(document, "output.format.value")?,
-            (true, _) if self.config.boolean(TOMBSTONES) && event.contains_key("documentKey") && !event.contains_key("fullDocument") => {
-                Data::default()
-            }
+            (true, _) if self.config.boolean(TOMBSTONES) && event.contains_key("documentKey") && is_deletion(event) => Data::default(),
             (true, _) => return Ok(None),
         };
         let key = match event.get_document("documentKey") {
