@@ -74,8 +74,10 @@ fn from_json(json: Json) -> Result<Bson> {
         Json::Array(items) => Bson::Array(items.into_iter().map(from_json).collect::<Result<_>>()?),
         Json::Object(members) => {
             let current = match (members.get("$binary"), members.get("$type"), members.get("$regex"), members.get("$options")) {
-                (Some(Json::String(bytes)), Some(kind), ..) => json!({"$binary": {"base64": bytes, "subType": kind}}),
-                (.., Some(Json::String(pattern)), Some(options)) => json!({"$regularExpression": {"pattern": pattern, "options": options}}),
+                (Some(Json::String(bytes)), Some(kind), ..) if members.len() == 2 => json!({"$binary": {"base64": bytes, "subType": kind}}),
+                (.., Some(Json::String(pattern)), Some(options)) if members.len() == 2 => {
+                    json!({"$regularExpression": {"pattern": pattern, "options": options}})
+                }
                 _ if members.len() == 1 && members.keys().all(|key| WRAPPERS.contains(&key.as_str())) => members.into(),
                 _ => {
                     return members.into_iter().map(|(key, value)| Ok((key, from_json(value)?))).collect::<Result<_>>().map(Bson::Document);
