@@ -20,6 +20,7 @@ use super::model::{Format, Plan, Registered};
 use super::options::Options;
 
 const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
+const SCHEMA_NOT_FOUND: i32 = 40403;
 
 pub(super) fn new(format: &'static Format, config: &Config, is_key: bool) -> Result<Box<dyn Converter>> {
     let part = if is_key { Part::Key } else { Part::Value };
@@ -158,7 +159,12 @@ impl RegistryConverter {
                 found
             }
         };
-        found.map_err(|error| if error.is_not_found() { ConnectError::data(error) } else { of_registry(&error) })
+        found.map_err(|error| match error.error_code() {
+            Some(SCHEMA_NOT_FOUND) => ConnectError::data(error),
+            // A wrong path or a proxy also answers with 404, and does so for every record.
+            _ if error.is_not_found() => ConnectError::failed(format!("{error}; check schema.registry.url")),
+            _ => of_registry(&error),
+        })
     }
 
     fn reader(&self, writer: &Writer, path: &[i32]) -> Result<Arc<dyn Plan>> {
