@@ -151,6 +151,13 @@ fn what_the_latest_version_cannot_hold_is_refused() {
 }
 
 #[test]
+fn milliseconds_are_not_written_as_microseconds() {
+    let micros = plan(&avro::FORMAT, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
+    assert!(micros.write(&Value::Timestamp(1), &mut Vec::new()).is_err());
+    assert!(micros.write(&Value::Int64(1), &mut Vec::new()).is_ok());
+}
+
+#[test]
 fn a_name_is_refused_or_scrubbed_and_never_spliced() {
     let data = structure("R", vec![("1 a;}", Schema::new(Type::Int32), Value::Int32(1))]);
     for format in [&avro::FORMAT, &protobuf::FORMAT] {

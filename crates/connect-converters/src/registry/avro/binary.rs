@@ -104,7 +104,7 @@ impl Input {
     fn value(&mut self, node: &Node) -> Result<Value> {
         self.budget.spend(1)?;
         match &node.shape {
-            Shape::Primitive => self.primitive(&node.schema),
+            Shape::Primitive | Shape::FineTime => self.primitive(&node.schema),
             Shape::Fixed(size) => from_bytes(self.take(*size)?, &node.schema),
             Shape::Enum(symbols) => {
                 let symbol = symbols.get(self.size()?).ok_or_else(damaged)?;
@@ -189,7 +189,10 @@ fn write_primitive(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<
 pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
     let unfit = || misfit(value, &node.schema);
     match (&node.shape, value) {
-        (Shape::Primitive, _) => write_primitive(&node.schema, value, out),
+        (Shape::FineTime, Value::Date(_) | Value::Time(_) | Value::Timestamp(_)) => {
+            Err(ConnectError::data("the registered type has a finer unit than this time; convert the time to an integer of that unit"))
+        }
+        (Shape::Primitive | Shape::FineTime, _) => write_primitive(&node.schema, value, out),
         (Shape::Fixed(size), _) => {
             let bytes = to_bytes(value, &node.schema)?;
             let padding =

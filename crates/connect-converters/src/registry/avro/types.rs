@@ -22,6 +22,8 @@ pub(super) struct Node {
 pub(super) enum Shape {
     /// Connect's type tells which one.
     Primitive,
+    /// A time in microseconds or nanoseconds, which is a plain integer in Connect.
+    FineTime,
     Fixed(usize),
     Enum(Vec<String>),
     Array(Box<Node>),
@@ -102,6 +104,9 @@ impl<'a> Reader<'a> {
             ("fixed", _) => {
                 let size = json["size"].as_u64().and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
                 (primitive("bytes", json)?.with_parameter(FIXED_SIZE, size.to_string()), Shape::Fixed(size))
+            }
+            ("long", _) if json["logicalType"].as_str().is_some_and(|it| it.ends_with("-micros") || it.ends_with("-nanos")) => {
+                (Schema::new(Type::Int64), Shape::FineTime)
             }
             (word, _) => (primitive(word, json)?, Shape::Primitive),
         };
