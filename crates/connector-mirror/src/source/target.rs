@@ -230,6 +230,8 @@ fn cluster_id(admin: &Admin) -> Option<String> {
 fn copy_of(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
     match (binding.entry.permission_type, binding.entry.operation) {
         _ if !flow.copies(&binding.pattern.name) => return None,
+        // Under the identity policy it would open all topics of the target, and not only the copies.
+        (AclPermissionType::Allow, _) if binding.pattern.name == "*" => return None,
         (AclPermissionType::Allow, AclOperation::Write) => return None,
         (AclPermissionType::Allow, AclOperation::All) => binding.entry.operation = AclOperation::Read,
         _ => {}
@@ -249,7 +251,7 @@ mod tests {
     fn a_copied_acl_never_allows_writing() {
         use AclOperation::{All, Describe, Read, Write};
         use AclPermissionType::{Allow, Deny};
-        let properties = [("source.cluster.alias", "A"), ("topics", "t")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let properties = [("source.cluster.alias", "A"), ("topics", "t,[*]")].map(|(key, value)| (key.to_owned(), value.to_owned()));
         let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
         let acl = |topic: &str, permission_type, operation| AclBinding {
             pattern: ResourcePattern { resource_type: ResourceType::Topic, name: topic.to_owned(), pattern_type: PatternType::Literal },
@@ -257,6 +259,7 @@ mod tests {
         };
         assert_eq!(copy_of(&flow, acl("t", Allow, Write)), None);
         assert_eq!(copy_of(&flow, acl("other", Allow, Read)), None);
+        assert_eq!(copy_of(&flow, acl("*", Allow, Read)), None);
         assert_eq!(copy_of(&flow, acl("t", Allow, All)), Some(acl("A.t", Allow, Read)));
         assert_eq!(copy_of(&flow, acl("t", Allow, Describe)), Some(acl("A.t", Allow, Describe)));
         assert_eq!(copy_of(&flow, acl("t", Deny, All)), Some(acl("A.t", Deny, All)));
