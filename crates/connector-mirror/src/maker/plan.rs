@@ -215,8 +215,10 @@ impl<'a> File<'a> {
             // The validation of the connectors reports what is wrong, after it has resolved
             // references.
             let config = definition().parse(&self.connector(source, target)).ok().filter(|config| config.boolean("enabled"));
-            flows.extend(config.and_then(|config| Flow::new(&config, &Properties::new()).ok()).filter(|flow| flow.policy.is_identity));
+            flows.extend(config.and_then(|config| Flow::new(&config, &Properties::new()).ok()));
         }
+        refuse_growing_names(&flows)?;
+        flows.retain(|flow| flow.policy.is_identity);
         // Each expression stands for the topics that it selects.
         for topic in flows.iter().flat_map(|flow| flow.config.list("topics")).collect::<BTreeSet<_>>() {
             let has = |flow: &Flow, key| flow.config.list(key).contains(topic);
@@ -235,6 +237,25 @@ impl<'a> File<'a> {
         }
         Ok(())
     }
+}
+
+/// Refuses a flow that adds a prefix, if the flow back keeps the name. That name does not tell that
+/// the topic has been in the target, so each round would make one more topic in both clusters.
+fn refuse_growing_names(flows: &[Flow]) -> anyhow::Result<()> {
+    for flow in flows.iter().filter(|flow| !flow.policy.is_identity) {
+        let (source, target) = (flow.alias(Side::Source), flow.alias(Side::Target));
+        let back = flows.iter().find(|it| it.policy.is_identity && it.alias(Side::Source) == target && it.alias(Side::Target) == source);
+        let Some(back) = back else { continue };
+        for topic in flow.config.list("topics") {
+            let copy = flow.remote_topic(topic);
+            ensure!(
+                !(back.copies(&copy) && flow.copies(&copy)),
+                "only {target}->{source} has IdentityReplicationPolicy, so it would bring back the copies of {source}->{target} in a \
+                 circle without end; leave them out with {target}->{source}.topics.exclude, or use the default policy"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether a key without a prefix is for the connectors of all flows.
@@ -300,11 +321,13 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_refused_only_if_a_topic_would_keep_its_name_all_around() {
+    fn a_circle_is_refused_only_if_a_topic_would_go_around_without_end() {
         let is_refused = |lines: &str| plan(lines, &[]).err().is_some_and(|error| error.to_string().contains("in a circle"));
         assert!(is_refused(&format!("{IDENTITY} B->A.enabled=true")));
         assert!(is_refused(&format!("{IDENTITY} B->C.enabled=true C->A.enabled=true C->A.topics=orders")));
         assert!(is_refused(&format!("{IDENTITY} B->A.enabled=true topics=t[0-9]+")));
+        assert!(is_refused(&format!("B->A.{IDENTITY} B->A.enabled=true")));
+        assert!(!is_refused(&format!("B->A.{IDENTITY} B->A.enabled=true B->A.topics.exclude=A[.].*")));
         assert!(!is_refused(&format!("{IDENTITY} B->A.enabled=true A->B.topics=a.* B->A.topics=b.*")));
         assert!(!is_refused(&format!("{IDENTITY} B->A.enabled=true A->B.topics.exclude=b.* B->A.topics=b.*")));
         assert!(!is_refused(&format!("{IDENTITY} B->C.enabled=true A->C.enabled=true")) && !is_refused("B->A.enabled=true"));
