@@ -147,14 +147,15 @@ impl Flow {
             ClientKind::Producer => "producer",
         };
         let mut properties = self.config.with_prefix(&format!("{name}.cluster."));
-        if side == Side::Target && !properties.contains_key("bootstrap.servers") {
-            properties = self.worker.clone().into_iter().chain(properties).collect();
-        }
         properties.retain(|key, _| is_of_connection(key));
         let mut shared = self.config.with_prefix(&format!("{role}."));
         shared.retain(|key, _| client_key(&format!("{role}.{key}")).is_some());
         properties.extend(shared);
         properties.extend(self.config.with_prefix(&format!("{name}.{role}.")));
+        // The worker's login goes only to the worker's address.
+        if side == Side::Target && !properties.contains_key("bootstrap.servers") {
+            properties = self.worker.clone().into_iter().filter(|(key, _)| is_of_connection(key)).chain(properties).collect();
+        }
         properties
     }
 
