@@ -11,7 +11,7 @@ use ottla_client::admin::{
 use ottla_client::{Admin, ClientConfig, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Context, Result};
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::flow::{Flow, Side};
 use crate::topics::{not_created, replicas};
@@ -182,6 +182,15 @@ impl<'a> Clusters<'a> {
             let mut operations = Vec::new();
             for (name, value) in self.wanted(entries) {
                 if present.as_ref().is_none_or(|present| own(present, &name) != value) {
+                    if let Some(old) = present.as_ref().and_then(|present| own(present, &name)) {
+                        warn!(
+                            "{name} of {} in the cluster {} follows the source from {old} to {}; config.properties.exclude names the \
+                             configs that stay",
+                            remote.name,
+                            flow.alias(Side::Target),
+                            value.as_deref().unwrap_or("the default")
+                        );
+                    }
                     let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
                     operations.push(AlterConfigOp { name, type_, value });
                 }
