@@ -239,7 +239,7 @@ fn cluster_id(admin: &Admin) -> Option<String> {
 fn copy_of(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
     match (binding.entry.permission_type, binding.entry.operation) {
         _ if !flow.copies(&binding.pattern.name) => return None,
-        // Under the identity policy it would open all topics of the target, and not only the copies.
+        // Under the identity policy it would open all topics of the target, not only the copies.
         (AclPermissionType::Allow, _) if binding.pattern.name == "*" => return None,
         (AclPermissionType::Allow, AclOperation::Write) => return None,
         (AclPermissionType::Allow, AclOperation::All) => binding.entry.operation = AclOperation::Read,
