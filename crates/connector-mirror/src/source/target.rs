@@ -11,7 +11,7 @@ use ottla_client::admin::{
 use ottla_client::{Admin, ClientConfig, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Context, Result};
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::flow::{Flow, Side};
 use crate::topics::{not_created, replicas};
@@ -182,6 +182,15 @@ impl<'a> Clusters<'a> {
             let mut operations = Vec::new();
             for (name, value) in self.wanted(entries) {
                 if present.as_ref().is_none_or(|present| own(present, &name) != value) {
+                    if let Some(old) = present.as_ref().and_then(|present| own(present, &name)) {
+                        warn!(
+                            "{name} of {} in the cluster {} follows the source from {old} to {}; config.properties.exclude names the \
+                             configs that stay",
+                            remote.name,
+                            flow.alias(Side::Target),
+                            value.as_deref().unwrap_or("the default")
+                        );
+                    }
                     let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
                     operations.push(AlterConfigOp { name, type_, value });
                 }
@@ -230,6 +239,8 @@ fn cluster_id(admin: &Admin) -> Option<String> {
 fn copy_of(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
     match (binding.entry.permission_type, binding.entry.operation) {
         _ if !flow.copies(&binding.pattern.name) => return None,
+        // Under the identity policy it would open all topics of the target, not only the copies.
+        (AclPermissionType::Allow, _) if binding.pattern.name == "*" => return None,
         (AclPermissionType::Allow, AclOperation::Write) => return None,
         (AclPermissionType::Allow, AclOperation::All) => binding.entry.operation = AclOperation::Read,
         _ => {}
@@ -249,7 +260,7 @@ mod tests {
     fn a_copied_acl_never_allows_writing() {
         use AclOperation::{All, Describe, Read, Write};
         use AclPermissionType::{Allow, Deny};
-        let properties = [("source.cluster.alias", "A"), ("topics", "t")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let properties = [("source.cluster.alias", "A"), ("topics", "t,[*]")].map(|(key, value)| (key.to_owned(), value.to_owned()));
         let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
         let acl = |topic: &str, permission_type, operation| AclBinding {
             pattern: ResourcePattern { resource_type: ResourceType::Topic, name: topic.to_owned(), pattern_type: PatternType::Literal },
@@ -257,6 +268,7 @@ mod tests {
         };
         assert_eq!(copy_of(&flow, acl("t", Allow, Write)), None);
         assert_eq!(copy_of(&flow, acl("other", Allow, Read)), None);
+        assert_eq!(copy_of(&flow, acl("*", Allow, Read)), None);
         assert_eq!(copy_of(&flow, acl("t", Allow, All)), Some(acl("A.t", Allow, Read)));
         assert_eq!(copy_of(&flow, acl("t", Allow, Describe)), Some(acl("A.t", Allow, Describe)));
         assert_eq!(copy_of(&flow, acl("t", Deny, All)), Some(acl("A.t", Deny, All)));
