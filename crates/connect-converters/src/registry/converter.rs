@@ -72,8 +72,11 @@ struct Target {
 struct Writer {
     schema: ResolvedSchema,
     /// One for each Protobuf message that records have had, and one in all for the other formats.
-    plans: std::sync::Mutex<Cache<Vec<i32>, Result<Arc<dyn Plan>>>>,
+    plans: std::sync::Mutex<Plans>,
 }
+
+/// The plans of one schema, by the indexes of their messages.
+type Plans = Cache<Vec<i32>, Result<Arc<dyn Plan>>>;
 
 fn of_registry(error: &SerdesError) -> ConnectError {
     if error.is_retriable() { ConnectError::retriable(error) } else { ConnectError::failed(error) }
