@@ -58,17 +58,17 @@ impl Query {
         let later_id = id.as_ref().map(|id| position.id.map_or_else(|| format!("{id} IS NOT NULL"), |last| format!("{id} > {last}")));
         let condition = match &timestamp {
             None => later_id.unwrap_or_default(),
-            Some(timestamp) => {
+            Some(TimestampSql { time, or_unreadable, has_date }) => {
                 let begin = literal(position.timestamp.unwrap_or(BEGINNING), settings)?;
-                let end = literal(end_of_poll(connection, settings).await?, settings)?;
+                let end = literal(end_of_poll(connection, settings, *has_date).await?, settings)?;
                 match later_id {
-                    Some(later) => format!("{timestamp} >= {begin} AND {timestamp} < {end} AND ({timestamp} > {begin} OR {later})"),
-                    None => format!("{timestamp} > {begin} AND {timestamp} < {end}"),
+                    Some(later) => format!("{time} >= {begin} AND {time} < {end} AND ({time} > {begin} OR {later}){or_unreadable}"),
+                    None => format!("{time} > {begin} AND {time} < {end}{or_unreadable}"),
                 }
             }
         };
         let (has_timestamp, has_id) = (timestamp.is_some(), id.is_some());
-        let order = timestamp.into_iter().chain(id).collect::<Vec<_>>().join(", ");
+        let order = timestamp.map(|it| it.time).into_iter().chain(id).collect::<Vec<_>>().join(", ");
         let sql = format!("SELECT t.*, {order} FROM {from} WHERE {condition} ORDER BY {order} {}", settings.suffix);
         Ok(Query { sql, declared, has_timestamp, has_id })
     }
@@ -119,7 +119,15 @@ fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialec
     }
 }
 
-fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<String, String> {
+struct TimestampSql {
+    time: String,
+    /// The end of a condition. It also selects the rows in which SQLite cannot read the time,
+    /// so that they fail the task. No comparison would find them.
+    or_unreadable: String,
+    has_date: bool,
+}
+
+fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<TimestampSql, String> {
     let columns = names.iter().map(|name| column(columns, name)).collect::<Result<Vec<_>, _>>()?;
     let is_temporal = |ty: &SqlType| matches!(ty, SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) | SqlType::Date);
     if let Some(column) = columns.iter().find(|column| dialect != Dialect::Sqlite && !is_temporal(&column.ty)) {
@@ -129,7 +137,13 @@ fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dial
     }
     let quoted: Vec<String> = columns.iter().map(|column| format!("t.{}", dialect.quote(&column.name))).collect();
     let first = if quoted.len() == 1 { quoted.concat() } else { format!("COALESCE({})", quoted.join(", ")) };
-    Ok(if dialect == Dialect::Sqlite { sqlite_millis(&first) } else { first })
+    let has_date = columns.iter().any(|column| column.ty == SqlType::Date);
+    if dialect != Dialect::Sqlite {
+        return Ok(TimestampSql { time: first, or_unreadable: String::new(), has_date });
+    }
+    let time = sqlite_millis(&first);
+    let or_unreadable = format!(" OR ({first} IS NOT NULL AND {time} IS NULL)");
+    Ok(TimestampSql { time, or_unreadable, has_date })
 }
 
 /// SQLite has times as milliseconds or as texts of several forms, which do not sort as they stand.
@@ -143,7 +157,7 @@ fn moment(cell: Option<Cell>) -> Result<Moment> {
         Some(Cell::Text(text)) => Moment::parse(&text),
         _ => None,
     };
-    moment.ok_or_else(|| ConnectError::failed("a value of the timestamp column is not a time"))
+    moment.ok_or_else(|| ConnectError::failed("a value of the timestamp column is not a time; correct it, or convert it in a query"))
 }
 
 /// Returns the time on the database's clock.
@@ -158,11 +172,12 @@ pub(super) async fn now(connection: &mut Connection, dialect: Dialect) -> Result
 }
 
 /// A poll ends at a whole second, because a column that keeps only seconds may still get rows with
-/// the current one.
-async fn end_of_poll(connection: &mut Connection, settings: &Settings) -> Result<Moment> {
+/// the current one. For the same reason it ends at midnight if a column keeps only dates.
+async fn end_of_poll(connection: &mut Connection, settings: &Settings, has_date: bool) -> Result<Moment> {
     let now = now(connection, settings.dialect).await?.instant(&settings.zone);
     let delay = SignedDuration::try_from(settings.delay).unwrap_or(SignedDuration::MAX);
-    Ok(Moment::Instant(SignedDuration::from_secs(now.saturating_sub(delay).as_secs())))
+    let end = Moment::Instant(SignedDuration::from_secs(now.saturating_sub(delay).as_secs()));
+    Ok(end.local(&settings.zone).filter(|_| has_date).map_or(end, |local| Moment::Local(local.date().at(0, 0, 0, 0))))
 }
 
 fn literal(moment: Moment, settings: &Settings) -> Result<String> {
