@@ -47,6 +47,10 @@ impl Url {
             };
             parameters.set(name, if is_mariadb { value.to_owned() } else { decoded(&value.replace('+', " "))? });
         }
+        // The REST interface hides the passwords only of URLs that have slashes before their host.
+        if !address.starts_with("//") && parameters.0.iter().any(|(name, _)| name.to_ascii_lowercase().ends_with("password")) {
+            return Err("the config would show the password in a URL without //HOST; move it to connection.password".to_owned());
+        }
         let mut address = address.to_owned();
         if let Some((login, place)) = address.strip_prefix("//").and_then(|rest| rest.rsplit_once('@'))
             && dialect != Dialect::Sqlite
@@ -150,6 +154,7 @@ mod tests {
         assert_eq!(server("jdbc:mariadb://[::1]/"), Ok(("::1".into(), None, None)));
         assert_eq!(server("jdbc:mysql://app:p@ss@[::1]:1/shop"), Ok(("::1".into(), Some(1), Some("shop".into()))));
         assert!(server("jdbc:mysql://a,b/shop").unwrap_err().contains("several hosts"));
+        assert!(server("jdbc:postgresql:shop?password=a").unwrap_err().contains("move it to connection.password"));
         assert!(server("jdbc:oracle:thin:@db").unwrap_err().contains("no other drivers"));
     }
 
