@@ -29,7 +29,9 @@ pub(super) async fn exists(session: &mut Session, settings: &Settings) -> Result
 pub(super) async fn prepare(session: &mut Session, settings: &Settings, context: &Context) -> Result<()> {
     set_identities(session, settings).await?;
     let tables = catalog::tables(session, settings).await?;
-    if let Some(statement) = statement(session, settings, &tables).await? {
+    // If another connector has made the publication meanwhile, the second round adds our tables.
+    for _ in 0..2 {
+        let Some(statement) = statement(session, settings, &tables).await? else { break };
         tracing::info!("running {}", inert::line(&statement));
         // Another connector may be making the same publication.
         let ignored = if statement.starts_with("CREATE") { "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL;" } else { "" };
@@ -96,8 +98,9 @@ fn list(tables: &[&Listed]) -> String {
 async fn alteration(session: &mut Session, settings: &Settings, tables: &[Listed], oid: i64) -> Result<Option<String>> {
     let members = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {oid}")).await?;
     let members: HashSet<i64> = members.iter().map(|row| row.number(0)).collect();
-    let others = "SELECT FROM pg_replication_slots WHERE database = current_database() AND NOT temporary AND slot_name <>";
-    let is_alone = session.query(&format!("{others} {}", literal(settings.slot()))).await?.is_empty();
+    // Without any slot this is null: a connector that starts beside us may not have its slot yet.
+    let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
+    let is_alone = session.query_one(&format!("SELECT bool_and(slot_name = {}) FROM {slots}", literal(settings.slot()))).await?.flag(0);
     let added: Vec<&Listed> = tables.iter().filter(|it| it.is_captured && it.is_logged && !members.contains(&it.oid)).collect();
     let dropped: Vec<&Listed> = tables.iter().filter(|it| is_alone && !it.is_captured && members.contains(&it.oid)).collect();
     let steps = [("ADD", added), ("DROP", dropped)].into_iter().filter(|(_, tables)| !tables.is_empty());
