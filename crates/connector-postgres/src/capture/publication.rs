@@ -27,7 +27,10 @@ pub(super) async fn exists(session: &mut Session, settings: &Settings) -> Result
 
 /// It must come before the slot, because the server decodes each change with the catalog of its time.
 pub(super) async fn prepare(session: &mut Session, settings: &Settings, context: &Context) -> Result<()> {
+    // While ALTER TABLE waits for its lock, all other queries of that table wait behind it.
+    session.query(&format!("SET lock_timeout = {}", settings.config.integer("snapshot.lock.timeout.ms"))).await?;
     set_identities(session, settings).await?;
+    session.query("RESET lock_timeout").await?;
     let tables = catalog::tables(session, settings).await?;
     // If another connector has made the publication meanwhile, the second round adds our tables.
     for _ in 0..2 {
@@ -51,7 +54,8 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
         for (patterns, identity) in &rules {
             if patterns.matches(&table.id.to_string())? {
                 if table.identity != *identity {
-                    session.query(&format!("ALTER TABLE {} REPLICA IDENTITY {identity}", sql_name(&table.id))).await?;
+                    let statement = format!("ALTER TABLE {} REPLICA IDENTITY {identity}", sql_name(&table.id));
+                    session.query(&statement).await.map_err(|error| error.context(inert::line(&statement)))?;
                 }
                 break;
             }
