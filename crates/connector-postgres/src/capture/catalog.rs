@@ -32,7 +32,7 @@ pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result
         "SELECT c.oid, nspname, relname, coalesce(pg_partition_root(c.oid)::oid, c.oid), relpersistence = 'p', relreplident,
           relkind = 'r' AND relreplident <> 'f' AND i.indrelid IS NULL, (SELECT relname FROM pg_class WHERE oid = indexrelid)
         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-          LEFT JOIN pg_index i ON indrelid = c.oid AND (indisreplident OR indisprimary AND relreplident = 'd')
+          LEFT JOIN pg_index i ON indrelid = c.oid AND indimmediate AND (indisreplident OR indisprimary AND relreplident = 'd')
         WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')";
     let mut tables = Vec::new();
     for row in session.query(QUERY).await? {
