@@ -8,6 +8,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row, Value};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::TableId;
+use ottla_wire::common::inert;
 
 use super::config::Settings;
 use super::ddl::{Sql, folded};
@@ -106,6 +107,7 @@ impl Server {
     pub(super) async fn facts(&mut self) -> Result<Arc<Facts>> {
         const UNKNOWN_COLUMN: u16 = 1054;
         let sql = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('version', 'log_bin', 'binlog_format', 'binlog_row_image', \
+            'log_slave_updates', 'read_only', \
             'binlog_row_metadata', 'server_id', 'server_uuid', 'gtid_mode', 'lower_case_table_names', 'character_set_server', 'collation_server')";
         let variables: HashMap<_, _> = self.pairs(sql).await?.into_iter().collect();
         let is_mariadb = variables.get("version").is_some_and(|version| version.contains("MariaDB"));
@@ -125,10 +127,36 @@ impl Server {
         }))
     }
 
+    async fn status(&mut self, facts: &Facts) -> Result<Vec<Vec<String>>> {
+        let is_renamed = !facts.is_mariadb && self.connection().server_version() >= (8, 2, 0);
+        self.query(if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }).await
+    }
+
+    /// Warns of settings with which a snapshot succeeds, and then no change follows.
+    pub(super) async fn warn_of_unlogged(&mut self, settings: &Settings, facts: &Facts) -> Result<()> {
+        if facts.variable("read_only") == "ON" && facts.variable("log_slave_updates") == "OFF" {
+            settings.context.warn("the server has log_slave_updates=OFF, so the changes that it gets as a replica are not captured");
+        }
+        let row = self.status(facts).await?.pop().unwrap_or_default();
+        let (only, ignored) = (row.get(2).map_or("", String::as_str), row.get(3).map_or("", String::as_str));
+        if only.is_empty() && ignored.is_empty() {
+            return Ok(());
+        }
+        for table in self.tables(facts).await? {
+            let is_in = |list: &str| list.split(',').any(|name| folded(name, facts.folds) == table.namespace);
+            let is_logged = if only.is_empty() { !is_in(ignored) } else { is_in(only) };
+            if !is_logged && settings.captures(&table)? {
+                let cause = "the server's binlog_do_db or binlog_ignore_db leaves its database out";
+                settings.context.warn(&inert::line(&format!("the changes of {table} are not captured, because {cause}")));
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the end of the binlog. MySQL's GTIDs fit the position only while nothing commits.
     pub(super) async fn end(&mut self, facts: &Facts) -> Result<Offset> {
-        let is_renamed = !facts.is_mariadb && self.connection().server_version() >= (8, 2, 0);
-        let rows = self.query(if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }).await?;
+        let rows = self.status(facts).await?;
         let [file, pos, rest @ ..] = rows.first().map_or(&[][..], Vec::as_slice) else {
             return Err(ConnectError::config("the server writes no binlog: start it with --log-bin"));
         };

@@ -103,6 +103,7 @@ impl Reader {
         let mut server = Server::connect(&settings).await?;
         let facts = server.facts().await?;
         facts.check(&settings)?;
+        server.warn_of_unlogged(&settings, &facts).await?;
         let mut resumed = None;
         if let Some(offset) = stored.as_ref().filter(|_| mode != "initial_only") {
             match locate(&settings, &facts, &mut server, offset).await? {
