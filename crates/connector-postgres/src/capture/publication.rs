@@ -27,9 +27,14 @@ pub(super) async fn exists(session: &mut Session, settings: &Settings) -> Result
 
 /// It must come before the slot, because the server decodes each change with the catalog of its time.
 pub(super) async fn prepare(session: &mut Session, settings: &Settings, context: &Context) -> Result<()> {
+    // While ALTER TABLE waits for its lock, all other queries of that table wait behind it.
+    session.query(&format!("SET lock_timeout = {}", settings.config.integer("snapshot.lock.timeout.ms"))).await?;
     set_identities(session, settings).await?;
+    session.query("RESET lock_timeout").await?;
     let tables = catalog::tables(session, settings).await?;
-    if let Some(statement) = statement(session, settings, &tables).await? {
+    // If another connector has made the publication meanwhile, the second round adds our tables.
+    for _ in 0..2 {
+        let Some(statement) = statement(session, settings, &tables).await? else { break };
         tracing::info!("running {}", inert::line(&statement));
         // Another connector may be making the same publication.
         let ignored = if statement.starts_with("CREATE") { "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL;" } else { "" };
@@ -49,7 +54,8 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
         for (patterns, identity) in &rules {
             if patterns.matches(&table.id.to_string())? {
                 if table.identity != *identity {
-                    session.query(&format!("ALTER TABLE {} REPLICA IDENTITY {identity}", sql_name(&table.id))).await?;
+                    let statement = format!("ALTER TABLE {} REPLICA IDENTITY {identity}", sql_name(&table.id));
+                    session.query(&statement).await.map_err(|error| error.context(inert::line(&statement)))?;
                 }
                 break;
             }
@@ -96,8 +102,9 @@ fn list(tables: &[&Listed]) -> String {
 async fn alteration(session: &mut Session, settings: &Settings, tables: &[Listed], oid: i64) -> Result<Option<String>> {
     let members = session.query(&format!("SELECT prrelid FROM pg_publication_rel WHERE prpubid = {oid}")).await?;
     let members: HashSet<i64> = members.iter().map(|row| row.number(0)).collect();
-    let others = "SELECT FROM pg_replication_slots WHERE database = current_database() AND NOT temporary AND slot_name <>";
-    let is_alone = session.query(&format!("{others} {}", literal(settings.slot()))).await?.is_empty();
+    // Without any slot this is null: a connector that starts beside us may not have its slot yet.
+    let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
+    let is_alone = session.query_one(&format!("SELECT bool_and(slot_name = {}) FROM {slots}", literal(settings.slot()))).await?.flag(0);
     let added: Vec<&Listed> = tables.iter().filter(|it| it.is_captured && it.is_logged && !members.contains(&it.oid)).collect();
     let dropped: Vec<&Listed> = tables.iter().filter(|it| is_alone && !it.is_captured && members.contains(&it.oid)).collect();
     let steps = [("ADD", added), ("DROP", dropped)].into_iter().filter(|(_, tables)| !tables.is_empty());
