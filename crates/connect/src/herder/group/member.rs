@@ -73,7 +73,18 @@ impl<'a> Member<'a> {
     /// Returns whether the worker has the configs up to `revision`. The end of the topic is as good,
     /// because compaction may have removed the last records that another worker has read.
     async fn catch_up(&self, revision: i64) -> bool {
-        self.core.configs.snapshot().revision >= revision || self.core.latest_configs(self.settings.sync_timeout).await.is_ok()
+        if self.core.configs.snapshot().revision >= revision {
+            return true;
+        }
+        let Ok(configs) = self.core.latest_configs(self.settings.sync_timeout).await else { return false };
+        if configs.revision < revision {
+            warn!(
+                "another worker of the group {} has read configs beyond the end of this worker's config topic; if their \
+                 config.storage.topic differs, some connectors will not run, so give them the same one, or each its own group.id",
+                self.settings.group.group_id
+            );
+        }
+        true
     }
 
     async fn assign(&mut self, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, EncodeError> {
