@@ -158,7 +158,7 @@ fn packed(cursor: &mut Cursor<'_>, whole_length: u8, digits: u8) -> Decoded<i64>
     let (fraction_length, length) = (digits.div_ceil(2), whole_length + digits.div_ceil(2));
     let number = cursor.big(length.into())?.wrapping_sub(1 << (8 * length - 1)) as i64;
     let (whole, fraction) = (number.unsigned_abs() >> (8 * fraction_length), number.unsigned_abs() & ((1 << (8 * fraction_length)) - 1));
-    Ok(((whole << 24 | fraction * 100_u64.pow(3 - u32::from(fraction_length))) as i64).wrapping_mul(number.signum()))
+    Ok((((whole << 24) | (fraction * 100_u64.pow(3 - u32::from(fraction_length)))) as i64).wrapping_mul(number.signum()))
 }
 
 /// Reads the digits HHMMSS.
