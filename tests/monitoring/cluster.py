@@ -1,5 +1,7 @@
 """Three controllers and three brokers on loopback, their metrics, and a few raw requests."""
 
+import contextlib
+import os
 import re
 import socket
 import struct
@@ -24,10 +26,12 @@ max.incremental.fetch.session.cache.slots=4
 
 
 def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [it.getsockname()[1] for it in sockets]
-    for it in sockets:
-        it.close()
+    """Returns ports below those that the system gives to connections, so that none is taken while its node is down."""
+    ports, port = [], 11_000 + os.getpid() % 1000 * 20
+    while len(ports) < count:
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            ports.append(port)
+        port += 1
     return ports
 
 

@@ -404,8 +404,12 @@ def deaths(cluster):
     assert cluster.partitions()["behind", 0][2] == [4]
     cluster.tool("configs --alter --broker 4 --delete-config leader.replication.throttled.rate")
     cluster.ready(6)
-    joined = sum(leader == 4 and 6 in isr for leader, _, isr in cluster.partitions().values())
-    hold(cluster, REPLICAS + "isrexpands_total", expands + joined, [4])
+
+    def joined():
+        """Broker 4, which the tool asks, may learn of the last ISR later than broker 6."""
+        return sum(leader == 4 and 6 in isr for leader, _, isr in cluster.partitions().values())
+
+    hold(cluster, REPLICAS + "isrexpands_total", lambda: expands + joined(), [4])
     cluster.tool("leader-election --election-type unclean --topic risky --partition 0")
     # The other one is that of the topic lonely, whose only replica was killed.
     for node in (1, 4):
