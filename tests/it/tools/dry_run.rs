@@ -326,8 +326,9 @@ async fn no_tools_dry_run_sends_a_change() {
     for page in std::fs::read_dir(manual).expect("a directory").map(|page| page.expect("readable").path()) {
         let tool = page.file_stem().and_then(std::ffi::OsStr::to_str).expect("a name");
         let has_dry_run = std::fs::read_to_string(&page).expect("readable").contains("dry\\-run");
-        // It changes a registry and not a cluster, so tests/it/registry/schemas.rs tries its dry runs.
-        let has_dry_run = has_dry_run && tool != "ottla-schemas";
+        // These need a registry or a worker, so tests/it/registry/schemas.rs and
+        // tests/connect/commands.rs try their dry runs.
+        let has_dry_run = has_dry_run && !["ottla-schemas", "ottla-connect"].contains(&tool);
         assert!(!has_dry_run || CHANGES.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))), "{tool} has --dry-run");
     }
 }
