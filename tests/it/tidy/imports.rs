@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use regex::Regex;
 
@@ -84,8 +85,8 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
 /// Returns the names that the `use` declarations of a file bring in, and the modules of which they bring in everything.
 fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
     let (mut scope, mut globs) = (Scope::new(), Vec::new());
-    let declaration = Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use ([^;]+);").expect("valid");
-    for found in declaration.captures_iter(text) {
+    static DECLARATION: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use ([^;]+);").expect("valid"));
+    for found in DECLARATION.captures_iter(text) {
         for import in expand(&found[1]) {
             let (path, name) = import.split_once(" as ").unwrap_or((&import, ""));
             let mut names: Vec<String> = path.split("::").map(|name| name.trim().to_owned()).collect();
@@ -127,13 +128,13 @@ fn expand(tree: &str) -> Vec<String> {
 
 /// Returns the files that a file uses.
 fn used<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, source: &Source) -> BTreeSet<&'a Module> {
-    let in_code = Regex::new(r"\b[a-z_]\w*(?:::\w+)+").expect("valid");
-    let chosen = Regex::new(r"((?:\w+::)+)\$").expect("valid");
+    static IN_CODE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b[a-z_]\w*(?:::\w+)+").expect("valid"));
+    static CHOSEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"((?:\w+::)+)\$").expect("valid"));
     let names = |path: &str| path.split("::").filter(|name| !name.is_empty()).map(str::to_owned).collect::<Vec<_>>();
-    let paths = in_code.find_iter(&source.text).map(|path| names(path.as_str()));
+    let paths = IN_CODE.find_iter(&source.text).map(|path| names(path.as_str()));
     let paths = paths.chain(source.scope.values().cloned()).chain(source.globs.iter().cloned());
     let mut used: BTreeSet<&Module> = paths.filter_map(|path| resolve(sources, module, &path, 0)).collect();
-    for found in chosen.captures_iter(&source.text) {
+    for found in CHOSEN.captures_iter(&source.text) {
         if let Some(parent) = resolve(sources, module, &names(&found[1]), 0) {
             used.extend(sources.keys().filter(|child| child.len() == parent.len() + 1 && child.starts_with(parent)));
         }
