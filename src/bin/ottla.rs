@@ -12,8 +12,9 @@ const COMPANIONS: &[Companion] = &[
     Companion {
         name: "connect",
         default_port: ottla_connect_cli::DEFAULT_PORT,
-        // Its connectors read and write files, so `--with all` leaves it out.
-        is_local: true,
+        // Its connectors read and write files.
+        stays_on_localhost: true,
+        is_in_all: false,
         start: |surroundings| ottla_connect_cli::start_beside(surroundings, plugins()),
     },
 ];

@@ -142,12 +142,12 @@ pub fn start_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Pending
     Box::pin(async move {
         let mut server = Server::start(settings_beside(surroundings, plugins)).await.map_err(explained)?;
         server.ready().await.map_err(explained)?;
-        Ok(Running { ready: server.ready_line().await, stop: server.stop() })
+        Ok(Running { ready: server.ready_line().await, url: server.url().to_owned(), stop: server.stop() })
     })
 }
 
 fn settings_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Settings {
-    let Surroundings { bootstrap_servers, listen, security, properties: own, in_container } = surroundings;
+    let Surroundings { bootstrap_servers, listen, security, properties: own, in_container, .. } = surroundings;
     let scheme = if security.is_some() { "https" } else { "http" };
     let (mut properties, mut user) = (Properties::new(), None);
     if let Some(security) = security {

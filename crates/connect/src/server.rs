@@ -135,6 +135,11 @@ impl Server {
         })
     }
 
+    /// Returns the URL of its first port.
+    pub fn url(&self) -> &str {
+        self.urls.split(',').next().unwrap_or_default()
+    }
+
     /// Stops the connectors and tasks, which store their offsets, and closes the ports.
     pub fn stop(self) -> Pending<'static, ()> {
         Box::pin(async move {

@@ -35,7 +35,8 @@ const VARIABLES: &str = "SCHEMA_REGISTRY_";
 pub const COMPANION: Companion = Companion {
     name: NAME,
     default_port: DEFAULT_PORT,
-    is_local: false,
+    stays_on_localhost: false,
+    is_in_all: true,
     start: |surroundings| {
         Box::pin(async { start_beside(surroundings).await.map_err(|error| advised(&error, "--with schema-registry=PORT")) })
     },
@@ -158,7 +159,7 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
 }
 
 async fn start_beside(surroundings: Surroundings) -> anyhow::Result<Running> {
-    let Surroundings { bootstrap_servers, listen, security, properties, in_container } = surroundings;
+    let Surroundings { bootstrap_servers, listen, security, properties, in_container, .. } = surroundings;
     let scheme = if security.is_some() { "https" } else { "http" };
     let mut all =
         BTreeMap::from([(BOOTSTRAP_SERVERS.to_owned(), bootstrap_servers), ("listeners".to_owned(), format!("{scheme}://{listen}"))]);

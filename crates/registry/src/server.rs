@@ -87,7 +87,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         let _ = electing.await;
         cluster.close();
     });
-    Ok(Running { ready, stop })
+    Ok(Running { ready, url: urls.into_iter().next().unwrap_or_default(), stop })
 }
 
 /// Waits for the brokers, which often start at the same time. A refused login ends the wait.

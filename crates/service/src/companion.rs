@@ -12,7 +12,9 @@ pub struct Companion {
     pub name: &'static str,
     pub default_port: u16,
     /// Whether it stays on localhost beside a node that does not, unless the user names its host.
-    pub is_local: bool,
+    pub stays_on_localhost: bool,
+    /// Whether `--with all` starts it.
+    pub is_in_all: bool,
     /// Starts the service on the current runtime, and returns when it is ready for clients.
     pub start: fn(Surroundings) -> Pending<'static, Result<Running, String>>,
 }
@@ -28,6 +30,8 @@ pub struct Surroundings {
     pub properties: BTreeMap<String, String>,
     /// Whether the service reads the variables of its container image.
     pub in_container: bool,
+    /// The URLs of the services that have started before this one, by their names.
+    pub siblings: BTreeMap<&'static str, String>,
 }
 
 /// What makes a service as secure as its broker.
@@ -45,6 +49,8 @@ pub struct Security {
 pub struct Running {
     /// The line for standard output that says so.
     pub ready: String,
+    /// The URL of its first port.
+    pub url: String,
     /// Stops the service when it is awaited.
     pub stop: Pending<'static, ()>,
 }

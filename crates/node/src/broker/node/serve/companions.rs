@@ -32,10 +32,8 @@ fn names(known: &[Companion]) -> String {
     known.iter().map(|companion| companion.name).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the services of `--with all`. A local one gives its users this machine's files, so an
-/// upgrade must not start it.
 fn of_all(known: &[Companion]) -> Vec<Companion> {
-    known.iter().filter(|companion| !companion.is_local).copied().collect()
+    known.iter().filter(|companion| companion.is_in_all).copied().collect()
 }
 
 /// A service that the command line asks for.
@@ -68,7 +66,7 @@ pub(super) fn choose(
     let mut chosen = Vec::new();
     for companion in known {
         let Some(&place) = places.get(companion.name) else { continue };
-        let host = if companion.is_local && !host.starts_with("127.") && host != "[::1]" { "localhost" } else { host };
+        let host = if companion.stays_on_localhost && !host.starts_with("127.") && host != "[::1]" { "localhost" } else { host };
         let listen = match place {
             "" => format!("{host}:{}", if node_port == "0" { 0 } else { companion.default_port }),
             port if !port.contains(':') => format!("{host}:{port}"),
@@ -97,6 +95,7 @@ impl Companions {
         bootstrap_servers: &str,
         certificates: Option<&Directory>,
     ) -> anyhow::Result<()> {
+        let mut siblings = BTreeMap::new();
         for Chosen { companion, listen, properties } in chosen {
             let surroundings = Surroundings {
                 bootstrap_servers: bootstrap_servers.to_owned(),
@@ -104,8 +103,11 @@ impl Companions {
                 security: certificates.map(security).transpose()?,
                 properties: properties.clone(),
                 in_container: std::env::var_os(IN_CONTAINER).is_some(),
+                siblings: siblings.clone(),
             };
-            self.0.push((companion.start)(surroundings).await.map_err(|problem| anyhow!("{}: {problem}", companion.name))?);
+            let running = (companion.start)(surroundings).await.map_err(|problem| anyhow!("{}: {problem}", companion.name))?;
+            siblings.insert(companion.name, running.url.clone());
+            self.0.push(running);
         }
         Ok(())
     }
@@ -139,8 +141,13 @@ fn security(directory: &Directory) -> anyhow::Result<Security> {
 mod tests {
     use super::*;
 
-    const KNOWN: [Companion; 1] =
-        [Companion { name: "one", default_port: 81, is_local: false, start: |_| Box::pin(async { Err(String::new()) }) }];
+    const KNOWN: [Companion; 1] = [Companion {
+        name: "one",
+        default_port: 81,
+        stays_on_localhost: false,
+        is_in_all: true,
+        start: |_| Box::pin(async { Err(String::new()) }),
+    }];
 
     fn listens(words: &[&str], listen: &str) -> Result<Vec<String>, String> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
@@ -159,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_local_service_runs_only_by_name_and_leaves_localhost_only_if_its_host_is_named() {
-        let local = [Companion { is_local: true, ..KNOWN[0] }];
+        let local = [Companion { stays_on_localhost: true, is_in_all: false, ..KNOWN[0] }];
         let listen = |word: &str| choose(&local, &[word.to_owned()], "0.0.0.0:9092", &mut Vec::new()).expect("valid").remove(0).listen;
         assert_eq!(["one", "one=7", "one=0.0.0.0:7"].map(listen), ["localhost:81", "localhost:7", "0.0.0.0:7"]);
         assert!(choose(&local, &["all".to_owned()], "0.0.0.0:9092", &mut Vec::new()).expect("valid").is_empty());
