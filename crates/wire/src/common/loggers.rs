@@ -21,6 +21,7 @@ const CRATES: &[(&str, &str)] = &[
     ("ottla_cli", "ottla::tools"),
     ("ottla_client", "ottla::client"),
     ("ottla_connect", "ottla::connect"),
+    ("ottla_console", "ottla::console"),
     ("ottla_coordinator", "ottla::coordinator"),
     ("ottla_kerberos", "ottla::kerberos"),
     ("ottla_log", "ottla"),
@@ -29,6 +30,9 @@ const CRATES: &[(&str, &str)] = &[
     ("ottla_registry", "ottla::registry"),
     ("ottla_security", "ottla::security"),
     ("ottla_service", "ottla::service"),
+    ("ottla_sql", "ottla::sql"),
+    ("ottla_sql_server", "ottla::sql::server"),
+    ("ottla_streams", "ottla::streams"),
     ("ottla_tools", "ottla::tools"),
     ("ottla_wire", "ottla"),
 ];
@@ -98,7 +102,8 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
-        "client" | "connect" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "tools" => {
+        "sql" => moved(rest, "::server", "ottla_sql_server").unwrap_or_else(|| format!("ottla_sql{rest}")).into(),
+        "client" | "connect" | "console" | "coordinator" | "kerberos" | "registry" | "security" | "service" | "streams" | "tools" => {
             format!("ottla_{module}{rest}").into()
         }
         "connector" => format!("{CONNECTOR_CRATE}{}", rest.trim_start_matches("::")).into(),
@@ -202,6 +207,9 @@ mod tests {
             ("ottla::coordinator::group", "ottla_coordinator::group"),
             ("ottla::client::conn", "ottla_client::conn"),
             ("ottla::security::tls", "ottla_security::tls"),
+            ("ottla::sql::server::rest", "ottla_sql_server::rest"),
+            ("ottla::sql::plan", "ottla_sql::plan"),
+            ("ottla::streams", "ottla_streams"),
             ("ottla::tools", "ottla_tools"),
             ("ottla::common::clock", "ottla_wire::common::clock"),
             ("ottla", "ottla"),
