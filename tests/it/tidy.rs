@@ -43,6 +43,14 @@ const CRATE_MAY_USE: &[(&str, &[&str])] = &[
     ("connector-salesforce", &["connect-api", "connector-http", "security", "wire"]),
     ("connector-search", &["connect-api", "connector-http"]),
     ("connector-sqlite", &["connect-api", "connector-jdbc", "wire"]),
+    ("streams", &["client", "wire"]),
+    ("sql-language", &["wire"]),
+    ("sql-functions", &["connect-api", "connect-transforms", "security", "sql-language", "wire"]),
+    ("sql-formats", &["connect-api", "connect-converters", "schema", "serdes", "sql-language", "wire"]),
+    ("sql", &["sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
+    ("sql-server", &["client", "security", "serdes", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
+    ("sql-cases", &["client", "service", "sql", "sql-formats", "sql-functions", "sql-language", "streams", "wire"]),
+    ("sql-cli", &["cli", "client", "security", "service", "sql", "sql-cases", "sql-formats", "sql-functions", "sql-language", "sql-server", "wire"]),
     ("simulator", &["wire", "security", "log", "client"]),
 ];
 

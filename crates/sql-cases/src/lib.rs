@@ -1,0 +1,1 @@
+//! Runs test cases of ottla's SQL.

@@ -1,0 +1,1 @@
+//! The commands and the shell of ottla's SQL.

@@ -1,0 +1,1 @@
+//! The formats in which ottla's SQL reads and writes records.

@@ -1,0 +1,1 @@
+//! The expressions and functions of ottla's SQL.

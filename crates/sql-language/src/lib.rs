@@ -1,0 +1,1 @@
+//! The types, values and grammar of ottla's SQL.
