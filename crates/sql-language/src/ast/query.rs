@@ -1,0 +1,118 @@
+//! SELECT and its clauses.
+
+use super::expression::{Expr, Identifier, TimeUnit};
+use crate::error::Place;
+
+/// A place that equals every other, so that a node can derive its equality.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub struct At(pub Place);
+
+impl PartialEq for At {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Query {
+    pub select: Vec<SelectItem>,
+    pub from: Relation,
+    pub joins: Vec<Join>,
+    pub window: Option<Window>,
+    pub filter: Option<Expr>,
+    /// Empty without GROUP BY.
+    pub group_by: Vec<Expr>,
+    /// Empty without PARTITION BY.
+    pub partition_by: Vec<Expr>,
+    pub having: Option<Expr>,
+    /// `None` only in a pull query: the parser gives a persistent query without EMIT `Changes`.
+    pub emit: Option<Emit>,
+    pub limit: Option<u32>,
+    pub at: At,
+}
+
+impl Query {
+    /// Whether the query answers from what is there now, and ends.
+    pub fn is_pull(&self) -> bool {
+        self.emit.is_none()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum SelectItem {
+    /// `*` or `source.*`.
+    All { source: Option<Identifier>, at: At },
+    /// `base->*`.
+    StructAll { base: Expr },
+    Single { expression: Expr, alias: Option<Identifier> },
+}
+
+/// A stream or table in FROM or JOIN.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Relation {
+    pub source: Identifier,
+    /// The source's own name if the statement gives no other.
+    pub alias: Identifier,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Join {
+    pub kind: JoinKind,
+    pub relation: Relation,
+    pub within: Option<Within>,
+    pub on: Expr,
+    pub at: At,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinKind {
+    Inner,
+    Left,
+    Right,
+    Outer,
+}
+
+/// `WITHIN size` has the size as both `before` and `after`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Within {
+    pub before: Interval,
+    pub after: Interval,
+    pub grace: Option<Interval>,
+}
+
+/// A length of time as it was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Interval {
+    pub amount: i64,
+    pub unit: TimeUnit,
+}
+
+impl Interval {
+    /// The length in milliseconds. The parser refuses one that is negative or does not fit.
+    pub fn millis(self) -> i64 {
+        self.amount.saturating_mul(self.unit.millis())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Window {
+    /// The word between WINDOW and the kind, which means nothing.
+    pub name: Option<Identifier>,
+    pub kind: WindowKind,
+    pub retention: Option<Interval>,
+    pub grace: Option<Interval>,
+    pub at: At,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WindowKind {
+    Tumbling { size: Interval },
+    Hopping { size: Interval, advance: Interval },
+    Session { gap: Interval },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Emit {
+    Changes,
+    Final,
+}

@@ -1,0 +1,185 @@
+//! Statements, also those that only a test file has.
+
+use super::expression::{Expr, Identifier};
+use super::query::{At, Interval, Query};
+use crate::name::Name;
+use crate::types::SqlType;
+use crate::value::Value;
+
+/// A statement. Its `Display` is ksqlDB's formatting, without a semicolon and with a connector's secrets masked.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Statement {
+    Query(Box<Query>),
+    CreateSource(CreateSource),
+    CreateAsSelect(CreateAsSelect),
+    InsertInto(InsertInto),
+    InsertValues(InsertValues),
+    DropSource { kind: SourceKind, name: Identifier, if_exists: bool, delete_topic: bool },
+    /// `ALTER STREAM name ADD COLUMN …`.
+    AlterSource { kind: SourceKind, name: Identifier, add: Vec<(Identifier, SqlType)> },
+    CreateType { name: Identifier, sql_type: SqlType, if_not_exists: bool },
+    DropType { name: Identifier, if_exists: bool },
+    /// The keys of `config` keep their case.
+    CreateConnector { kind: ConnectorKind, name: Identifier, config: Properties, if_not_exists: bool },
+    DropConnector { name: Identifier, if_exists: bool },
+    /// `None` is ALL.
+    Terminate(Option<Identifier>),
+    /// `None` is ALL.
+    Pause(Option<Identifier>),
+    /// `None` is ALL.
+    Resume(Option<Identifier>),
+    List(Listing),
+    /// `DESCRIBE name`.
+    Describe { name: Identifier, extended: bool },
+    /// `DESCRIBE STREAMS` or `DESCRIBE TABLES`.
+    DescribeAll { kind: SourceKind, extended: bool },
+    DescribeFunction(Identifier),
+    DescribeConnector(Identifier),
+    /// `EXPLAIN` with a query's id.
+    ExplainQuery(Identifier),
+    /// `EXPLAIN` with a statement, and that statement's text.
+    Explain { statement: Box<Statement>, text: String },
+    Print(Print),
+    Set { name: String, value: String },
+    Unset { name: String },
+    AlterSystem { name: String, value: String },
+    Define { name: String, value: String },
+    Undefine { name: String },
+    AssertTopic { topic: String, exists: bool, properties: Properties, timeout: Option<Interval> },
+    AssertSchema { subject: Option<String>, id: Option<i32>, exists: bool, timeout: Option<Interval> },
+    /// `RUN SCRIPT 'path'`, which only a shell or a test file may hold.
+    RunScript(String),
+    /// `ASSERT VALUES`, of a test file.
+    AssertValues(InsertValues),
+    /// `ASSERT NULL VALUES … KEY`, of a test file.
+    AssertTombstone(InsertValues),
+    /// `ASSERT STREAM` or `ASSERT TABLE`, of a test file.
+    AssertSource(CreateSource),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SourceKind {
+    Stream,
+    Table,
+}
+
+impl SourceKind {
+    /// `STREAM` or `TABLE`.
+    pub fn keyword(self) -> &'static str {
+        match self {
+            Self::Stream => "STREAM",
+            Self::Table => "TABLE",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConnectorKind {
+    Source,
+    Sink,
+}
+
+/// What `SHOW` or `LIST` asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    Properties,
+    Topics { all: bool, extended: bool },
+    Sources { kind: SourceKind, extended: bool },
+    Queries { extended: bool },
+    Functions,
+    Connectors(Option<ConnectorKind>),
+    ConnectorPlugins,
+    Types,
+    Variables,
+}
+
+/// `CREATE STREAM` or `CREATE TABLE` on a topic.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateSource {
+    pub kind: SourceKind,
+    pub name: Identifier,
+    /// The parser has checked that no name occurs twice, that a stream has no PRIMARY KEY and a table no KEY, and that headers are named once.
+    pub elements: Vec<TableElement>,
+    pub properties: Properties,
+    pub or_replace: bool,
+    pub if_not_exists: bool,
+    /// `CREATE SOURCE …`, which is read-only.
+    pub is_source: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableElement {
+    pub name: Identifier,
+    pub sql_type: SqlType,
+    pub constraint: Option<Constraint>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Constraint {
+    Key,
+    PrimaryKey,
+    Headers,
+    Header(Name),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateAsSelect {
+    pub kind: SourceKind,
+    pub name: Identifier,
+    pub properties: Properties,
+    pub query: Box<Query>,
+    pub or_replace: bool,
+    pub if_not_exists: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct InsertInto {
+    pub target: Identifier,
+    pub properties: Properties,
+    pub query: Box<Query>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct InsertValues {
+    pub target: Identifier,
+    /// Empty if the statement names none; else as many as `values`.
+    pub columns: Vec<Identifier>,
+    pub values: Vec<Expr>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Print {
+    pub topic: String,
+    pub from_beginning: bool,
+    /// Prints every n-th record; at least 1.
+    pub interval: u32,
+    pub limit: Option<u32>,
+}
+
+/// The entries of a WITH clause in their order. The parser checks only that no name occurs twice.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Properties(pub Vec<Property>);
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Property {
+    /// In upper case, except in a connector's config.
+    pub name: String,
+    /// A literal.
+    pub value: Value,
+    pub at: At,
+}
+
+impl Properties {
+    pub fn get(&self, name: &str) -> Option<&Property> {
+        self.0.iter().find(|property| property.name == name)
+    }
+
+    /// Adds a property, or gives the one of that name another value.
+    pub fn set(&mut self, name: &str, value: impl Into<Value>) {
+        let value = value.into();
+        match self.0.iter_mut().find(|property| property.name == name) {
+            Some(property) => property.value = value,
+            None => self.0.push(Property { name: name.to_owned(), value, at: At::default() }),
+        }
+    }
+}
