@@ -1,35 +1,37 @@
-//! Regular expressions and replacements as Java reads them, for the rules that name users. Sources:
-//! `Pattern`, `Matcher.replaceAll`.
+//! Regular expressions and replacements as Java reads them, for the rules that name users and for
+//! SQL. Sources: `Pattern`, `Matcher.find`, `Matcher.replaceAll`.
+
+use std::ops::Range;
 
 use fancy_regex::Regex;
 
 #[derive(Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     whole: Regex,
     anywhere: Regex,
 }
 
 /// A match has been given up, because it needs too much backtracking.
-pub(crate) struct TooSlow;
+pub struct TooSlow;
 
 #[derive(Debug)]
-pub(crate) struct Replacement(Vec<Piece>);
+pub struct Replacement(Vec<Piece>);
 
 #[derive(Debug)]
 enum Piece {
-    Literal(char),
+    Literal(String),
     Group(usize),
 }
 
 /// What `$2` means in a replacement if the pattern has only one group.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum MissingGroup {
+pub enum MissingGroup {
     Refused,
     Literal,
 }
 
 impl Pattern {
-    pub(crate) fn new(pattern: &str) -> Result<Pattern, String> {
+    pub fn new(pattern: &str) -> Result<Pattern, String> {
         let compile = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
         let pattern = from_java(pattern);
         Ok(Pattern { anywhere: compile(&pattern)?, whole: compile(&format!(r"\A(?:{pattern})\z"))? })
@@ -40,33 +42,56 @@ impl Pattern {
         self.whole.is_match(text).map_err(|_| TooSlow)
     }
 
-    pub(crate) fn replacement(&self, text: &str, missing: MissingGroup) -> Result<Replacement, &'static str> {
+    pub fn replacement(&self, text: &str, missing: MissingGroup) -> Result<Replacement, &'static str> {
         pieces(text, &self.anywhere, missing).map(Replacement).ok_or("a $ in the replacement must name a group of the pattern")
     }
 
-    /// Replaces the first match, or `all`. Java also finds an empty match directly behind another
-    /// one, so `.*` is replaced twice.
+    /// The number of groups, without the whole match.
+    pub fn group_count(&self) -> usize {
+        self.anywhere.captures_len() - 1
+    }
+
+    /// Returns the matches from left to right. Java also finds an empty match directly behind
+    /// another one, so `.*` matches twice.
+    pub fn find_all<'a>(&'a self, text: &'a str) -> impl Iterator<Item = Result<Found<'a>, TooSlow>> {
+        let mut next = Some(0);
+        std::iter::from_fn(move || {
+            let Ok(groups) = self.anywhere.captures_from_pos(text, next.take()?) else { return Some(Err(TooSlow)) };
+            let groups = groups?;
+            let place = groups.get(0)?.range();
+            next =
+                if place.is_empty() { text[place.end..].chars().next().map(|next| place.end + next.len_utf8()) } else { Some(place.end) };
+            Some(Ok(Found { place, groups: groups.iter().map(|group| group.map(|group| group.as_str())).collect() }))
+        })
+    }
+
+    /// Replaces the first match, or `all`.
     pub(crate) fn replace(&self, text: &str, replacement: &Replacement, all: bool) -> Result<String, TooSlow> {
-        let (mut replaced, mut copied, mut from) = (String::new(), 0, 0);
-        while from <= text.len()
-            && let Some(groups) = self.anywhere.captures_from_pos(text, from).map_err(|_| TooSlow)?
-            && let Some(found) = groups.get(0)
-        {
-            replaced.push_str(text.get(copied..found.start()).unwrap_or_default());
-            for piece in &replacement.0 {
-                match *piece {
-                    Piece::Literal(character) => replaced.push(character),
-                    Piece::Group(number) => replaced.extend(groups.get(number).map(|group| group.as_str())),
-                }
-            }
-            copied = found.end();
-            if !all {
-                break;
-            }
-            let has_advanced = copied > found.start().max(from);
-            from = if has_advanced { copied } else { copied + text[copied..].chars().next().map_or(1, char::len_utf8) };
+        let (mut replaced, mut copied) = (String::new(), 0);
+        for found in self.find_all(text).take(if all { usize::MAX } else { 1 }) {
+            let found = found?;
+            replaced.push_str(text.get(copied..found.place.start).unwrap_or_default());
+            replaced.extend(replacement.parts(&found));
+            copied = found.place.end;
         }
         Ok(replaced + &text[copied..])
+    }
+}
+
+/// One match.
+pub struct Found<'a> {
+    pub place: Range<usize>,
+    /// The whole match, and then each group if it took part.
+    pub groups: Vec<Option<&'a str>>,
+}
+
+impl Replacement {
+    /// Returns the texts that together take the place of a match.
+    pub fn parts<'a>(&'a self, found: &'a Found<'a>) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter_map(|piece| match piece {
+            Piece::Literal(text) => Some(text.as_str()),
+            Piece::Group(number) => *found.groups.get(*number)?,
+        })
     }
 }
 
@@ -84,13 +109,13 @@ fn pieces(replacement: &str, pattern: &Regex, missing: MissingGroup) -> Option<V
     let mut pieces = Vec::new();
     while let Some(character) = characters.next() {
         pieces.push(match character {
-            '\\' => Piece::Literal(characters.next()?),
+            '\\' => Piece::Literal(characters.next()?.into()),
             '$' => {
                 let (piece, rest) = reference(characters.as_str(), pattern, missing)?;
                 characters = rest.chars();
                 piece
             }
-            _ => Piece::Literal(character),
+            _ => Piece::Literal(character.into()),
         });
     }
     Some(pieces)
@@ -106,7 +131,7 @@ fn reference<'a>(text: &'a str, pattern: &Regex, missing: MissingGroup) -> Optio
     let group =
         |end: usize| Some((Piece::Group(text[..end].parse().ok().filter(|number| *number < pattern.captures_len())?), &text[end..]));
     let is_literal = missing == MissingGroup::Literal && digits > 0 && pattern.captures_len() > 1;
-    (1..=digits).map_while(group).last().or(is_literal.then_some((Piece::Literal('$'), text)))
+    (1..=digits).map_while(group).last().or(is_literal.then_some((Piece::Literal('$'.into()), text)))
 }
 
 /// Rewrites what means something else in Java. A rule that matched more subjects here than in Kafka
