@@ -1,1 +1,39 @@
-//! The formats in which ottla's SQL reads and writes records.
+//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//!
+//! The formats in which ottla's SQL reads and writes records. A [`FormatSpec`] says how a key or a
+//! value is laid out, and a [`Serde`] reads and writes its columns. [`infer`] takes columns from a
+//! [`SchemaRegistry`], [`schema_of`] makes the schema for columns, and [`guess`] looks at records.
+//!
+//! Invariant: only a fault of the record itself is [`Fault::Record`], so that an outage of the
+//! registry never makes a query skip records.
+
+mod decimals;
+mod delimited;
+mod error;
+mod format;
+mod guess;
+mod json;
+mod kafka;
+mod layout;
+mod registered;
+mod registry;
+mod schemas;
+mod serde;
+#[cfg(test)]
+mod tests;
+
+pub use ottla_schema::SchemaType;
+pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
+
+pub use self::error::{Fault, RecordError, RegistryError};
+pub use self::format::{Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property};
+pub use self::guess::{Guess, guess};
+pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSchema, subject};
+pub use self::schemas::{Inferred, infer, schema_of};
+pub use self::serde::{Serde, validate};
+
+/// What the runner of test cases needs to write and read records by their registered schemas.
+pub mod internal {
+    pub use crate::decimals::fit;
+    pub use crate::registered::{Physical, columns_as_struct, options_of};
+}

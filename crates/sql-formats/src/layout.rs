@@ -1,0 +1,62 @@
+//! What each format implements, and the helpers that several of them share.
+
+use std::fmt::Display;
+
+use ottla_sql_language::{Column, Row, SqlType, Value};
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::error::RecordError;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// A key or a value that is to be read.
+#[derive(Clone, Copy)]
+pub(crate) struct Input<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) headers: &'a [RecordHeader],
+    pub(crate) bytes: &'a [u8],
+    /// For each column, whether the caller looks at it. Empty if it looks at all.
+    pub(crate) used: &'a [bool],
+}
+
+impl Input<'_> {
+    pub(crate) fn uses(&self, column: usize) -> bool {
+        self.used.get(column).is_none_or(|used| *used)
+    }
+}
+
+/// The bytes of a list of columns in one format.
+pub(crate) trait Layout: Send + Sync {
+    fn read(&self, input: Input<'_>) -> Result<Row, RecordError>;
+
+    /// Returns whether there are bytes, which a bare NULL has not.
+    fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError>;
+}
+
+/// Prints columns as Java prints a list.
+pub(crate) fn listed(columns: &[Column]) -> String {
+    format!("[{}]", columns.iter().map(Column::to_string).collect::<Vec<_>>().join(", "))
+}
+
+/// Returns whether the type, or one inside it, passes the test.
+pub(crate) fn contains(sql_type: &SqlType, test: &dyn Fn(&SqlType) -> bool) -> bool {
+    test(sql_type)
+        || match sql_type {
+            SqlType::Array(item) => contains(item, test),
+            SqlType::Map(key, value) => contains(key, test) || contains(value, test),
+            SqlType::Struct(fields) => fields.iter().any(|field| contains(&field.sql_type, test)),
+            _ => false,
+        }
+}
+
+pub(crate) fn time(ms: i64) -> Result<Value, String> {
+    match ms {
+        0..=DAY_MS => Ok(Value::Time(ms as i32)),
+        _ => Err(format!("Time values must use number of milliseconds greater than 0 and less than {DAY_MS}.")),
+    }
+}
+
+#[cold]
+pub(crate) fn misfit(sql_type: impl Display) -> RecordError {
+    RecordError::record(format!("the value does not have the type {sql_type}"))
+}

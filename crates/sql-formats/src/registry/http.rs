@@ -1,0 +1,121 @@
+//! A registry that is reached over HTTP. Its requests run on a thread of its own, so a caller may be
+//! on any thread, also on one of Tokio's.
+
+use std::collections::BTreeMap;
+use std::sync::{OnceLock, mpsc};
+
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{Boxed, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+
+use super::model::{SchemaRegistry, StoredSchema};
+use crate::error::RegistryError;
+
+/// The registry's codes for a subject, a version and a schema that it lacks, and for a subject that is
+/// soft deleted. A wrong path or a proxy also answers with 404, but with none of these.
+const ABSENT: [i32; 4] = [40401, 40402, 40403, 40404];
+
+pub struct HttpRegistry {
+    registry: Registry,
+    /// The thread starts with the first request, and ends when the sender is dropped.
+    thread: OnceLock<Result<(Handle, oneshot::Sender<()>), String>>,
+}
+
+impl HttpRegistry {
+    /// Takes `schema.registry.url` and the other properties of Confluent's clients. It does not connect.
+    pub fn new(properties: BTreeMap<String, String>) -> Result<HttpRegistry, RegistryError> {
+        let config = registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)).map_err(refusal)?;
+        Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new() })
+    }
+
+    pub fn from_url(url: &str) -> Result<HttpRegistry, RegistryError> {
+        HttpRegistry::new([(URL.to_owned(), url.to_owned())].into())
+    }
+
+    /// Takes the `ksql.schema.registry.` properties of a server. Returns `None` if they have no URL.
+    pub fn from_server_properties(properties: &BTreeMap<String, String>) -> Result<Option<HttpRegistry>, RegistryError> {
+        let own = properties.iter().filter_map(|(key, value)| {
+            let key = key.strip_prefix("ksql.schema.registry.")?;
+            let is_prefixed = key == "url" || key.starts_with("ssl.");
+            Some((if is_prefixed { format!("schema.registry.{key}") } else { key.to_owned() }, value.clone()))
+        });
+        let own: BTreeMap<String, String> = own.collect();
+        own.get(URL).is_some_and(|url| !url.trim().is_empty()).then(|| HttpRegistry::new(own)).transpose()
+    }
+
+    fn call<T: Send + 'static>(&self, request: Boxed<'static, Result<T, SerdesError>>) -> Result<T, SerdesError> {
+        let (handle, _) = self.thread.get_or_init(start).as_ref().map_err(|error| SerdesError::Config(error.clone()))?;
+        let (sender, answer) = mpsc::channel();
+        handle.spawn(async move { drop(sender.send(request.await)) });
+        answer.recv().unwrap_or_else(|_| Err(SerdesError::Unavailable("the request to the schema registry was abandoned".to_owned())))
+    }
+}
+
+fn start() -> Result<(Handle, oneshot::Sender<()>), String> {
+    let failed = |error: std::io::Error| format!("cannot start the client of the schema registry: {error}");
+    let (stop, stopped) = oneshot::channel();
+    let (sender, started) = mpsc::channel();
+    let run = move || match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            drop(sender.send(Ok(runtime.handle().clone())));
+            runtime.block_on(stopped).unwrap_or_default();
+        }
+        Err(error) => drop(sender.send(Err(error))),
+    };
+    std::thread::Builder::new().name("sql-registry".to_owned()).spawn(run).map_err(failed)?;
+    Ok((started.recv().map_err(|error| error.to_string())?.map_err(failed)?, stop))
+}
+
+fn refusal(error: SerdesError) -> RegistryError {
+    if error.is_retriable() { RegistryError::Unavailable(error.to_string()) } else { RegistryError::Refused(error.to_string()) }
+}
+
+fn unless_absent<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
+    match answer {
+        Err(error) if error.error_code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// A reference that leads nowhere is an error, and not a schema that is absent.
+async fn resolved(registry: &Registry, found: Result<RegisteredSchema, SerdesError>) -> Result<Option<StoredSchema>, SerdesError> {
+    let Some(found) = unless_absent(found)? else { return Ok(None) };
+    let found = registry.resolve(found).await?;
+    Ok(Some(StoredSchema { id: found.registered.id.unwrap_or_default(), schema: found.registered.schema, dependencies: found.dependencies }))
+}
+
+impl SchemaRegistry for HttpRegistry {
+    fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
+        let (registry, subject) = (self.registry.clone(), subject.map(str::to_owned));
+        self.call(Box::pin(async move { resolved(&registry, registry.schema(id, subject.as_deref()).await).await })).map_err(refusal)
+    }
+
+    fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
+        let (registry, subject) = (self.registry.clone(), subject.to_owned());
+        let request = async move { resolved(&registry, registry.own_version(&subject, Version::Latest, false).await).await };
+        self.call(Box::pin(request)).map_err(refusal)
+    }
+
+    fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
+        let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
+        self.call(Box::pin(async move { Ok(registry.register(&subject, &schema, false).await?.id.unwrap_or_default()) })).map_err(refusal)
+    }
+
+    fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
+        let (registry, prefix) = (self.registry.clone(), Some(prefix.to_owned()).filter(|prefix| !prefix.is_empty()));
+        self.call(Box::pin(async move { registry.subjects(prefix.as_deref(), false).await })).map_err(refusal)
+    }
+
+    fn delete_subject(&self, subject: &str, permanent: bool) -> Result<(), RegistryError> {
+        let (registry, subject) = (self.registry.clone(), subject.to_owned());
+        let request = async move {
+            unless_absent(registry.delete_subject(&subject, false).await)?;
+            if permanent {
+                unless_absent(registry.delete_subject(&subject, true).await)?;
+            }
+            Ok(())
+        };
+        self.call(Box::pin(request)).map_err(refusal)
+    }
+}

@@ -1,0 +1,101 @@
+//! A registry in memory, for tests of statements. Like ksqlDB's, it checks no compatibility.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_schema::{Dependency, Strictness};
+use ottla_serdes::internal::{SchemaId, SchemaText};
+
+use super::model::{SchemaRegistry, StoredSchema};
+use crate::error::RegistryError;
+
+#[derive(Default)]
+pub struct MemoryRegistry(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    schemas: BTreeMap<i32, StoredSchema>,
+    /// The ids of each subject's versions.
+    subjects: BTreeMap<String, Vec<i32>>,
+}
+
+impl MemoryRegistry {
+    /// Registers a schema under a given id, as a registry in the mode IMPORT does.
+    pub fn import(&self, subject: &str, schema: &SchemaText, id: i32) -> Result<i32, RegistryError> {
+        self.state().add(subject, schema, Some(id))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn add(&mut self, subject: &str, schema: &SchemaText, wanted: Option<i32>) -> Result<i32, RegistryError> {
+        let dependencies = self.dependencies(schema)?;
+        let parsed = ottla_schema::parse(schema.schema_type, &schema.text, &dependencies, Strictness::Stored);
+        let parsed = parsed.map_err(|error| RegistryError::Refused(format!("Invalid schema for the subject {subject}: {error}")))?;
+        let schema = SchemaText { text: parsed.canonical().into(), ..schema.clone() };
+        let own = self.subjects.get(subject).into_iter().flatten().filter_map(|id| self.schemas.get(id));
+        let known = own.chain(self.schemas.values()).find(|stored| stored.schema == schema).map(|stored| stored.id);
+        let next = || self.schemas.last_key_value().map_or(Some(1), |(last, _)| last.checked_add(1));
+        let id = wanted.or(known).or_else(next).ok_or_else(|| RegistryError::Refused("there is no free id".to_owned()))?;
+        if self.schemas.get(&id).is_some_and(|stored| stored.schema != schema) {
+            return Err(RegistryError::Refused(format!("another schema has the id {id}")));
+        }
+        self.schemas.insert(id, StoredSchema { id, schema, dependencies });
+        let versions = self.subjects.entry(subject.to_owned()).or_default();
+        if !versions.contains(&id) {
+            versions.push(id);
+        }
+        Ok(id)
+    }
+
+    fn dependencies(&self, schema: &SchemaText) -> Result<Vec<Dependency>, RegistryError> {
+        let mut all: Vec<Dependency> = Vec::new();
+        for reference in &schema.references {
+            let version = || self.subjects.get(&reference.subject)?.get(usize::try_from(reference.version).ok()?.checked_sub(1)?);
+            let missing = || RegistryError::Refused(format!("the subject {} has no version {}", reference.subject, reference.version));
+            let stored = version().and_then(|id| self.schemas.get(id)).ok_or_else(missing)?;
+            let own = Dependency { name: reference.name.clone(), text: stored.schema.text.clone() };
+            for dependency in stored.dependencies.iter().chain([&own]) {
+                if all.iter().all(|known| known.name != dependency.name) {
+                    all.push(dependency.clone());
+                }
+            }
+        }
+        Ok(all)
+    }
+}
+
+impl SchemaRegistry for MemoryRegistry {
+    fn schema(&self, id: SchemaId, _: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
+        Ok(match id {
+            SchemaId::Id(id) => self.state().schemas.get(&id).cloned(),
+            SchemaId::Guid(_) => None,
+        })
+    }
+
+    fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
+        let state = self.state();
+        Ok(state.subjects.get(subject).and_then(|ids| state.schemas.get(ids.last()?)).cloned())
+    }
+
+    fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
+        self.state().add(subject, schema, None)
+    }
+
+    fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
+        Ok(self.state().subjects.keys().filter(|subject| subject.starts_with(prefix)).cloned().collect())
+    }
+
+    fn delete_subject(&self, subject: &str, permanent: bool) -> Result<(), RegistryError> {
+        let State { schemas, subjects } = &mut *self.state();
+        for id in subjects.remove(subject).into_iter().flatten() {
+            if permanent && !subjects.values().any(|ids| ids.contains(&id)) {
+                schemas.remove(&id);
+            }
+        }
+        Ok(())
+    }
+}

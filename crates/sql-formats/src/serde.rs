@@ -1,0 +1,149 @@
+//! Reads and writes the key or the value of records.
+
+use std::sync::Arc;
+
+use ottla_serdes::internal::Part;
+use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::delimited::Delimited;
+use crate::error::RecordError;
+use crate::format::{Format, FormatSpec};
+use crate::json::Json;
+use crate::kafka::Kafka;
+use crate::layout::{Input, Layout, contains, listed};
+use crate::registered::{Registered, Unregistered};
+use crate::registry::SchemaRegistry;
+use crate::schemas::spec_for_insert;
+
+/// Refuses columns that the format cannot hold, in ksqlDB's words. It asks no registry.
+pub fn validate(spec: &FormatSpec, part: Part, columns: &[Column]) -> SqlResult<()> {
+    Serde::new(spec, part, columns, None).map(drop)
+}
+
+/// Reads and writes the columns of a key or of a value. Clones share what they have learnt from the
+/// registry, and any thread may use them. A call blocks while it fetches or registers a schema.
+#[derive(Clone)]
+pub struct Serde {
+    /// `None` if there is no column.
+    layout: Option<Arc<dyn Layout>>,
+    part: Part,
+    columns: usize,
+    used: Arc<[bool]>,
+}
+
+impl Serde {
+    /// Fails as [`validate`] does. The registry is first asked when a record needs it.
+    pub fn new(spec: &FormatSpec, part: Part, columns: &[Column], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Serde> {
+        let has_map = |column: &&Column| contains(&column.sql_type, &|inner| matches!(inner, SqlType::Map(..)));
+        if let Some(column) = columns.iter().find(has_map).filter(|_| part == Part::Key) {
+            return Err(SqlError::new(format!(
+                "Map keys, including types that contain maps, are not supported as they may lead to unexpected behavior due to \
+                 inconsistent serialization. Key column name: `{}`. Column type: {}. \
+                 See https://github.com/confluentinc/ksql/issues/6621 for more.",
+                column.name, column.sql_type
+            )));
+        }
+        spec.validate_properties()?;
+        let layout = layout(spec, part, columns, registry).map_err(|reason| {
+            SqlError::new(format!(
+                "{} format does not support schema.\nformat: {}\nschema: Persistence{{columns={}, features=[{}]}}\nreason: {reason}",
+                if part == Part::Key { "Key" } else { "Value" },
+                spec.format,
+                listed(columns),
+                spec.wrapping.map_or("", |wrapping| wrapping.name())
+            ))
+        })?;
+        Ok(Serde { layout, part, columns: columns.len(), used: Arc::default() })
+    }
+
+    /// Returns the writer for `INSERT … VALUES` into `topic`. It writes with the topic's latest
+    /// schema where ksqlDB does, and refuses a key whose registered schema has other columns.
+    pub fn for_insert(
+        spec: &FormatSpec,
+        part: Part,
+        columns: &[Column],
+        topic: &str,
+        source: &str,
+        registry: Option<Arc<dyn SchemaRegistry>>,
+    ) -> SqlResult<Serde> {
+        match &registry {
+            Some(known) if spec.format.uses_registry() && !columns.is_empty() => {
+                Serde::new(&spec_for_insert(&**known, topic, source, part, spec, columns)?, part, columns, registry)
+            }
+            _ => Serde::new(spec, part, columns, registry),
+        }
+    }
+
+    /// Returns a reader that may give NULL for each column whose entry is false. It refuses the same
+    /// records as before, so a query's rows do not depend on the columns that it selects.
+    #[must_use]
+    pub fn only(self, used: &[bool]) -> Serde {
+        Serde { used: used.into(), ..self }
+    }
+
+    /// Reads bytes that are not null. The row is `None` if the format is NONE, or KAFKA without a column.
+    pub fn read(&self, topic: &str, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
+        self.read_with_headers(topic, &[], bytes)
+    }
+
+    /// As [`Serde::read`], for a record that may name its schema in a header.
+    pub fn read_with_headers(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Result<Option<Row>, RecordError> {
+        let Some(layout) = &self.layout else { return Ok(None) };
+        let row = layout.read(Input { topic, headers, bytes, used: &self.used });
+        row.map(Some).map_err(|error| error.after(format_args!("Failed to deserialize {} from topic: {topic}. ", self.part.name())))
+    }
+
+    /// Appends the bytes of a row. It returns false if the row is written as null, as a bare NULL
+    /// is. After that, and after an error, `out` is as it was.
+    pub fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
+        let Some(layout) = &self.layout else { return Ok(false) };
+        let start = out.len();
+        let written = match row.len() {
+            count if count == self.columns => layout.write(topic, row, out),
+            count => Err(RecordError::setup(format!("Column count mismatch on serialization: expected {}, got {count}", self.columns))),
+        };
+        written.map_err(|error| {
+            out.truncate(start);
+            error.after(format_args!("Error serializing message to topic: {topic}. "))
+        })
+    }
+
+    /// As [`Serde::write`], into bytes of their own.
+    pub fn to_bytes(&self, topic: &str, row: &[Value]) -> Result<Option<Vec<u8>>, RecordError> {
+        let mut bytes = Vec::new();
+        Ok(self.write(topic, row, &mut bytes)?.then_some(bytes))
+    }
+}
+
+fn layout(spec: &FormatSpec, part: Part, columns: &[Column], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Option<Arc<dyn Layout>>> {
+    if spec.wrapping.is_some() && columns.len() != 1 {
+        return Err(SqlError::new("Unwrapping only valid for single field"));
+    }
+    if let Some(wrapping) = spec.wrapping.filter(|wrapping| !spec.format.supports(*wrapping)) {
+        return Err(SqlError::new(format!("Unsupported features: [{}]", wrapping.name())));
+    }
+    let is_odd_map = |inner: &SqlType| matches!(inner, SqlType::Map(key, _) if **key != SqlType::String);
+    if columns.iter().any(|column| contains(&column.sql_type, &is_odd_map)) {
+        let refusal = match spec.format {
+            Format::Json | Format::JsonSr => Some("JSON only supports MAP types with STRING keys"),
+            Format::Avro => Some("Avro only supports MAPs with STRING keys"),
+            Format::Protobuf | Format::ProtobufNoSr => {
+                Some("PROTOBUF format only supports MAP types with STRING keys. See https://github.com/confluentinc/ksql/issues/6177.")
+            }
+            _ => None,
+        };
+        refusal.map_or(Ok(()), |refusal| Err(SqlError::new(refusal)))?;
+    }
+    Ok(Some(match spec.format {
+        Format::None | Format::Kafka if columns.is_empty() => return Ok(None),
+        Format::None => {
+            return Err(SqlError::new(format!("The 'NONE' format can only be used when no columns are defined. Got: {}", listed(columns))));
+        }
+        Format::Kafka => Arc::new(Kafka::new(columns, spec.is_strict)?),
+        Format::Delimited => Arc::new(Delimited::new(spec, columns)?),
+        Format::Json => Arc::new(Json::new(spec, columns)),
+        Format::ProtobufNoSr => Arc::new(Unregistered::new(spec, columns)?),
+        Format::Avro | Format::JsonSr | Format::Protobuf => Arc::new(Registered::new(spec, part, columns, registry)?),
+    }))
+}
