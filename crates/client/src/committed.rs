@@ -30,9 +30,9 @@ pub(super) fn offset_commit_topics(offsets: &BTreeMap<TopicPartition, OffsetAndM
     offset_commit_topics_by_id(offsets.iter().map(|(partition, offset)| (partition, Uuid::ZERO, offset)))
 }
 
-/// As [`offset_commit_topics`], but each topic also has its id, which versions from 10 on use
-/// instead of the name.
-pub(super) fn offset_commit_topics_by_id<'a>(
+/// Returns the offsets in the form that OffsetCommit takes, each topic with its name and its id,
+/// which versions from 10 on use instead.
+pub fn offset_commit_topics_by_id<'a>(
     offsets: impl IntoIterator<Item = (&'a TopicPartition, Uuid, &'a OffsetAndMetadata)>,
 ) -> Vec<OffsetCommitRequestTopic> {
     let topics = by_topic(offsets.into_iter().map(|(partition, topic_id, offset)| {

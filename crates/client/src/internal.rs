@@ -1,12 +1,18 @@
 //! What ottla's other crates need from the client. It is not part of the API, and may change in any
 //! release.
 
+pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
 pub use crate::config::choices::properties;
+pub use crate::config::is_property_of;
 pub use crate::conn::login::prepare as prepare_login;
 use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
+pub use crate::consumer::offsets::fetch_committed;
+pub use crate::consumer::partition_reader::{Batches, PartitionReader, Taken};
 pub use crate::consumer::peek::{Peek, Peeked, peek};
+pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
+pub use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
 
 /// Makes one attempt to connect to a node, at any address that its name has.
 pub async fn connect(host: &str, port: u16, options: &ConnectionOptions, credentials: &Credentials) -> Result<Connection, ConnectFailures> {

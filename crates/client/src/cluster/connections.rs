@@ -13,7 +13,7 @@ use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
 use crate::lost_brokers::LostBrokers;
 use crate::metadata::Broker;
-use crate::pool::{self, Standing, Use, connect_any, first_of};
+use crate::pool::{self, Pool, Standing, Use, connect_any, first_of};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
@@ -48,7 +48,7 @@ impl Cluster {
             let may_bootstrap = brokers.is_empty() || self.inner.rebootstrap_after.is_some();
             let attempts = brokers.into_iter().map(|broker| {
                 let cluster = self.clone();
-                async move { cluster.connection_to(&broker, Use::General).await }
+                async move { cluster.connection_to(&cluster.inner.pool, &broker, Use::General).await }
             });
             let mut failures: Vec<ConnectFailure> = match first_of(attempts).await {
                 Ok(connection) => return Ok(connection),
@@ -80,14 +80,14 @@ impl Cluster {
         connection.until(self.deadline).guarded(self.inner.guard.clone())
     }
 
-    pub(super) async fn connection_to(&self, broker: &Broker, use_: Use) -> Result<Connection, ConnectFailures> {
+    async fn connection_to(&self, pool: &Pool, broker: &Broker, use_: Use) -> Result<Connection, ConnectFailures> {
         let failed = |error| {
             let server = format!("{}:{}", broker.host, broker.port);
             Err(ConnectFailures { failures: vec![ConnectFailure { server, address: None, error }] })
         };
         let Ok(port) = u16::try_from(broker.port) else { return failed(ConnectError::Io("the port is out of range".to_owned())) };
         let start = Instant::now();
-        let connecting = self.inner.pool.connection(broker.id, use_, &broker.host, port);
+        let connecting = pool.connection(broker.id, use_, &broker.host, port);
         let connection = match self.deadline {
             None => connecting.await?,
             Some(deadline) => match timeout_at(deadline, connecting).await {
@@ -106,8 +106,9 @@ impl Cluster {
             self.refresh(Topics::None, AutoCreate::Never).await?;
             broker = self.metadata().brokers.get(&broker_id).cloned();
         }
+        let pool = self.own.as_ref().filter(|(own, _)| *own == use_).map_or(&self.inner.pool, |(_, pool)| pool);
         match broker {
-            Some(broker) => Ok(self.connection_to(&broker, use_).await?),
+            Some(broker) => Ok(self.connection_to(pool, &broker, use_).await?),
             None => {
                 // Metadata leaves out a broker that is down, so this cannot say whether it exists.
                 let message = format!("broker {broker_id} is not among the running brokers");
@@ -184,7 +185,7 @@ impl Cluster {
         for broker in self.metadata().brokers.values() {
             let server = u16::try_from(broker.port).map(|port| pool::text(&(broker.host.clone(), port)));
             if server.is_ok_and(|server| self.inner.pool.losses().is_lost(&server)) {
-                all &= self.connection_to(broker, Use::General).await.is_ok();
+                all &= self.connection_to(&self.inner.pool, broker, Use::General).await.is_ok();
             }
         }
         all
@@ -192,7 +193,7 @@ impl Cluster {
 
     /// Closes all connections; calls in progress fail.
     pub fn close(&self) {
-        self.inner.pool.close();
+        self.own.as_ref().map_or(&self.inner.pool, |(_, pool)| pool).close();
     }
 }
 
@@ -206,7 +207,7 @@ async fn keep_contact(inner: Weak<Inner>) {
         let mut failures = 0;
         loop {
             let Some(inner) = inner.upgrade() else { return };
-            let cluster = Cluster { inner, deadline: None };
+            let cluster = Cluster { inner, deadline: None, own: None };
             if cluster.regain_contact().await {
                 break;
             }

@@ -32,7 +32,7 @@ use crate::dns::canonical_servers;
 use crate::error::{ApiError, ClientError};
 use crate::guard::ChangeGuard;
 use crate::metadata::{Broker, Metadata, TopicMetadata};
-use crate::pool::Pool;
+use crate::pool::{Pool, Use};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::metadata_response::MetadataResponseBroker;
@@ -71,6 +71,8 @@ pub struct Cluster {
     inner: Arc<Inner>,
     /// The time limit for everything that goes through this handle.
     deadline: Option<Instant>,
+    /// The use for which this handle and its clones do not share connections with the others.
+    own: Option<(Use, Arc<Pool>)>,
 }
 
 /// The endpoint types of DescribeCluster (KIP-919).
@@ -143,6 +145,7 @@ impl Cluster {
                 features: Mutex::new((-1, HashMap::new())),
             }),
             deadline: None,
+            own: None,
         };
         match config.kind() {
             _ if config.connects_later() => {}
@@ -171,6 +174,13 @@ impl Cluster {
     /// `deadline`.
     pub fn until(&self, deadline: Instant) -> Cluster {
         Cluster { deadline: Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline))), ..self.clone() }
+    }
+
+    /// Returns a handle that shares the caches, and all connections except those to a chosen broker
+    /// for `use_`, which it makes with `config`. Closing the handle closes only these.
+    #[doc(hidden)]
+    pub fn with_own_connections(&self, use_: Use, config: &ClientConfig, client_id: &str) -> Cluster {
+        Cluster { own: Some((use_, Arc::new(Pool::new(config, client_id)))), ..self.clone() }
     }
 
     /// Awaits `work` for as long as the call has time.

@@ -524,6 +524,14 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))
 }
 
+/// Returns whether a key is meant for this kind of client: it is one of its properties, or is known
+/// and belongs to no kind in particular.
+#[doc(hidden)]
+pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
+    let is_alias = ALIASES.iter().any(|(alias, _)| *alias == key);
+    is_alias || definitions::find(key, kind.bit()).is_some() || (is_known(key) && definitions::find(key, definitions::ALL).is_none())
+}
+
 /// Returns whether a key belongs to any client, is an alias, or belongs to a provider or class that
 /// another value names.
 fn is_known(key: &str) -> bool {

@@ -104,6 +104,17 @@ impl Fetched {
         end
     }
 
+    /// Returns the leader epoch of the last whole batch.
+    pub(super) fn end_epoch(&self) -> Option<i32> {
+        let mut rest = &self.bytes[self.at..];
+        let mut epoch = None;
+        while let Ok(batch) = BatchView::parse(rest) {
+            epoch = Some(batch.header().partition_leader_epoch).filter(|epoch| *epoch >= 0);
+            rest = &rest[batch.bytes().len()..];
+        }
+        epoch
+    }
+
     /// Returns the size of the batches that were opened so far.
     pub(super) fn bytes_read(&self) -> usize {
         self.at

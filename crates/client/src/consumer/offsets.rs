@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tokio::time::timeout;
 
 use super::{ConsumerError, OffsetAndMetadata, Shared};
-use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
+use crate::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
 use crate::common::topic_partition::TopicPartition;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
@@ -44,16 +44,37 @@ pub(super) async fn committed_once(
     group: &str,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
-    let coordinator = shared.cluster.coordinator(CoordinatorKind::Group, group).await?;
-    let connection = shared.cluster.connection(coordinator, Use::General).await?;
+    let has_epochs = shared.settings.by_consumer_protocol;
+    let member = || Some(shared.state().member.clone()).filter(|it| has_epochs && it.generation >= 0).map(|it| (it.id, it.generation));
+    let metadata = shared.cluster.metadata();
+    let found = fetch_committed(&shared.cluster, group, has_epochs, &member, partitions).await?;
+    let mut state = shared.state();
+    for (partition, offset) in &found {
+        let topic_id = metadata.topic(&partition.topic).map(|topic| topic.id).unwrap_or_default();
+        state.seen_epochs.note(partition, topic_id, offset.leader_epoch);
+    }
+    Ok(found)
+}
+
+/// Asks the coordinator once for stable offsets; with `prefers_ids` by the ids of the topics.
+/// `member` returns the id and epoch of the member that asks, if its group has member epochs.
+pub async fn fetch_committed(
+    cluster: &Cluster,
+    group: &str,
+    prefers_ids: bool,
+    member: &(dyn Fn() -> Option<(String, i32)> + Sync),
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
+    let coordinator = cluster.coordinator(CoordinatorKind::Group, group).await?;
+    let connection = cluster.connection(coordinator, Use::General).await?;
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
         topics.entry(&partition.topic).or_default().push(partition.partition);
     }
-    let metadata = shared.cluster.metadata();
+    let metadata = cluster.metadata();
     let id_of = |name: &str| metadata.topic(name).map(|topic| topic.id).unwrap_or_default();
     // With the id, the coordinator leaves out an offset of a deleted topic that it still holds.
-    let by_id = shared.settings.by_consumer_protocol && topics.keys().all(|name| !id_of(name).is_zero());
+    let by_id = prefers_ids && topics.keys().all(|name| !id_of(name).is_zero());
     let version = connection.version_up_to::<OffsetFetchRequest>(if by_id { i16::MAX } else { LAST_BY_NAME })?;
     // Before version 7 a broker cannot wait for the offsets of open transactions.
     let mut request = OffsetFetchRequest { require_stable: version >= 7, ..Default::default() };
@@ -66,10 +87,9 @@ pub(super) async fn committed_once(
         });
         let topics = Some(topics.collect());
         let mut asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
-        let member = shared.state().member.clone();
         // With the member's epoch, a former coordinator refuses instead of telling old offsets.
-        if shared.settings.by_consumer_protocol && version >= FIRST_WITH_MEMBER && member.generation >= 0 {
-            (asked.member_id, asked.member_epoch) = (Some(member.id), member.generation);
+        if let Some((id, epoch)) = member().filter(|_| version >= FIRST_WITH_MEMBER) {
+            (asked.member_id, asked.member_epoch) = (Some(id), epoch);
         }
         request.groups = vec![asked];
     } else {
@@ -105,7 +125,7 @@ pub(super) async fn committed_once(
             for topic in answer.topics {
                 let name = metadata.topic_by_id(topic.topic_id).map_or(&topic.name, |known| &known.name);
                 if topic.partitions.iter().any(|it| it.error_code == ErrorCode::UnknownTopicId.code()) {
-                    shared.cluster.refresh(Topics::Named(std::slice::from_ref(name)), AutoCreate::Never).await?;
+                    cluster.refresh(Topics::Named(std::slice::from_ref(name)), AutoCreate::Never).await?;
                 }
                 for it in topic.partitions {
                     take(name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)?;
@@ -119,10 +139,6 @@ pub(super) async fn committed_once(
                 take(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)?;
             }
         }
-    }
-    let mut state = shared.state();
-    for (partition, offset) in &found {
-        state.seen_epochs.note(partition, id_of(&partition.topic), offset.leader_epoch);
     }
     Ok(found)
 }

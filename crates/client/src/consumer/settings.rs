@@ -77,6 +77,8 @@ pub(super) struct Settings {
     pub(super) heartbeat_interval: Duration,
     pub(super) metadata_max_age: Duration,
     pub(super) assignors: Vec<Assignor>,
+    /// Whether the caller takes whole responses of the partitions that it chooses.
+    pub(super) is_taken_by_partition: bool,
 }
 
 impl Settings {
@@ -138,6 +140,7 @@ impl Settings {
             heartbeat_interval,
             metadata_max_age: config.millis("metadata.max.age.ms"),
             assignors,
+            is_taken_by_partition: false,
         })
     }
 }

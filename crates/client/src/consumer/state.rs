@@ -295,6 +295,31 @@ impl State {
         self.drop_stale();
     }
 
+    /// Adds one partition to the assignment, without anything that was known about it.
+    pub(super) fn add(&mut self, partition: TopicPartition) {
+        self.seen_epochs.forget(&partition);
+        let assigned = Assigned::new(self.serial());
+        self.assigned.insert(partition, assigned);
+    }
+
+    /// Removes one partition from the assignment.
+    pub(super) fn remove(&mut self, partition: &TopicPartition) {
+        self.assigned.remove(partition);
+        self.seen_epochs.forget(partition);
+        self.drop_stale();
+    }
+
+    /// Returns a partition's oldest response, and moves the position past it.
+    pub(super) fn take_whole(&mut self, partition: &TopicPartition) -> Option<Fetched> {
+        let assigned = self.assigned.get_mut(partition).filter(|assigned| assigned.waiting > 0)?;
+        let at = self.waiting.iter().position(|fetched| fetched.serial == assigned.serial)?;
+        let fetched = self.waiting.remove(at)?;
+        assigned.waiting -= 1;
+        assigned.offset = fetched.end().map_or(assigned.offset, |end| end.max(assigned.offset));
+        assigned.offset_epoch = fetched.end_epoch().or(assigned.offset_epoch);
+        Some(fetched)
+    }
+
     /// Returns the partitions whose position belongs to a topic that was deleted and created again.
     /// A position without a known topic now belongs to the topic in `metadata`.
     ///

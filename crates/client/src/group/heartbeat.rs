@@ -1,5 +1,5 @@
 //! The heartbeat loop of a group whose coordinator computes the assignments: a consumer group of
-//! KIP-848 or a share group.
+//! KIP-848, a share group or a streams group.
 //!
 //! One request joins, reports the subscription, fetches the assignment and leaves. This file
 //! decides when to send it and what follows from an error. A [`HeartbeatProtocol`] fills the
@@ -27,7 +27,8 @@ use crate::retry::Recovery;
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// One kind of member, with its own heartbeat request.
-pub(crate) trait HeartbeatProtocol {
+#[allow(async_fn_in_trait, reason = "each member is spawned as its own type")]
+pub trait HeartbeatProtocol {
     type Request: Request<Response = Self::Response> + Send + Sync + 'static;
     type Response: Send + 'static;
     /// What the member wants to read.
@@ -80,7 +81,7 @@ pub(crate) trait HeartbeatProtocol {
 }
 
 /// The result of a member's turn.
-pub(crate) enum Turn<S> {
+pub enum Turn<S> {
     /// With news the next heartbeat does not wait for the interval.
     Stay { subscription: S, has_news: bool },
     /// Send nothing until [`HeartbeatProtocol::wait_outside`] returns.
@@ -91,7 +92,7 @@ pub(crate) enum Turn<S> {
 
 /// The meaning of a response to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub enum Heard {
     /// The next heartbeat is due after this time.
     Fine(Duration),
     /// The group has given this member's assignment to others; it may join again.
@@ -112,7 +113,7 @@ enum Next {
 
 /// The heartbeats of one member. Their owner runs [`Heartbeats::work`] until it shuts down, and
 /// then calls [`Heartbeats::leave`].
-pub(crate) struct Heartbeats<P: HeartbeatProtocol> {
+pub struct Heartbeats<P: HeartbeatProtocol> {
     cluster: Cluster,
     group_id: String,
     protocol: P,
@@ -124,12 +125,12 @@ pub(crate) struct Heartbeats<P: HeartbeatProtocol> {
 }
 
 impl<P: HeartbeatProtocol> Heartbeats<P> {
-    pub(crate) fn new(cluster: Cluster, group_id: String, protocol: P) -> Heartbeats<P> {
+    pub fn new(cluster: Cluster, group_id: String, protocol: P) -> Heartbeats<P> {
         Heartbeats { cluster, group_id, protocol, known: false, in_flight: JoinSet::new(), next_beat: Instant::now(), failures: 0 }
     }
 
     /// Joins, stays a member and joins again. Returns when the group does not take this member.
-    pub(crate) async fn work(&mut self) {
+    pub async fn work(&mut self) {
         loop {
             while self.protocol.wait_outside().await == Woken::Leave {
                 self.leave_and_lose().await;
@@ -143,7 +144,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     }
 
     /// Leaves the group, if the coordinator may know the member. Does this once.
-    pub(crate) async fn leave(&mut self) {
+    pub async fn leave(&mut self) {
         if !std::mem::take(&mut self.known) {
             return;
         }
@@ -253,7 +254,7 @@ async fn send<R: Request>(cluster: Cluster, group_id: String, request: R) -> Res
 
 /// Returns what to do after a coordinator refused a heartbeat. `not_supported` is the message for a
 /// cluster that does not serve the group's protocol.
-pub(crate) fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> Heard {
+pub fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> Heard {
     match code {
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => Heard::FindCoordinator,
         ErrorCode::CoordinatorLoadInProgress => Heard::Retry,

@@ -16,7 +16,7 @@ use crate::pool::Use;
 
 /// Why a member stops waiting outside its group.
 #[derive(PartialEq, Eq)]
-pub(crate) enum Woken {
+pub enum Woken {
     Join,
     Leave,
 }

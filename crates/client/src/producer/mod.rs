@@ -282,7 +282,10 @@ impl Producer {
         }
     }
 
-    fn check_size(&self, record: &ProducerRecord<'_>) -> Result<(), ClientError> {
+    /// Fails if the record is too large to be sent. Unlike a refused `send`, this does not end a
+    /// transaction.
+    #[doc(hidden)]
+    pub fn check_size(&self, record: &ProducerRecord<'_>) -> Result<(), ClientError> {
         let size = largest_batch_of(record);
         let message = if size > self.max_request_size {
             format!(

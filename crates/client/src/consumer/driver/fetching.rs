@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Asked, Driver};
@@ -183,7 +184,15 @@ fn take_answer(shared: &Shared, asked: &Asked, data: PartitionData) -> Result<()
     }
 }
 
-pub(super) async fn fetch(shared: &Shared, broker: i32, asked: &[Asked], session: &mut FetchSession) -> Result<FetchResponse, ClientError> {
+/// Sends a fetch that the broker may hold back for `wait`. Returns `None` if it is interrupted.
+pub(super) async fn fetch(
+    shared: &Shared,
+    broker: i32,
+    asked: &[Asked],
+    session: &mut FetchSession,
+    wait: Duration,
+    interrupt: &Notify,
+) -> Result<Option<FetchResponse>, ClientError> {
     let connection = shared.cluster.connection(broker, Use::Fetch).await?;
     let wanted = asked.iter().map(|asked| {
         let wanted = Wanted {
@@ -197,7 +206,6 @@ pub(super) async fn fetch(shared: &Shared, broker: i32, asked: &[Asked], session
     let wanted: BTreeMap<TopicPartition, Wanted> = wanted.collect();
     let by_name = wanted.values().any(|wanted| wanted.topic_id.is_zero());
     let version = connection.version_up_to::<FetchRequest>(if by_name { LAST_BY_NAME } else { i16::MAX })?;
-    let wait = shared.settings.fetch_max_wait;
     let mut request = FetchRequest {
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: shared.settings.fetch_min_bytes,
@@ -208,5 +216,14 @@ pub(super) async fn fetch(shared: &Shared, broker: i32, asked: &[Asked], session
     };
     session.plan(wanted, version > LAST_BY_NAME, &mut request);
     let limit = shared.cluster.request_timeout().max(wait + Duration::from_secs(5));
-    Ok(connection.start_at(&request, version, limit, true)?.answer().await?)
+    let pending = connection.start_at(&request, version, limit, true)?;
+    tokio::select! {
+        biased;
+        response = pending.answer() => Ok(Some(response?)),
+        () = interrupt.notified() => {
+            // The broker would answer the next fetch on this connection only after this one.
+            connection.close();
+            Ok(None)
+        }
+    }
 }

@@ -6,7 +6,8 @@
 //!
 //! Invariants: there is one fetch at a time for each broker. While [`MAX_WAITING`] responses of a
 //! partition wait, neither that partition nor any other of its leader is fetched, because the
-//! broker could hold such a fetch back for partitions that have no new records.
+//! broker could hold such a fetch back for partitions that have no new records. For a caller that
+//! chooses the partition it takes, the others are fetched then, but without waiting.
 //!
 //! Source: `Fetcher`, `OffsetsRequestManager`, `AbstractFetch`; KIP-227, KIP-320, KIP-516 (topic
 //! ids), KIP-951.
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -47,6 +49,8 @@ struct Asked {
     topic_id: Uuid,
     /// Whether this is a fetch from another replica than the leader.
     is_for_follower: bool,
+    /// The end of the partition in the last response.
+    end_offset: Option<i64>,
 }
 
 /// The result of a job.
@@ -55,7 +59,7 @@ enum JobResult {
     Committed { asked: Vec<Asked>, result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> },
     Found { asked: Vec<Asked>, result: Result<places::Found, ClientError> },
     Validated { asked: Vec<Asked>, result: Result<Option<OffsetForLeaderEpochResponse>, ClientError> },
-    Fetched { broker: i32, asked: Vec<Asked>, session: FetchSession, result: Result<FetchResponse, ClientError> },
+    Fetched { broker: i32, asked: Vec<Asked>, session: FetchSession, result: Option<Result<FetchResponse, ClientError>> },
 }
 
 impl Asked {
@@ -68,6 +72,7 @@ impl Asked {
             leader_epoch,
             topic_id: assigned.topic_id,
             is_for_follower: false,
+            end_offset: assigned.high_watermark,
         }
     }
 
@@ -98,10 +103,22 @@ struct Plan {
     next: Option<Instant>,
 }
 
+/// A fetch in flight.
+struct Flight {
+    /// The serials of its partitions, if a new partition may interrupt it.
+    serials: Option<HashSet<u64>>,
+    interrupt: Arc<Notify>,
+}
+
+/// How often partitions without lag are fetched while the caller leaves others waiting.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+
 struct Driver {
     shared: Arc<Shared>,
     jobs: JoinSet<JobResult>,
-    fetching: HashSet<i32>,
+    fetching: HashMap<i32, Flight>,
+    /// When the last fetch from each broker ended.
+    fetched_at: HashMap<i32, Instant>,
     /// The sessions of brokers to which no fetch is in flight.
     sessions: HashMap<i32, FetchSession>,
     metadata_asked: bool,
@@ -119,7 +136,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut driver = Driver {
         shared: Arc::clone(&shared),
         jobs: JoinSet::new(),
-        fetching: HashSet::new(),
+        fetching: HashMap::new(),
+        fetched_at: HashMap::new(),
         sessions: HashMap::new(),
         metadata_asked: false,
         metadata_retry_at: None,
@@ -143,6 +161,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
     }
     driver.end_sessions().await;
+    if shared.settings.is_taken_by_partition {
+        // Such a reader is only dropped, and a broker would hold its last fetch for long.
+        shared.cluster.close();
+    }
 }
 
 /// The time limit for telling brokers that their sessions have ended. Without this the sessions
@@ -193,7 +215,7 @@ impl Driver {
             shared.fail(ConsumerError::NoOffsetForPartition(plan.without_offset));
         }
         let next = now + shared.settings.metadata_max_age.max(Duration::from_millis(100)).min(Duration::from_secs(60));
-        let next = next.min(plan.next.unwrap_or(next)).min(self.ask_metadata(&subscription, plan.unknown, now));
+        let mut next = next.min(plan.next.unwrap_or(next)).min(self.ask_metadata(&subscription, plan.unknown, now));
         if !plan.committed.is_empty() {
             let (shared, asked) = (Arc::clone(&shared), plan.committed);
             self.jobs.spawn(async move {
@@ -224,13 +246,37 @@ impl Driver {
             });
         }
         for (broker, asked) in plan.fetches {
-            if plan.full.contains(&broker) || !self.fetching.insert(broker) {
+            if let Some(flight) = self.fetching.get(&broker) {
+                if flight.serials.as_ref().is_some_and(|serials| asked.iter().any(|asked| !serials.contains(&asked.serial))) {
+                    flight.interrupt.notify_one();
+                }
                 continue;
             }
+            let (by_partition, is_full) = (shared.settings.is_taken_by_partition, plan.full.contains(&broker));
+            if is_full && !by_partition {
+                continue;
+            }
+            if is_full && asked.iter().all(|asked| asked.end_offset.is_some_and(|end| end <= asked.offset)) {
+                let due = self.fetched_at.get(&broker).map_or(now, |at| *at + LOOK_AGAIN_AFTER);
+                if due > now {
+                    next = next.min(due);
+                    continue;
+                }
+            }
+            let lacks_lag = by_partition && asked.iter().any(|asked| asked.end_offset.is_none());
+            let hurries = lacks_lag || is_full;
+            let wait = if hurries { Duration::ZERO } else { shared.settings.fetch_max_wait };
+            let serials = (by_partition && !hurries).then(|| asked.iter().map(|asked| asked.serial).collect());
+            let interrupt = Arc::new(Notify::new());
+            self.fetching.insert(broker, Flight { serials, interrupt: Arc::clone(&interrupt) });
             let shared = Arc::clone(&shared);
             let mut session = self.sessions.remove(&broker).unwrap_or_default();
+            if lacks_lag {
+                // Only a full fetch is answered for a partition that has no news.
+                session.failed();
+            }
             self.jobs.spawn(async move {
-                let result = fetching::fetch(&shared, broker, &asked, &mut session).await;
+                let result = fetching::fetch(&shared, broker, &asked, &mut session, wait, &interrupt).await.transpose();
                 JobResult::Fetched { broker, asked, session, result }
             });
         }
@@ -285,7 +331,11 @@ impl Driver {
             JobResult::Validated { asked, result } => self.finish_validation(asked, result),
             JobResult::Fetched { broker, asked, mut session, result } => {
                 self.fetching.remove(&broker);
-                self.finish_fetch(asked, &mut session, result);
+                self.fetched_at.insert(broker, Instant::now());
+                match result {
+                    Some(result) => self.finish_fetch(asked, &mut session, result),
+                    None => session.failed(),
+                }
                 self.sessions.insert(broker, session);
             }
         }
@@ -441,7 +491,8 @@ impl Plan {
                 }
                 None => leader,
             };
-            if assigned.waiting >= MAX_WAITING {
+            // A caller that takes whole responses holds the one that it is reading itself.
+            if assigned.waiting + u32::from(settings.is_taken_by_partition) >= MAX_WAITING {
                 self.full.insert(broker);
             } else {
                 let asked = Asked { is_for_follower: broker != leader, ..Asked::new(partition, assigned, epoch) };
