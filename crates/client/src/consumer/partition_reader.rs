@@ -1,0 +1,112 @@
+//! Reads partitions for a caller that chooses which of them it takes next, as Streams does by
+//! timestamp.
+//!
+//! It is a consumer without a group whose responses are taken whole. It differs in three rules of
+//! its driver: a partition that the caller leaves waiting does not hold up the others, the lag of a
+//! new partition is asked for without waiting, and a new partition interrupts a fetch that a broker
+//! holds back. So `fetch.max.wait.ms` can be long, and an idle reader costs almost nothing.
+
+use tokio::sync::futures::Notified;
+
+use super::fetched::Fetched;
+use super::settings::Settings;
+use super::state::Subscription;
+use super::{Consumer, ConsumerError, ConsumerRecord, LentRecord};
+use crate::cluster::Cluster;
+use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::config::ClientConfig;
+use crate::pool::Use;
+use crate::protocol::batch::BatchError;
+
+/// A consumer of single partitions on a shared cluster. Only its fetches have their own
+/// connections, because a broker answers the requests of one connection in turn.
+pub struct PartitionReader(Consumer);
+
+/// What a partition has for the caller.
+pub enum Taken {
+    Batches(Box<Batches>),
+    /// No response waits. `lag` is the number of offsets behind the last fetch, if that is known.
+    Nothing {
+        lag: Option<i64>,
+    },
+}
+
+/// The batches of one partition in one response.
+pub struct Batches {
+    fetched: Fetched,
+    /// The end of the partition at the time of the response, by the reader's isolation level.
+    pub end_offset: Option<i64>,
+}
+
+impl PartitionReader {
+    /// Starts the reader's tasks. `config` must not name a group.
+    pub fn start(config: &ClientConfig, cluster: &Cluster, client_id: &str) -> Result<PartitionReader, ConsumerError> {
+        let settings = Settings { is_taken_by_partition: true, ..Settings::new(config)? };
+        let consumer = Consumer::start(settings, cluster.with_own_connections(Use::Fetch, config, client_id));
+        consumer.shared.state().subscription = Subscription::Manual;
+        Ok(PartitionReader(consumer))
+    }
+
+    /// Reads a partition from `offset` on. If the topic has another id than `topic_id`, now or
+    /// later, `auto.offset.reset` applies.
+    pub fn add(&self, partition: &TopicPartition, topic_id: Uuid, offset: i64, leader_epoch: Option<i32>) {
+        let mut state = self.0.shared.state();
+        state.add(partition.clone());
+        state.seek(partition, offset, leader_epoch);
+        if let Some(assigned) = state.partition_mut(partition) {
+            assigned.topic_id = topic_id;
+        }
+        drop(state);
+        self.0.shared.wake.notify_one();
+    }
+
+    /// Stops reading a partition.
+    pub fn remove(&self, partition: &TopicPartition) {
+        self.0.shared.state().remove(partition);
+        self.0.shared.wake.notify_one();
+    }
+
+    /// Returns the next response of a partition, and starts to fetch the one after it.
+    pub fn take(&self, partition: &TopicPartition) -> Taken {
+        let mut state = self.0.shared.state();
+        let fetched = state.take_whole(partition);
+        let ends = state.assigned().get(partition).and_then(|assigned| Some((assigned.high_watermark?, assigned.fetch_offset)));
+        drop(state);
+        match fetched {
+            Some(fetched) => {
+                self.0.shared.wake.notify_one();
+                Taken::Batches(Box::new(Batches { fetched, end_offset: ends.map(|(end, _)| end) }))
+            }
+            None => Taken::Nothing { lag: ends.map(|(end, position)| (end - position).max(0)) },
+        }
+    }
+
+    /// Returns the oldest error that was not returned yet.
+    pub fn take_error(&self) -> Option<ConsumerError> {
+        self.0.shared.state().errors.pop_front()
+    }
+
+    /// Returns a future that ends at the first response or error after this call.
+    pub fn changed(&self) -> Notified<'_> {
+        self.0.shared.ready.notified()
+    }
+}
+
+impl Batches {
+    /// Returns the next record; `None` if there are no more.
+    pub fn next_record(&mut self) -> Result<Option<ConsumerRecord>, BatchError> {
+        self.fetched.next()
+    }
+
+    /// Lends the records of the next batch to `visit`. Returns false if there are no more batches.
+    pub fn visit_batch(&mut self, visit: &mut dyn FnMut(&LentRecord<'_>)) -> Result<bool, BatchError> {
+        Ok(self.fetched.visit_batch(visit)?.is_some())
+    }
+
+    /// Returns the offset after what was read, including markers and aborted records, and the
+    /// leader epoch of the last batch.
+    pub fn position(&self) -> (i64, Option<i32>) {
+        self.fetched.position()
+    }
+}
