@@ -1,28 +1,34 @@
 //! The types, values and grammar of ottla's SQL, which is ksqlDB's.
 //!
-//! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`parse_statement`] makes a tree of
+//! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`Piece::parse`] makes a tree of
 //! [`ast`] from one statement. The nodes print as ksqlDB formats them.
 
 pub mod ast;
 mod error;
 mod format;
 pub mod lexer;
+mod mask;
 mod name;
 mod parser;
 mod schema;
 mod script;
+#[cfg(test)]
+mod tests;
 mod types;
 mod value;
 
 pub use bigdecimal::BigDecimal;
 pub use error::{Place, SqlError, SqlResult};
-pub use format::{format_expression, literal_text, mask_secrets};
+pub use format::{format_expression, literal_text};
+pub use mask::{mask_secrets, names_a_secret};
 pub use name::{Name, Quoting, quoted, quoted_if_needed};
-pub use parser::{MAX_DEPTH, MAX_STATEMENT_BYTES, NoTypes, TypeRegistry, parse, parse_expression, parse_schema, parse_statement, parse_type};
-pub use schema::{
-    Column, LogicalSchema, Namespace, PSEUDO_COLUMNS, ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART, is_pseudo_column, is_system_column,
-    is_window_bound,
+pub use parser::{
+    Grammar, MAX_DEPTH, MAX_STATEMENT_BYTES, NoTypes, TypeRegistry, parse_expression, parse_schema, parse_statement, parse_type,
 };
-pub use script::{Directive, Piece, Variables, is_complete, split, substitute};
+pub use schema::{
+    Column, LogicalSchema, Namespace, PSEUDO_COLUMNS, ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART, is_pseudo_column,
+    is_system_column, is_window_bound,
+};
+pub use script::{Directive, Piece, Variables, is_complete, parse, split, substitute};
 pub use types::{Field, MAX_PRECISION, SqlType};
 pub use value::{Entries, Row, Value};

@@ -12,7 +12,8 @@ pub const WINDOWSTART: &str = "WINDOWSTART";
 pub const WINDOWEND: &str = "WINDOWEND";
 
 /// The columns that every record has without declaring them.
-pub const PSEUDO_COLUMNS: [(&str, SqlType); 3] = [(ROWTIME, SqlType::BigInt), (ROWPARTITION, SqlType::Integer), (ROWOFFSET, SqlType::BigInt)];
+pub const PSEUDO_COLUMNS: [(&str, SqlType); 3] =
+    [(ROWTIME, SqlType::BigInt), (ROWPARTITION, SqlType::Integer), (ROWOFFSET, SqlType::BigInt)];
 
 /// Whether the name is ROWTIME, ROWPARTITION or ROWOFFSET.
 pub fn is_pseudo_column(name: &str) -> bool {

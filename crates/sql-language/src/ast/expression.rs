@@ -39,35 +39,83 @@ pub enum ExprKind {
     /// The parser makes NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`) and STRING; a minus before digits is part of the number.
     Literal(Value),
     /// `name` or `source.name`.
-    Column { source: Option<Name>, name: Name },
+    Column {
+        source: Option<Name>,
+        name: Name,
+    },
     /// A use of a parameter of a lambda that surrounds it.
     LambdaVariable(Name),
     /// A unit of time as a function's argument, as in `TIMESTAMPADD(HOURS, …)`.
     IntervalUnit(TimeUnit),
     /// `base->field`.
-    Dereference { base: Box<Expr>, field: Name },
+    Dereference {
+        base: Box<Expr>,
+        field: Name,
+    },
     /// `base[index]`.
-    Subscript { base: Box<Expr>, index: Box<Expr> },
+    Subscript {
+        base: Box<Expr>,
+        index: Box<Expr>,
+    },
     /// `-value` or `+value`.
-    Sign { negative: bool, value: Box<Expr> },
+    Sign {
+        negative: bool,
+        value: Box<Expr>,
+    },
     /// `a || b` is no such operation: it becomes a call of `CONCAT`.
-    Arithmetic { operator: ArithmeticOperator, left: Box<Expr>, right: Box<Expr> },
-    Comparison { operator: ComparisonOperator, left: Box<Expr>, right: Box<Expr> },
-    Logical { operator: LogicalOperator, left: Box<Expr>, right: Box<Expr> },
+    Arithmetic {
+        operator: ArithmeticOperator,
+        left: Box<Expr>,
+        right: Box<Expr>,
+    },
+    Comparison {
+        operator: ComparisonOperator,
+        left: Box<Expr>,
+        right: Box<Expr>,
+    },
+    Logical {
+        operator: LogicalOperator,
+        left: Box<Expr>,
+        right: Box<Expr>,
+    },
     /// Also stands around the predicate for `NOT BETWEEN`, `NOT IN` and `NOT LIKE`.
     Not(Box<Expr>),
     IsNull(Box<Expr>),
     IsNotNull(Box<Expr>),
-    Between { value: Box<Expr>, min: Box<Expr>, max: Box<Expr> },
-    In { value: Box<Expr>, list: Vec<Expr> },
-    Like { value: Box<Expr>, pattern: Box<Expr>, escape: Option<char> },
+    Between {
+        value: Box<Expr>,
+        min: Box<Expr>,
+        max: Box<Expr>,
+    },
+    In {
+        value: Box<Expr>,
+        list: Vec<Expr>,
+    },
+    Like {
+        value: Box<Expr>,
+        pattern: Box<Expr>,
+        escape: Option<char>,
+    },
     /// `CASE [operand] WHEN … THEN … [ELSE default] END`; each pair is a WHEN and its THEN.
-    Case { operand: Option<Box<Expr>>, whens: Vec<(Expr, Expr)>, default: Option<Box<Expr>> },
-    Cast { value: Box<Expr>, to: SqlType },
+    Case {
+        operand: Option<Box<Expr>>,
+        whens: Vec<(Expr, Expr)>,
+        default: Option<Box<Expr>>,
+    },
+    Cast {
+        value: Box<Expr>,
+        to: SqlType,
+    },
     /// `COUNT(*)` has no arguments, like `COUNT()`.
-    Call { name: Name, arguments: Vec<Expr> },
+    Call {
+        name: Name,
+        arguments: Vec<Expr>,
+    },
     /// Occurs only as an argument of a call.
-    Lambda { parameters: Vec<Name>, body: Box<Expr> },
+    Lambda {
+        parameters: Vec<Name>,
+        body: Box<Expr>,
+    },
     Array(Vec<Expr>),
     Map(Vec<(Expr, Expr)>),
     Struct(Vec<(Name, Expr)>),
@@ -199,7 +247,12 @@ macro_rules! children {
             ExprKind::In { value, list } => std::iter::once(value.$deref()).chain(list).collect(),
             ExprKind::Case { operand, whens, default } => {
                 let whens = whens.$iter().flat_map(|(when, then)| [when, then]);
-                operand.$iter().map(|operand| operand.$deref()).chain(whens).chain(default.$iter().map(|default| default.$deref())).collect()
+                operand
+                    .$iter()
+                    .map(|operand| operand.$deref())
+                    .chain(whens)
+                    .chain(default.$iter().map(|default| default.$deref()))
+                    .collect()
             }
             ExprKind::Call { arguments: items, .. } | ExprKind::Array(items) => items.$iter().collect(),
             ExprKind::Map(entries) => entries.$iter().flat_map(|(key, value)| [key, value]).collect(),

@@ -41,10 +41,18 @@ impl Query {
 #[derive(Clone, Debug, PartialEq)]
 pub enum SelectItem {
     /// `*` or `source.*`.
-    All { source: Option<Identifier>, at: At },
+    All {
+        source: Option<Identifier>,
+        at: At,
+    },
     /// `base->*`.
-    StructAll { base: Expr },
-    Single { expression: Expr, alias: Option<Identifier> },
+    StructAll {
+        base: Expr,
+    },
+    Single {
+        expression: Expr,
+        alias: Option<Identifier>,
+    },
 }
 
 /// A stream or table in FROM or JOIN.

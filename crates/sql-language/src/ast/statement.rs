@@ -3,6 +3,7 @@
 use super::expression::{Expr, Identifier};
 use super::query::{At, Interval, Query};
 use crate::name::Name;
+use crate::schema::{Column, Namespace};
 use crate::types::SqlType;
 use crate::value::Value;
 
@@ -14,14 +15,38 @@ pub enum Statement {
     CreateAsSelect(CreateAsSelect),
     InsertInto(InsertInto),
     InsertValues(InsertValues),
-    DropSource { kind: SourceKind, name: Identifier, if_exists: bool, delete_topic: bool },
+    DropSource {
+        kind: SourceKind,
+        name: Identifier,
+        if_exists: bool,
+        delete_topic: bool,
+    },
     /// `ALTER STREAM name ADD COLUMN …`.
-    AlterSource { kind: SourceKind, name: Identifier, add: Vec<(Identifier, SqlType)> },
-    CreateType { name: Identifier, sql_type: SqlType, if_not_exists: bool },
-    DropType { name: Identifier, if_exists: bool },
+    AlterSource {
+        kind: SourceKind,
+        name: Identifier,
+        add: Vec<(Identifier, SqlType)>,
+    },
+    CreateType {
+        name: Identifier,
+        sql_type: SqlType,
+        if_not_exists: bool,
+    },
+    DropType {
+        name: Identifier,
+        if_exists: bool,
+    },
     /// The keys of `config` keep their case.
-    CreateConnector { kind: ConnectorKind, name: Identifier, config: Properties, if_not_exists: bool },
-    DropConnector { name: Identifier, if_exists: bool },
+    CreateConnector {
+        kind: ConnectorKind,
+        name: Identifier,
+        config: Properties,
+        if_not_exists: bool,
+    },
+    DropConnector {
+        name: Identifier,
+        if_exists: bool,
+    },
     /// `None` is ALL.
     Terminate(Option<Identifier>),
     /// `None` is ALL.
@@ -30,23 +55,55 @@ pub enum Statement {
     Resume(Option<Identifier>),
     List(Listing),
     /// `DESCRIBE name`.
-    Describe { name: Identifier, extended: bool },
+    Describe {
+        name: Identifier,
+        extended: bool,
+    },
     /// `DESCRIBE STREAMS` or `DESCRIBE TABLES`.
-    DescribeAll { kind: SourceKind, extended: bool },
+    DescribeAll {
+        kind: SourceKind,
+        extended: bool,
+    },
     DescribeFunction(Identifier),
     DescribeConnector(Identifier),
     /// `EXPLAIN` with a query's id.
     ExplainQuery(Identifier),
     /// `EXPLAIN` with a statement, and that statement's text.
-    Explain { statement: Box<Statement>, text: String },
+    Explain {
+        statement: Box<Statement>,
+        text: String,
+    },
     Print(Print),
-    Set { name: String, value: String },
-    Unset { name: String },
-    AlterSystem { name: String, value: String },
-    Define { name: String, value: String },
-    Undefine { name: String },
-    AssertTopic { topic: String, exists: bool, properties: Properties, timeout: Option<Interval> },
-    AssertSchema { subject: Option<String>, id: Option<i32>, exists: bool, timeout: Option<Interval> },
+    Set {
+        name: String,
+        value: String,
+    },
+    Unset {
+        name: String,
+    },
+    AlterSystem {
+        name: String,
+        value: String,
+    },
+    Define {
+        name: String,
+        value: String,
+    },
+    Undefine {
+        name: String,
+    },
+    AssertTopic {
+        topic: String,
+        exists: bool,
+        properties: Properties,
+        timeout: Option<Interval>,
+    },
+    AssertSchema {
+        subject: Option<String>,
+        id: Option<i32>,
+        exists: bool,
+        timeout: Option<Interval>,
+    },
     /// `RUN SCRIPT 'path'`, which only a shell or a test file may hold.
     RunScript(String),
     /// `ASSERT VALUES`, of a test file.
@@ -112,6 +169,18 @@ pub struct TableElement {
     pub name: Identifier,
     pub sql_type: SqlType,
     pub constraint: Option<Constraint>,
+}
+
+impl TableElement {
+    pub fn to_column(&self) -> Column {
+        let namespace = match &self.constraint {
+            None => Namespace::Value,
+            Some(Constraint::Key | Constraint::PrimaryKey) => Namespace::Key,
+            Some(Constraint::Headers) => Namespace::Headers(None),
+            Some(Constraint::Header(key)) => Namespace::Headers(Some(key.clone())),
+        };
+        Column { name: self.name.name.clone(), sql_type: self.sql_type.clone(), namespace }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

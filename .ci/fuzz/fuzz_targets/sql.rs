@@ -1,0 +1,23 @@
+//! Scripts of SQL. An error points into the text, and a formatted statement reads back as itself.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla_sql_language::{Grammar, MAX_STATEMENT_BYTES, NoTypes, Variables, mask_secrets, parse_statement, split, substitute};
+
+fuzz_target!(|script: &str| {
+    assert_eq!(mask_secrets(script).matches('\n').count(), script.matches('\n').count());
+    let mut variables = Variables::new();
+    variables.define("a", script.lines().last().unwrap_or_default());
+    for piece in split(script) {
+        if let Ok(filled) = substitute(piece.text, &variables) {
+            assert!(!piece.terminated || split(&filled).len() == 1);
+        }
+        match piece.parse(&NoTypes, Grammar::Script).map(|statement| statement.to_string()) {
+            Ok(text) if text.len() <= MAX_STATEMENT_BYTES => {
+                assert_eq!(parse_statement(&text, &NoTypes).map(|statement| statement.to_string()), Ok(text));
+            }
+            Ok(_) => {}
+            Err(error) => assert!(error.place.is_none_or(|place| script.get(place.start as usize..place.end as usize).is_some())),
+        }
+    }
+});

@@ -1,0 +1,55 @@
+//! Hides the secrets in a statement's text. It works on tokens, so it also covers statements that do not parse.
+
+use crate::lexer::{Token, TokenKind, tokens};
+
+/// What stands for a hidden value.
+pub(crate) const MASK: &str = "'[string]'";
+
+/// The one key of a connector whose value is never a secret.
+pub(crate) const CONNECTOR_CLASS: &str = "connector.class";
+
+/// Whether a property or variable of this name is likely to hold a secret.
+pub fn names_a_secret(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    ["password", "passwd", "secret", "jaas", "user.info", "token", "credential", "keystore.key"].iter().any(|word| name.contains(word))
+}
+
+/// The text with every value of a connector's config hidden, and every other value whose name suggests a secret. Lines keep their numbers.
+pub fn mask_secrets(text: &str) -> String {
+    let all: Vec<_> = tokens(text).collect();
+    let mut masked = String::with_capacity(text.len());
+    for statement in all.split_inclusive(|token| token.is(";")) {
+        let words: Vec<_> = statement.iter().filter(|token| !token.is_trivia()).collect();
+        let mut hidden = secrets(&words).into_iter();
+        for token in statement {
+            if !token.is_trivia() && hidden.next() == Some(true) {
+                masked.push_str(MASK);
+                masked.extend(token.text.matches('\n'));
+            } else {
+                masked.push_str(token.text);
+            }
+        }
+    }
+    masked
+}
+
+/// For each token of one statement, whether to hide it.
+pub(crate) fn secrets(words: &[&Token<'_>]) -> Vec<bool> {
+    let is_connector = words.iter().any(|word| word.is("CONNECTOR") || word.text.contains(CONNECTOR_CLASS));
+    let config = words.iter().position(|word| word.is("(") || word.is("WITH")).filter(|_| is_connector);
+    let sets = words.first().is_some_and(|first| ["SET", "ALTER", "DEFINE"].iter().any(|word| first.is(word)));
+    let is_secret = |index: usize| {
+        let word = words[index];
+        if word.kind == TokenKind::Symbol || words.get(index + 1).is_some_and(|next| next.is("=")) {
+            return false;
+        }
+        let key = index.checked_sub(2).filter(|key| words[key + 1].is("=")).map(|key| words[key].unquoted());
+        match config {
+            Some(start) => {
+                index > start && !(word.kind != TokenKind::Unterminated && key.is_some_and(|key| key.eq_ignore_ascii_case(CONNECTOR_CLASS)))
+            }
+            None => sets && key.is_some_and(|key| names_a_secret(&key)),
+        }
+    };
+    (0..words.len()).map(is_secret).collect()
+}

@@ -1,0 +1,299 @@
+//! The parser's position among the tokens, its limits, and the wording of its errors.
+
+use std::collections::HashMap;
+use std::fmt::Display;
+
+use crate::ast::Identifier;
+use crate::error::{Place, SqlError, SqlResult};
+use crate::lexer::{Token, TokenKind, is_reserved, tokens_from};
+use crate::mask::{MASK, mask_secrets, secrets};
+use crate::name::{Name, quoted};
+use crate::types::SqlType;
+
+/// The most levels of an expression or a type, so that a recursive pass over one needs little stack.
+///
+/// `a + b + c` has three. A long chain of AND or of OR becomes a balanced tree, so it has few.
+pub const MAX_DEPTH: usize = 100;
+
+/// The most bytes of one statement.
+pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
+
+/// How often the parser may call itself. A formatted expression has up to two brackets a level, and must read back.
+const MAX_NESTING: usize = 2 * MAX_DEPTH + 2;
+
+/// The most characters of the statement that an error repeats.
+const MAX_SHOWN: usize = 1_000;
+
+/// The types that CREATE TYPE has named.
+pub trait TypeRegistry {
+    fn resolve(&self, name: &str) -> Option<SqlType>;
+}
+
+/// A registry without types.
+#[derive(Clone, Copy, Debug)]
+pub struct NoTypes;
+
+impl TypeRegistry for NoTypes {
+    fn resolve(&self, _: &str) -> Option<SqlType> {
+        None
+    }
+}
+
+/// Which statements a text may hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grammar {
+    /// Those that a server takes.
+    Server,
+    /// Also RUN SCRIPT and the assertions of a test file.
+    Script,
+}
+
+pub(super) struct Parser<'a> {
+    text: &'a str,
+    origin: Place,
+    tokens: Vec<Token<'a>>,
+    /// Stands for everything after the last token.
+    end: Token<'a>,
+    pub(super) position: usize,
+    nesting: usize,
+    /// The first fault that is not one of syntax. It waits, because a fault of syntax takes precedence.
+    refusal: Option<SqlError>,
+    pub(super) types: &'a dyn TypeRegistry,
+    /// The parts of all types so far, with named types written out.
+    pub(super) type_parts: usize,
+    /// The depths of the expressions that have no parent yet.
+    pub(super) depths: Vec<usize>,
+    /// For each name, the number of surrounding lambdas that have it as a parameter.
+    pub(super) lambda_parameters: HashMap<Name, usize>,
+    /// The names before a dot, which FROM must bring.
+    pub(super) qualifiers: Vec<Identifier>,
+}
+
+impl<'a> Parser<'a> {
+    pub(super) fn new(text: &'a str, origin: Place, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
+        if text.len() > MAX_STATEMENT_BYTES {
+            return Err(too_long(text.len()));
+        }
+        let tokens: Vec<_> = tokens_from(text, origin).filter(|token| !token.is_trivia()).collect();
+        let place = tokens.last().map_or(origin, |last| {
+            let column = last.place.column.saturating_add(last.text.chars().count() as u32);
+            Place { start: last.place.end, column, ..last.place }
+        });
+        Ok(Self {
+            text,
+            origin,
+            tokens,
+            end: Token { kind: TokenKind::Whitespace, text: "<EOF>", place },
+            position: 0,
+            nesting: 0,
+            refusal: None,
+            types,
+            type_parts: 0,
+            depths: Vec::new(),
+            lambda_parameters: HashMap::new(),
+            qualifiers: Vec::new(),
+        })
+    }
+
+    pub(super) fn peek(&self) -> &Token<'a> {
+        self.ahead(0)
+    }
+
+    pub(super) fn ahead(&self, distance: usize) -> &Token<'a> {
+        self.tokens.get(self.position + distance).unwrap_or(&self.end)
+    }
+
+    pub(super) fn advance(&mut self) -> Token<'a> {
+        let token = *self.peek();
+        self.position = self.tokens.len().min(self.position + 1);
+        token
+    }
+
+    pub(super) fn is_at_end(&self) -> bool {
+        self.position == self.tokens.len()
+    }
+
+    /// The stretch from `start` through the last token taken.
+    pub(super) fn since(&self, start: Place) -> Place {
+        self.tokens[..self.position].last().map_or(start, |last| start.through(last.place))
+    }
+
+    pub(super) fn text_of(&self, place: Place) -> &'a str {
+        let offset = |position: u32| (position - self.origin.start) as usize;
+        self.text.get(offset(place.start)..offset(place.end)).unwrap_or_default()
+    }
+
+    /// Takes the next token if it is this keyword or symbol.
+    pub(super) fn eat(&mut self, text: &str) -> bool {
+        self.eat_all(&[text])
+    }
+
+    /// Takes the next tokens if they are all of these, in order.
+    pub(super) fn eat_all(&mut self, texts: &[&str]) -> bool {
+        let matches = texts.iter().enumerate().all(|(distance, text)| self.ahead(distance).is(text));
+        if matches {
+            self.position += texts.len();
+        }
+        matches
+    }
+
+    pub(super) fn expect(&mut self, text: &str) -> SqlResult<()> {
+        if self.eat(text) { Ok(()) } else { Err(self.syntax_error(format!("Expecting '{text}'"))) }
+    }
+
+    /// Takes the bracket that ends a list.
+    pub(super) fn close_list(&mut self, bracket: &str) -> SqlResult<()> {
+        if self.eat(bracket) { Ok(()) } else { Err(self.syntax_error(format!("Expecting {{',', '{bracket}'}}"))) }
+    }
+
+    /// One or more items between commas.
+    pub(super) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+        let mut items = Vec::new();
+        loop {
+            items.push(item(self)?);
+            if !self.eat(",") {
+                return Ok(items);
+            }
+        }
+    }
+
+    /// Any number of items between commas, and then `bracket`.
+    pub(super) fn list_until<T>(&mut self, bracket: &str, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+        let items = if self.peek().is(bracket) { Vec::new() } else { self.list(item)? };
+        self.close_list(bracket)?;
+        Ok(items)
+    }
+
+    /// One or more items in parentheses.
+    pub(super) fn parenthesized<T>(&mut self, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+        self.expect("(")?;
+        let items = self.list(item)?;
+        self.close_list(")")?;
+        Ok(items)
+    }
+
+    pub(super) fn is_identifier(&self, distance: usize) -> bool {
+        let token = self.ahead(distance);
+        matches!(token.kind, TokenKind::QuotedName | TokenKind::Variable) || (token.kind == TokenKind::Word && !is_reserved(token.text))
+    }
+
+    pub(super) fn identifier(&mut self) -> SqlResult<Identifier> {
+        if !self.is_identifier(0) {
+            return Err(self.expected_name("a name"));
+        }
+        let token = self.advance();
+        let name = if token.kind == TokenKind::Word { token.text.to_ascii_uppercase() } else { token.unquoted() };
+        if token.kind == TokenKind::Variable {
+            self.refuse_variable(token);
+        } else if name.is_empty() {
+            self.refuse(token.place, "name is empty");
+        } else if name.trim_matches(|character| character <= ' ') != name {
+            self.refuse(token.place, format!("name is not trimmed: '{name}'"));
+        }
+        Ok(Identifier { name: name.into(), place: token.place })
+    }
+
+    /// The name of a stream or table, which becomes part of the names of topics.
+    pub(super) fn source_name(&mut self) -> SqlResult<Identifier> {
+        let identifier = self.identifier()?;
+        let Identifier { name, place } = &identifier;
+        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
+            let rule = "Source names may only contain alphanumeric values, '_' or '-'";
+            self.refuse(*place, format!("Illegal argument at {place}. {rule}. Got: '{name}'"));
+        }
+        Ok(identifier)
+    }
+
+    pub(super) fn string(&mut self) -> SqlResult<String> {
+        if self.peek().kind != TokenKind::String {
+            return Err(self.expected("a string in single quotes"));
+        }
+        Ok(self.advance().unquoted())
+    }
+
+    /// Notes that the parser goes one level down. It must call `leave` when it is back.
+    pub(super) fn enter(&mut self) -> SqlResult<()> {
+        self.nesting += 1;
+        if self.nesting > MAX_NESTING { Err(too_deep(self.peek().place)) } else { Ok(()) }
+    }
+
+    pub(super) fn leave(&mut self) {
+        self.nesting -= 1;
+    }
+
+    /// Notes a fault that is not one of syntax, and lets the parser go on.
+    pub(super) fn refuse(&mut self, place: Place, message: impl Display) {
+        self.refusal.get_or_insert_with(|| SqlError::new(format!("Failed to prepare statement: {message}")).at(place));
+    }
+
+    pub(super) fn refuse_variable(&mut self, token: Token<'_>) {
+        self.refuse(token.place, undefined_variable(token));
+    }
+
+    pub(super) fn expect_end(&self) -> SqlResult<()> {
+        if self.is_at_end() { Ok(()) } else { Err(self.expected("nothing more")) }
+    }
+
+    /// The result, if the whole text was read and has no fault.
+    pub(super) fn finish<T>(self, result: T) -> SqlResult<T> {
+        self.expect_end()?;
+        self.refusal.map_or(Ok(result), Err)
+    }
+
+    /// The next token as an error shows it.
+    pub(super) fn shown_token(&self) -> String {
+        let is_secret = secrets(&self.tokens.iter().collect::<Vec<_>>()).get(self.position) == Some(&true);
+        if is_secret { MASK.to_owned() } else { format!("'{}'", shortened(self.peek().text, 100)) }
+    }
+
+    fn near(&self) -> String {
+        let Place { line, column, .. } = self.peek().place;
+        format!("Syntax error at or near {} at line {line}:{column}", self.shown_token())
+    }
+
+    pub(super) fn expected(&self, what: &str) -> SqlError {
+        self.syntax_error(format!("{}: expected {what}.", self.near()))
+    }
+
+    /// As `expected`, where a name would have done.
+    pub(super) fn expected_name(&self, what: &str) -> SqlError {
+        let Token { kind, text, .. } = *self.peek();
+        if kind != TokenKind::Word || self.shown_token() == MASK {
+            return self.expected(what);
+        }
+        let cure = format!("To use it as one, write {}.", quoted(&text.to_ascii_uppercase()));
+        let reserved = format!("\"{text}\" is a reserved keyword and it can't be used as an identifier");
+        self.syntax_error(format!("{}: expected {what}.\n{reserved}. {cure}", self.near()))
+    }
+
+    /// A fault of syntax at the next token, in ksqlDB's three lines.
+    pub(super) fn syntax_error(&self, detail: impl Display) -> SqlError {
+        let Token { kind, text, place } = *self.peek();
+        let detail = match kind {
+            TokenKind::Unterminated if text.starts_with("/*") => "The comment that begins here has no closing */.".to_owned(),
+            TokenKind::Unterminated => format!("The {} here has no partner that closes it.", &text[..1]),
+            _ => detail.to_string(),
+        };
+        let masked = mask_secrets(self.text);
+        let line = masked.lines().nth((place.line - self.origin.line) as usize).unwrap_or_default();
+        let line = shortened(line, MAX_SHOWN);
+        SqlError::new(format!("line {}:{}: Syntax Error\n{detail}\nStatement: {line}", place.line, place.column)).at(place)
+    }
+}
+
+fn shortened(text: &str, characters: usize) -> String {
+    text.char_indices().nth(characters).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
+}
+
+pub(crate) fn undefined_variable(token: Token<'_>) -> String {
+    format!("Illegal argument at {}. Got: '{}', a variable that is not defined. Give it a value with DEFINE.", token.place, token.text)
+}
+
+pub(crate) fn too_long(bytes: usize) -> SqlError {
+    SqlError::new(format!("Statement is too large to parse: it has {bytes} bytes, and the limit is {MAX_STATEMENT_BYTES}."))
+}
+
+pub(super) fn too_deep(place: Place) -> SqlError {
+    let cause = format!("An expression or a type may have {MAX_DEPTH} levels, and each operator of a chain such as a + b + c is one.");
+    SqlError::new(format!("line {}:{}: Statement is too large to parse. {cause}", place.line, place.column)).at(place)
+}

@@ -1,0 +1,430 @@
+//! Expressions. The functions are small because a debug build gives every local its own stack, and these call each other deeply.
+
+use std::collections::HashSet;
+
+use super::cursor::{MAX_DEPTH, Parser, too_deep};
+use super::sql_type::{is_at_number, optional_literal, sql_type};
+use crate::ast::{ArithmeticOperator, ComparisonOperator, Expr, ExprKind, Identifier, LogicalOperator, TimeUnit};
+use crate::error::{Place, SqlResult};
+use crate::lexer::{Token, TokenKind};
+use crate::name::Name;
+
+type Parsed = SqlResult<Box<Expr>>;
+
+/// The longest chain of AND or of OR that keeps ksqlDB's shape, which leans left.
+const MAX_UNBALANCED: usize = 32;
+
+pub(super) fn expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
+    boolean(parser).map(|boxed| *boxed)
+}
+
+/// An expression without comparisons and logic at its top.
+pub(super) fn value_expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
+    value(parser).map(|boxed| *boxed)
+}
+
+/// Makes a node of `kind`, whose children are the expressions that were made last.
+fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Place) -> Parsed {
+    let expr = Box::new(Expr::new(kind, place));
+    let first_child = parser.depths.len().saturating_sub(expr.children().len());
+    let depth = 1 + parser.depths.drain(first_child..).max().unwrap_or(0);
+    parser.depths.push(depth);
+    if depth > MAX_DEPTH { Err(too_deep(place)) } else { Ok(expr) }
+}
+
+/// As `node`, for the text from `start` up to here.
+fn node_since(parser: &mut Parser<'_>, kind: ExprKind, start: Place) -> Parsed {
+    node(parser, kind, parser.since(start))
+}
+
+/// An operand of AND or OR, with its depth and the place of the operator before it.
+struct Operand {
+    expr: Box<Expr>,
+    depth: usize,
+    operator: Place,
+}
+
+fn boolean(parser: &mut Parser<'_>) -> Parsed {
+    parser.enter()?;
+    let first = negation(parser)?;
+    let result = if parser.peek().is("AND") || parser.peek().is("OR") { chains(parser, first) } else { Ok(first) };
+    parser.leave();
+    result
+}
+
+fn chains(parser: &mut Parser<'_>, first: Box<Expr>) -> Parsed {
+    let operand = |parser: &mut Parser<'_>, expr, operator| Operand { expr, depth: parser.depths.pop().unwrap_or(1), operator };
+    let (mut alternatives, mut conditions) = (Vec::new(), vec![operand(parser, first, Place::default())]);
+    loop {
+        if !parser.peek().is("AND") {
+            let operator = conditions[0].operator;
+            let all = chain(parser, LogicalOperator::And, std::mem::take(&mut conditions))?;
+            alternatives.push(operand(parser, all, operator));
+            if !parser.peek().is("OR") {
+                return chain(parser, LogicalOperator::Or, alternatives);
+            }
+        }
+        let operator = parser.advance().place;
+        let next = negation(parser)?;
+        conditions.push(operand(parser, next, operator));
+    }
+}
+
+/// Joins one or more operands. Balancing keeps their order, and so the result.
+fn chain(parser: &mut Parser<'_>, operator: LogicalOperator, operands: Vec<Operand>) -> Parsed {
+    let is_balanced = operands.len() > MAX_UNBALANCED;
+    join(parser, operator, operands, is_balanced)
+}
+
+fn join(parser: &mut Parser<'_>, operator: LogicalOperator, mut operands: Vec<Operand>, is_balanced: bool) -> Parsed {
+    if operands.len() == 1 {
+        let only = operands.remove(0);
+        parser.depths.push(only.depth);
+        return Ok(only.expr);
+    }
+    let later = operands.split_off(if is_balanced { operands.len() / 2 } else { operands.len() - 1 });
+    let place = later[0].operator;
+    let left = join(parser, operator, operands, is_balanced)?;
+    let right = join(parser, operator, later, is_balanced)?;
+    node(parser, ExprKind::Logical { operator, left, right }, place)
+}
+
+fn negation(parser: &mut Parser<'_>) -> Parsed {
+    let mut nots = Vec::new();
+    while parser.peek().is("NOT") {
+        nots.push(parser.advance().place);
+    }
+    let operand = value(parser)?;
+    let result = predicate(parser, operand)?;
+    nots.into_iter().rev().try_fold(result, |inner, start| node_since(parser, ExprKind::Not(inner), start))
+}
+
+fn comparison_operator(token: &Token<'_>) -> Option<ComparisonOperator> {
+    match token.text {
+        "=" => Some(ComparisonOperator::Equal),
+        "<>" | "!=" => Some(ComparisonOperator::NotEqual),
+        "<" => Some(ComparisonOperator::LessThan),
+        "<=" => Some(ComparisonOperator::LessThanOrEqual),
+        ">" => Some(ComparisonOperator::GreaterThan),
+        ">=" => Some(ComparisonOperator::GreaterThanOrEqual),
+        _ => None,
+    }
+}
+
+fn predicate(parser: &mut Parser<'_>, left: Box<Expr>) -> Parsed {
+    let start = parser.peek().place;
+    if let Some(operator) = comparison_operator(parser.peek()) {
+        parser.advance();
+        return comparison(parser, operator, left, start);
+    }
+    if parser.eat("IS") {
+        return is_predicate(parser, left, start);
+    }
+    let is_negated = parser.eat("NOT");
+    let test = match () {
+        () if parser.eat("BETWEEN") => between,
+        () if parser.eat("IN") => in_list,
+        () if parser.eat("LIKE") => like,
+        () if is_negated => return Err(parser.expected("BETWEEN, IN or LIKE")),
+        () => return Ok(left),
+    };
+    let result = test(parser, left, start)?;
+    negated_if(parser, is_negated, result, start)
+}
+
+fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Place) -> Parsed {
+    if is_negated { node_since(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
+}
+
+fn comparison(parser: &mut Parser<'_>, operator: ComparisonOperator, left: Box<Expr>, place: Place) -> Parsed {
+    let right = value(parser)?;
+    node(parser, ExprKind::Comparison { operator, left, right }, place)
+}
+
+fn is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    let is_negated = parser.eat("NOT");
+    if parser.eat("NULL") {
+        return node_since(parser, if is_negated { ExprKind::IsNotNull(left) } else { ExprKind::IsNull(left) }, start);
+    }
+    if !parser.eat_all(&["DISTINCT", "FROM"]) {
+        return Err(parser.expected("NULL or DISTINCT FROM"));
+    }
+    let distinct = comparison(parser, ComparisonOperator::IsDistinctFrom, left, start)?;
+    negated_if(parser, is_negated, distinct, start)
+}
+
+fn between(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    let min = value(parser)?;
+    parser.expect("AND")?;
+    let max = value(parser)?;
+    node_since(parser, ExprKind::Between { value: left, min, max }, start)
+}
+
+fn in_list(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    let list = parser.parenthesized(expression)?;
+    node_since(parser, ExprKind::In { value: left, list }, start)
+}
+
+fn like(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+    let pattern = value(parser)?;
+    let mut escape = None;
+    if parser.ahead(1).kind == TokenKind::String && parser.eat("ESCAPE") {
+        let (place, text) = (parser.peek().place, parser.string()?);
+        escape = text.chars().next();
+        if text.encode_utf16().count() != 1 {
+            parser.refuse(place, format!("{place}: Expected single character escape but got: {text}"));
+        }
+    }
+    node_since(parser, ExprKind::Like { value: left, pattern, escape }, start)
+}
+
+/// How tightly an operator binds; 0 for any other token.
+fn binding(token: &Token<'_>) -> u8 {
+    match token.text {
+        "*" | "/" | "%" => 3,
+        "+" | "-" => 2,
+        "||" => 1,
+        _ => 0,
+    }
+}
+
+fn value(parser: &mut Parser<'_>) -> Parsed {
+    // Operands that wait for their right side, with operators that bind ever more tightly.
+    let mut waiting: Vec<(Box<Expr>, Token<'_>)> = Vec::new();
+    loop {
+        let mut operand = signed(parser)?;
+        let next = binding(parser.peek());
+        while let Some((left, operator)) = waiting.pop_if(|(_, operator)| binding(operator) >= next) {
+            operand = binary(parser, &operator, left, operand)?;
+        }
+        if next == 0 {
+            return Ok(operand);
+        }
+        waiting.push((operand, parser.advance()));
+    }
+}
+
+fn binary(parser: &mut Parser<'_>, token: &Token<'_>, left: Box<Expr>, right: Box<Expr>) -> Parsed {
+    let operator = match token.text {
+        "+" => ArithmeticOperator::Add,
+        "-" => ArithmeticOperator::Subtract,
+        "*" => ArithmeticOperator::Multiply,
+        "/" => ArithmeticOperator::Divide,
+        "%" => ArithmeticOperator::Modulus,
+        _ => return node(parser, ExprKind::Call { name: "CONCAT".into(), arguments: vec![*left, *right] }, token.place),
+    };
+    node(parser, ExprKind::Arithmetic { operator, left, right }, token.place)
+}
+
+fn signed(parser: &mut Parser<'_>) -> Parsed {
+    let mut signs = Vec::new();
+    while binding(parser.peek()) == 2 && !is_at_number(parser) {
+        signs.push(parser.advance());
+    }
+    let start = parser.peek().place;
+    let base = primary(parser)?;
+    let operand = suffixes(parser, base, start)?;
+    signs.iter().rev().try_fold(operand, |value, sign| node_since(parser, ExprKind::Sign { negative: sign.is("-"), value }, sign.place))
+}
+
+fn suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Place) -> Parsed {
+    loop {
+        if parser.eat("[") {
+            parser.enter()?;
+            let index = value(parser)?;
+            parser.leave();
+            parser.expect("]")?;
+            base = node_since(parser, ExprKind::Subscript { base, index }, start)?;
+        } else if !parser.ahead(1).is("*") && parser.eat("->") {
+            base = dereference(parser, base, start)?;
+        } else {
+            return time_zone(parser).map(|()| base);
+        }
+    }
+}
+
+fn dereference(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+    let field = parser.identifier()?.name;
+    node_since(parser, ExprKind::Dereference { base, field }, start)
+}
+
+/// ksqlDB's grammar has AT TIME ZONE, and ksqlDB refuses it.
+fn time_zone(parser: &mut Parser<'_>) -> SqlResult<()> {
+    let start = parser.peek().place;
+    if parser.eat_all(&["AT", "TIME", "ZONE"]) {
+        parser.string()?;
+        parser.refuse(parser.since(start), "AT TIME ZONE is not yet implemented. Use CONVERT_TZ.");
+    }
+    Ok(())
+}
+
+fn primary(parser: &mut Parser<'_>) -> Parsed {
+    let start = parser.peek().place;
+    let rest = match () {
+        () if parser.eat("(") => parenthesized,
+        () if parser.eat("CASE") => case,
+        () if parser.eat("CAST") => cast,
+        () if parser.eat_all(&["ARRAY", "["]) => array,
+        () if parser.eat_all(&["MAP", "("]) => map,
+        () if parser.eat_all(&["STRUCT", "("]) => structure,
+        () if parser.ahead(1).is("(") && parser.is_identifier(0) => call,
+        () => leaf,
+    };
+    rest(parser, start)
+}
+
+fn parenthesized(parser: &mut Parser<'_>, _: Place) -> Parsed {
+    let inner = boolean(parser)?;
+    if parser.eat(")") { Ok(inner) } else { Err(parser.syntax_error(format!("missing ')' at {}", parser.shown_token()))) }
+}
+
+fn leaf(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    if let Some(literal) = optional_literal(parser)? {
+        return node_since(parser, ExprKind::Literal(literal), start);
+    }
+    if !parser.is_identifier(0) {
+        return Err(parser.expected_name("an expression"));
+    }
+    let first = parser.identifier()?;
+    let kind = if parser.eat(".") {
+        let name = parser.identifier()?.name;
+        parser.qualifiers.push(first.clone());
+        ExprKind::Column { source: Some(first.name), name }
+    } else if parser.lambda_parameters.get(&first.name).is_some_and(|lambdas| *lambdas > 0) {
+        ExprKind::LambdaVariable(first.name)
+    } else {
+        if parser.peek().kind == TokenKind::String {
+            parser.advance();
+            parser.refuse(parser.since(start), format!("Unknown type: {}. To convert a string, write CAST('...' AS type).", first.name));
+        }
+        ExprKind::Column { source: None, name: first.name }
+    };
+    node_since(parser, kind, start)
+}
+
+fn case(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    parser.enter()?;
+    let operand = if parser.peek().is("WHEN") { None } else { Some(value(parser)?) };
+    parser.leave();
+    let mut whens = Vec::new();
+    while whens.is_empty() || parser.peek().is("WHEN") {
+        parser.expect("WHEN")?;
+        whens.push(pair(parser, "THEN")?);
+    }
+    let default = if parser.eat("ELSE") { Some(boolean(parser)?) } else { None };
+    parser.expect("END")?;
+    node_since(parser, ExprKind::Case { operand, whens, default }, start)
+}
+
+/// Two expressions with `separator` between them.
+fn pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
+    let first = boolean(parser)?;
+    parser.expect(separator)?;
+    boolean(parser).map(|second| (*first, *second))
+}
+
+fn cast(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    parser.expect("(")?;
+    let value = boolean(parser)?;
+    parser.expect("AS")?;
+    let to = sql_type(parser)?;
+    parser.expect(")")?;
+    node_since(parser, ExprKind::Cast { value, to }, start)
+}
+
+fn array(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let items = parser.list_until("]", expression)?;
+    node_since(parser, ExprKind::Array(items), start)
+}
+
+fn map(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let entries = parser.list_until(")", |parser| pair(parser, ":="))?;
+    if let Some(key) = first_repeated(entries.iter().map(|(key, _)| key)) {
+        parser.refuse(key.place, format!("Multiple entries with same key: {key}"));
+    }
+    node_since(parser, ExprKind::Map(entries), start)
+}
+
+fn structure(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let fields = parser.list_until(")", |parser| {
+        let name = parser.identifier()?.name;
+        parser.expect(":=")?;
+        boolean(parser).map(|value| (name, *value))
+    })?;
+    node_since(parser, ExprKind::Struct(fields), start)
+}
+
+pub(super) fn first_repeated<'a, T: Eq + std::hash::Hash + ?Sized>(mut items: impl Iterator<Item = &'a T>) -> Option<&'a T> {
+    let mut seen = HashSet::new();
+    items.find(|item| !seen.insert(*item))
+}
+
+pub(super) fn time_unit(token: &Token<'_>) -> Option<TimeUnit> {
+    let units = [TimeUnit::Milliseconds, TimeUnit::Seconds, TimeUnit::Minutes, TimeUnit::Hours, TimeUnit::Days];
+    units.into_iter().find(|unit| token.is(unit.name()) || token.is(unit.name().trim_end_matches('S')))
+}
+
+fn call(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    let name = parser.identifier()?.name;
+    parser.advance();
+    let (mut is_first, mut saw_lambda) = (true, false);
+    let arguments = if parser.eat_all(&["*", ")"]) {
+        Vec::new()
+    } else {
+        parser.list_until(")", |parser| {
+            let is_lambda = is_at_lambda(parser);
+            if (is_lambda && is_first) || (saw_lambda && !is_lambda) {
+                return Err(parser.expected("the lambdas after all other arguments"));
+            }
+            (is_first, saw_lambda) = (false, is_lambda);
+            if is_lambda { lambda(parser) } else { argument(parser) }.map(|boxed| *boxed)
+        })?
+    };
+    node_since(parser, ExprKind::Call { name, arguments }, start)
+}
+
+fn argument(parser: &mut Parser<'_>) -> Parsed {
+    // DAY, HOUR, MINUTE and SECOND are not reserved, so here they name columns.
+    match time_unit(parser.peek()).filter(|_| !parser.is_identifier(0)) {
+        Some(unit) => {
+            let place = parser.advance().place;
+            node(parser, ExprKind::IntervalUnit(unit), place)
+        }
+        None => boolean(parser),
+    }
+}
+
+fn is_at_lambda(parser: &Parser<'_>) -> bool {
+    if !parser.peek().is("(") {
+        return parser.ahead(1).is("=>");
+    }
+    let mut last = 1;
+    while parser.is_identifier(last) && parser.ahead(last + 1).is(",") {
+        last += 2;
+    }
+    parser.ahead(last + 1).is(")") && parser.ahead(last + 2).is("=>")
+}
+
+fn lambda(parser: &mut Parser<'_>) -> Parsed {
+    let start = parser.peek().place;
+    let parameters = lambda_parameters(parser)?;
+    for parameter in &parameters {
+        *parser.lambda_parameters.entry(parameter.clone()).or_default() += 1;
+    }
+    let body = boolean(parser)?;
+    for parameter in &parameters {
+        parser.lambda_parameters.entry(parameter.clone()).and_modify(|lambdas| *lambdas -= 1);
+    }
+    node_since(parser, ExprKind::Lambda { parameters, body }, start)
+}
+
+fn lambda_parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<Name>> {
+    let start = parser.peek().place;
+    let identifiers = if parser.peek().is("(") { parser.parenthesized(Parser::identifier)? } else { vec![parser.identifier()?] };
+    let names: Vec<_> = identifiers.into_iter().map(|Identifier { name, .. }| name).collect();
+    if first_repeated(names.iter()).is_some() {
+        parser.refuse(parser.since(start), format!("Lambda arguments have duplicates: [{}]", names.join(", ")));
+    }
+    parser.expect("=>")?;
+    Ok(names)
+}

@@ -1,0 +1,56 @@
+//! The grammar, by recursive descent.
+
+mod cursor;
+mod expression;
+mod query;
+mod sql_type;
+mod statement;
+
+pub use cursor::{Grammar, MAX_DEPTH, MAX_STATEMENT_BYTES, NoTypes, TypeRegistry};
+pub(crate) use cursor::{too_long, undefined_variable};
+
+use crate::ast::{Expr, Statement};
+use crate::error::{Place, SqlResult};
+use crate::schema::LogicalSchema;
+use crate::types::SqlType;
+use cursor::Parser;
+
+const BEGINNING: Place = Place { start: 0, end: 0, line: 1, column: 1 };
+
+/// One statement of any kind, also of those that only a shell or a test file may hold. The semicolon is optional.
+pub fn parse_statement(text: &str, types: &dyn TypeRegistry) -> SqlResult<Statement> {
+    parse_at(text, BEGINNING, types, Grammar::Script)
+}
+
+/// One statement that begins at `origin` of a script.
+pub(crate) fn parse_at(text: &str, origin: Place, types: &dyn TypeRegistry, grammar: Grammar) -> SqlResult<Statement> {
+    let mut parser = Parser::new(text, origin, types)?;
+    let statement = statement::whole_statement(&mut parser, grammar)?;
+    parser.finish(statement)
+}
+
+/// Checks the syntax of one statement, and nothing that depends on the statements before it.
+pub(crate) fn check_at(text: &str, origin: Place, grammar: Grammar) -> SqlResult<()> {
+    let mut parser = Parser::new(text, origin, &NoTypes)?;
+    statement::whole_statement(&mut parser, grammar)?;
+    parser.expect_end()
+}
+
+pub fn parse_expression(text: &str) -> SqlResult<Expr> {
+    let mut parser = Parser::new(text, BEGINNING, &NoTypes)?;
+    let expression = expression::expression(&mut parser)?;
+    parser.finish(expression)
+}
+
+pub fn parse_type(text: &str, types: &dyn TypeRegistry) -> SqlResult<SqlType> {
+    let mut parser = Parser::new(text, BEGINNING, types)?;
+    let sql_type = sql_type::sql_type(&mut parser)?;
+    parser.finish(sql_type)
+}
+
+/// Columns as CREATE STREAM lists them, without the parentheses: `ID INT KEY, NAME STRING`.
+pub fn parse_schema(text: &str, types: &dyn TypeRegistry) -> SqlResult<LogicalSchema> {
+    let mut parser = Parser::new(text, BEGINNING, types)?;
+    let elements = if parser.is_at_end() { Vec::new() } else { parser.list(statement::table_element)? };
+    parser.finish(elements.iter().map(|element| element.to_column()).collect())
+}
