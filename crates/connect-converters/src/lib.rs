@@ -18,6 +18,7 @@ use ottla_connect_api::{Plugin, RecordHeader, Result, Type, async_trait};
 
 use crate::json::converter::JsonConverter;
 pub use crate::registry::avro::standalone::AvroWriter;
+pub use crate::registry::direct;
 use crate::simple::{BinaryConverter, StringConverter};
 use crate::values::SimpleHeaderConverter;
 

@@ -132,7 +132,7 @@ pub struct Frame {
 
 impl Frame {
     /// `path` is empty unless the record is a Protobuf message.
-    pub(crate) fn in_front(id: i32, path: &[i32]) -> Frame {
+    pub fn in_front(id: i32, path: &[i32]) -> Frame {
         Frame { prefix: with_path([&[0][..], &id.to_be_bytes()].concat(), path), header: None }
     }
 

@@ -2,7 +2,10 @@
 
 use std::fmt::Display;
 
-use ottla_sql_language::{Column, Row, SqlType, Value};
+use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use ottla_sql_language::{Column, Entries, Row, SqlType, Value};
+use ottla_wire::internal::java::hash::{bucket, capacity};
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::error::RecordError;
@@ -54,6 +57,25 @@ pub(crate) fn time(ms: i64) -> Result<Value, String> {
         0..=DAY_MS => Ok(Value::Time(ms as i32)),
         _ => Err(format!("Time values must use number of milliseconds greater than 0 and less than {DAY_MS}.")),
     }
+}
+
+/// Decodes as Java does, which needs no padding.
+pub(crate) fn from_base64(text: &str) -> Result<Value, String> {
+    const CONFIG: GeneralPurposeConfig =
+        GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    const DECODER: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, CONFIG);
+    DECODER.decode(text).map(|bytes| Value::Bytes(bytes.into())).map_err(|_| format!("Value is not a valid Base64 encoded string: {text}"))
+}
+
+/// Returns a map in the order of Java's `HashMap`, which functions such as MAP_KEYS show. `is_presized`
+/// says that Java makes the map for just these entries, and not with the default size.
+pub(crate) fn java_map(mut entries: Entries, is_presized: bool) -> Value {
+    let count = entries.len();
+    if count > 1 {
+        let buckets = if is_presized { (count * 4).div_ceil(3).next_power_of_two() } else { capacity(count) };
+        entries.sort_by_cached_key(|key, _| key.as_str().map_or(0, |key| bucket(key, buckets)));
+    }
+    Value::Map(entries.into())
 }
 
 #[cold]

@@ -4,8 +4,8 @@
 pub(crate) mod converter;
 mod read;
 mod schemas;
-pub(crate) mod syntax;
+pub mod syntax;
 mod write;
 
 pub use read::read_plain;
-pub use write::{Decimals, Style, Times, write_plain};
+pub use write::{Decimals, Style, Times, base64, close, integer, string, write_plain};

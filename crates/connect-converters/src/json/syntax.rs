@@ -11,7 +11,8 @@ pub(crate) const MAX_DEPTH: usize = 200;
 
 pub(super) type Members<'a> = [(Cow<'a, str>, Node<'a>)];
 
-pub(super) enum Node<'a> {
+#[derive(Clone, Debug, PartialEq)]
+pub enum Node<'a> {
     Null,
     Boolean(bool),
     Integer(&'a str),
@@ -24,12 +25,12 @@ pub(super) enum Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub(super) fn get(&self, name: &str) -> Option<&Node<'a>> {
+    pub fn get(&self, name: &str) -> Option<&Node<'a>> {
         let Node::Object(members) = self else { return None };
         members.iter().rfind(|(key, _)| key == name).map(|(_, node)| node)
     }
 
-    pub(super) fn text(&self) -> Option<&str> {
+    pub fn text(&self) -> Option<&str> {
         if let Node::Text(text) = self { Some(text) } else { None }
     }
 
@@ -47,7 +48,7 @@ impl<'a> Node<'a> {
 }
 
 /// Returns the text of a document in UTF-8 or UTF-16, without its byte order mark.
-pub(super) fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
+pub fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
     let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0, 0, ..] => return Err(ConnectError::data("the bytes begin with zeros, as a Schema Registry's records do. Use their converter")),
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
@@ -63,18 +64,18 @@ pub(super) fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
     String::from_utf16(&units).map(Cow::Owned).map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
 }
 
-pub(super) struct Parser<'a> {
+pub struct Parser<'a> {
     text: &'a str,
     at: usize,
 }
 
 impl<'a> Parser<'a> {
-    pub(super) fn new(text: &'a str) -> Parser<'a> {
+    pub fn new(text: &'a str) -> Parser<'a> {
         Parser { text, at: 0 }
     }
 
     /// Reads the first value, and leaves what follows it. An empty document is null.
-    pub(super) fn document(&mut self) -> Result<Node<'a>> {
+    pub fn document(&mut self) -> Result<Node<'a>> {
         if self.peek().is_none() {
             return Ok(Node::Null);
         }
@@ -91,7 +92,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the next byte that is not white space.
-    pub(super) fn peek(&mut self) -> Option<u8> {
+    pub fn peek(&mut self) -> Option<u8> {
         while matches!(self.byte(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
         }
@@ -112,7 +113,7 @@ impl<'a> Parser<'a> {
     }
 
     #[cold]
-    pub(super) fn expected(&self, what: &str) -> ConnectError {
+    pub fn expected(&self, what: &str) -> ConnectError {
         ConnectError::data(format!("expected {what} at byte {} of the JSON", self.at))
     }
 
@@ -158,7 +159,7 @@ impl<'a> Parser<'a> {
         Err(self.expected("'}'"))
     }
 
-    pub(super) fn value(&mut self, depth: usize) -> Result<Node<'a>> {
+    pub fn value(&mut self, depth: usize) -> Result<Node<'a>> {
         match self.peek() {
             Some(b'[' | b'{') if depth >= MAX_DEPTH => Err(self.expected(&format!("at most {MAX_DEPTH} levels of nesting"))),
             Some(b'[') => {

@@ -174,23 +174,25 @@ pub(super) fn in_field(error: &ConnectError, name: &str) -> ConnectError {
 }
 
 /// Ends an array or object, in place of the comma after its last item.
-pub(super) fn close(out: &mut Vec<u8>, bracket: u8) {
+pub fn close(out: &mut Vec<u8>, bracket: u8) {
     out.pop_if(|last| *last == b',');
     out.push(bracket);
 }
 
-pub(super) fn integer(out: &mut Vec<u8>, number: i64) {
+/// Appends an integer.
+pub fn integer(out: &mut Vec<u8>, number: i64) {
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
+/// Appends bytes as a string.
+pub fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     let start = out.len() + 1;
     out.resize(start + bytes.len().div_ceil(3) * 4 + 1, b'"');
     STANDARD.encode_slice(bytes, &mut out[start..]).expect("there is room");
 }
 
 /// Jackson escapes control characters, and both halves of a character above U+FFFF.
-pub(super) fn string(out: &mut Vec<u8>, text: &str) {
+pub fn string(out: &mut Vec<u8>, text: &str) {
     let is_escaped = |byte: u8| !(b' '..0xf0).contains(&byte) | (byte == b'"') | (byte == b'\\');
     out.reserve(text.len() + 2);
     out.push(b'"');

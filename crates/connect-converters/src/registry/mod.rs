@@ -5,6 +5,7 @@
 
 pub(crate) mod avro;
 mod converter;
+pub mod direct;
 mod json_schema;
 mod model;
 mod options;

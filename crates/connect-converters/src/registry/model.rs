@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 use indexmap::IndexMap;
-use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
+use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
 use ottla_schema::{Dependency, SchemaType};
 
 use super::options::Options;
@@ -32,7 +32,10 @@ pub(super) struct Registered<'a> {
 }
 
 /// Reads and writes the records of one registered schema, without the schema's id.
-pub(super) trait Plan: Send + Sync {
+pub trait Plan: Send + Sync {
+    /// Returns `None` if the schema allows every value.
+    fn schema(&self) -> Option<&SchemaRef>;
+
     fn read(&self, bytes: Bytes) -> Result<Data>;
 
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()>;

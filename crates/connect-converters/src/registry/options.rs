@@ -104,17 +104,19 @@ pub(super) fn json_schema() -> ConfigDef {
 
 /// How Connect's data maps to a format. Each format reads what concerns it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Options {
-    pub(super) keeps_nulls: bool,
-    pub(super) scrubs_names: bool,
-    pub(super) is_enhanced: bool,
-    pub(super) drops_meta_data: bool,
-    pub(super) optional_for_nullables: bool,
-    pub(super) wrapper_for_nullables: bool,
-    pub(super) closes_objects: bool,
-    pub(super) optional_for_nonrequired: bool,
-    pub(super) validates: bool,
-    pub(super) numeric_decimals: bool,
+pub struct Options {
+    pub keeps_nulls: bool,
+    pub scrubs_names: bool,
+    pub is_enhanced: bool,
+    pub drops_meta_data: bool,
+    pub optional_for_nullables: bool,
+    pub wrapper_for_nullables: bool,
+    /// Protobuf's wrapper messages stand for their values, also without `wrapper_for_nullables`.
+    pub unwraps_primitives: bool,
+    pub closes_objects: bool,
+    pub optional_for_nonrequired: bool,
+    pub validates: bool,
+    pub numeric_decimals: bool,
 }
 
 impl Options {
@@ -128,6 +130,7 @@ impl Options {
             drops_meta_data: is("connect.meta.data", "false"),
             optional_for_nullables: is("optional.for.nullables", "true"),
             wrapper_for_nullables: is("wrapper.for.nullables", "true"),
+            unwraps_primitives: false,
             closes_objects: is("object.additional.properties", "false"),
             optional_for_nonrequired: is("use.optional.for.nonrequired", "true"),
             validates: is("json.fail.invalid.schema", "true"),

@@ -49,8 +49,19 @@ fn name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
     Some(file.qualify(&names.join(".")))
 }
 
+pub fn message_name(schema: &dyn Schema, path: &[i32]) -> Option<String> {
+    (schema as &dyn Any).downcast_ref().and_then(|schema| name_at(schema, path))
+}
+
 pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
-    (schema as &dyn Any).downcast_ref().and_then(|schema| name_at(schema, path)).is_some()
+    message_name(schema, path).is_some()
+}
+
+/// Returns the full names of the messages and enums that lie in no message.
+pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
+    let Some(file) = (schema as &dyn Any).downcast_ref().map(ProtobufSchema::record_file) else { return Vec::new() };
+    let names = file.messages.iter().map(|message| &message.name).chain(file.enums.iter().map(|enumeration| &enumeration.name));
+    names.map(|name| file.qualify(name)).collect()
 }
 
 /// Resolves the message at these indexes. A message that contains itself has no outline.

@@ -24,6 +24,11 @@ impl StoredSchema {
     pub(crate) fn parse(&self) -> Result<Arc<dyn ottla_schema::Schema>, SchemaError> {
         ottla_schema::parse(self.schema.schema_type, &self.schema.text, &self.dependencies, Strictness::Stored)
     }
+
+    /// Returns the bytes of all texts.
+    pub(crate) fn size(&self) -> usize {
+        self.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
+    }
 }
 
 /// A Schema Registry. Each call blocks its thread until there is an answer. `None` means that the

@@ -1,7 +1,7 @@
 //! Converts between Connect's values and Avro's binary encoding.
 
 use bytes::Buf;
-use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
+use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
 use ottla_serdes::internal::{read_long, write_long};
 
 use super::ANYTHING_FIELDS;
@@ -28,6 +28,10 @@ fn is_bare(root: &Node) -> bool {
 }
 
 impl Plan for AvroPlan {
+    fn schema(&self) -> Option<&SchemaRef> {
+        self.root.as_ref().map(|root| &root.schema)
+    }
+
     fn read(&self, bytes: Bytes) -> Result<Data> {
         let mut input = Input { budget: Budget::of_record(bytes.len()), bytes };
         match &self.root {

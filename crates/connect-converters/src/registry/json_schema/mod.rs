@@ -40,6 +40,10 @@ impl JsonPlan {
 }
 
 impl Plan for JsonPlan {
+    fn schema(&self) -> Option<&SchemaRef> {
+        self.schema.as_ref()
+    }
+
     fn read(&self, bytes: Bytes) -> Result<Data> {
         self.validate(&bytes)?;
         let json = serde_json::from_slice(&bytes).map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;

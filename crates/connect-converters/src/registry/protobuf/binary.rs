@@ -3,7 +3,7 @@
 use bytes::Buf;
 use jiff::ToSpan;
 use jiff::civil::{Date, date};
-use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, Struct, Value};
+use ottla_connect_api::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Value};
 use ottla_schema::protobuf::outline::outline;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
@@ -24,6 +24,10 @@ struct ProtobufPlan {
 }
 
 impl Plan for ProtobufPlan {
+    fn schema(&self) -> Option<&SchemaRef> {
+        Some(&self.root.schema)
+    }
+
     fn read(&self, bytes: Bytes) -> Result<Data> {
         let mut budget = Budget::of_record(bytes.len());
         Ok(Data::new(self.root.schema.clone(), read(&self.root, &[Raw::Sized(bytes)], &mut budget)?))

@@ -150,7 +150,7 @@ fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaR
             (DATE, _) => (Schema::date(), Shape::Logical),
             (TIME, _) => (Schema::time(), Shape::Logical),
             (TIMESTAMP, _) => (Schema::timestamp(), Shape::Logical),
-            (_, Some(scalar)) if options.wrapper_for_nullables => (scalar_schema(scalar, param("connect.type")), Shape::Wrapper(scalar)),
+            (_, Some(scalar)) if options.wrapper_for_nullables || options.unwraps_primitives => (scalar_schema(scalar, param("connect.type")), Shape::Wrapper(scalar)),
             _ => structure(message, options)?,
         },
     };

@@ -1,0 +1,56 @@
+//! Writes values as Connect's `JsonConverter` does with numeric decimals.
+
+use ottla_connect_converters::json::{base64, close, integer, string};
+use ottla_sql_language::{Field, SqlType, Value};
+use ottla_wire::internal::java::number::double;
+
+use crate::decimals;
+use crate::error::RecordError;
+use crate::layout::misfit;
+
+pub(super) fn object(values: &[Value], fields: &[Field], out: &mut Vec<u8>) -> Result<(), RecordError> {
+    out.push(b'{');
+    for (own, field) in values.iter().zip(fields) {
+        string(out, &field.name);
+        out.push(b':');
+        value(own, &field.sql_type, out)?;
+        out.push(b',');
+    }
+    close(out, b'}');
+    Ok(())
+}
+
+pub(super) fn value(own: &Value, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<(), RecordError> {
+    match (own, sql_type) {
+        (Value::Null, _) => out.extend_from_slice(b"null"),
+        (Value::Boolean(value), _) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
+        (Value::Integer(number) | Value::Date(number) | Value::Time(number), _) => integer(out, (*number).into()),
+        (Value::BigInt(number) | Value::Timestamp(number), _) => integer(out, *number),
+        (Value::Double(number), _) if number.is_finite() => out.extend_from_slice(double(*number).as_bytes()),
+        (Value::Double(number), _) => string(out, &double(*number)),
+        (Value::Decimal(number), _) => out.extend_from_slice(decimals::text(number).as_bytes()),
+        (Value::String(text), _) => string(out, text),
+        (Value::Bytes(bytes), _) => base64(out, bytes),
+        (Value::Array(items), SqlType::Array(of_items)) => {
+            out.push(b'[');
+            for item in items.iter() {
+                value(item, of_items, out)?;
+                out.push(b',');
+            }
+            close(out, b']');
+        }
+        (Value::Map(entries), SqlType::Map(_, of_values)) => {
+            out.push(b'{');
+            for (key, entry) in entries.iter() {
+                string(out, key.as_str().unwrap_or("null"));
+                out.push(b':');
+                value(entry, of_values, out)?;
+                out.push(b',');
+            }
+            close(out, b'}');
+        }
+        (Value::Struct(values), SqlType::Struct(fields)) if values.len() == fields.len() => object(values, fields, out)?,
+        _ => return Err(misfit(sql_type)),
+    }
+    Ok(())
+}

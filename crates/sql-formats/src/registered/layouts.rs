@@ -1,0 +1,211 @@
+//! Finds the schema for each record that is read or written, and remembers it.
+
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use ottla_schema::{SchemaType, limits};
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, Writers};
+use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
+
+use super::own::{message_name, options_of, own_schema, root_type};
+use super::physical::Physical;
+use super::reading::Reading;
+use super::writing::Writing;
+use crate::error::{Fault, RecordError, RegistryError};
+use crate::format::{Format, FormatSpec};
+use crate::json::Json;
+use crate::layout::{Input, Layout};
+use crate::registry::{SchemaRegistry, StoredSchema, subject};
+
+/// Reads the records of one schema or message into the columns.
+struct Source {
+    physical: Physical,
+    reading: Reading,
+    is_unwrapped: bool,
+}
+
+impl Source {
+    fn new(physical: Physical, root: &SqlType, is_unwrapped: bool, is_own_avro: bool) -> Result<Source, RecordError> {
+        let schema = physical.schema().ok_or_else(|| RecordError::setup("The schema allows values of every type"))?;
+        Ok(Source { reading: Reading::new(root, schema, is_own_avro, ""), physical, is_unwrapped })
+    }
+
+    fn read(&self, data: &[u8], input: Input<'_>) -> Result<Row, RecordError> {
+        let value = self.physical.read(data)?;
+        if self.is_unwrapped { Ok(vec![self.reading.value(value)?]) } else { self.reading.fields(value, &|column| input.uses(column)) }
+    }
+}
+
+/// Writes the columns under one schema.
+struct Target {
+    physical: Physical,
+    writing: Writing,
+    is_unwrapped: bool,
+}
+
+impl Target {
+    fn new(physical: Physical, root: &SqlType, is_unwrapped: bool, format: Format) -> Result<Target, RecordError> {
+        let schema = physical.schema().ok_or_else(|| RecordError::setup("The schema allows values of every type"))?;
+        Ok(Target { writing: Writing::new(root, schema, format)?, physical, is_unwrapped })
+    }
+
+    fn write(&self, row: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
+        let value = if self.is_unwrapped { self.writing.value(&row[0])? } else { self.writing.fields(row)? };
+        self.physical.write(&value, out)
+    }
+}
+
+/// A schema with which records were written.
+struct Written {
+    stored: StoredSchema,
+    /// One for each Protobuf message that records have had, and one in all for the other formats.
+    sources: RwLock<Cache<Vec<i32>, Result<Arc<Source>, RecordError>>>,
+}
+
+/// A format whose records name their schemas.
+pub(crate) struct Registered {
+    spec: FormatSpec,
+    part: Part,
+    root: SqlType,
+    own: SchemaText,
+    /// Reads JSON_SR whose schema Connect has no type for.
+    plain: Option<Json>,
+    registry: Option<Arc<dyn SchemaRegistry>>,
+    written: RwLock<Writers<Arc<Written>>>,
+    /// By their topics.
+    targets: RwLock<HashMap<String, Arc<Target>>>,
+}
+
+impl Registered {
+    pub(crate) fn new(spec: &FormatSpec, part: Part, columns: &[Column], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Registered> {
+        Ok(Registered {
+            own: own_schema(spec, columns)?,
+            root: root_type(columns, spec.is_unwrapped()),
+            plain: (spec.format == Format::JsonSr).then(|| Json::new(spec, columns)),
+            spec: spec.clone(),
+            part,
+            registry,
+            written: RwLock::default(),
+            targets: RwLock::default(),
+        })
+    }
+
+    fn registry(&self) -> Result<&dyn SchemaRegistry, RegistryError> {
+        let unset = || RegistryError::Refused(format!("The format {} needs 'ksql.schema.registry.url'", self.spec.format));
+        self.registry.as_deref().ok_or_else(unset)
+    }
+
+    fn written(&self, topic: &str, id: SchemaId) -> Result<Arc<Written>, RecordError> {
+        let known = self.written.read().unwrap_or_else(PoisonError::into_inner).get(topic, id).map(|found| found.cloned());
+        let found = known.unwrap_or_else(|| {
+            let found = match self.registry().and_then(|registry| registry.schema(id, Some(&subject(topic, self.part)))) {
+                Ok(Some(stored)) => Ok(Arc::new(Written { stored, sources: RwLock::default() })),
+                Ok(None) => Err(SerdesError::Record(format!("The Schema Registry has no schema {id}"))),
+                Err(RegistryError::Unavailable(reason)) => Err(SerdesError::Unavailable(reason)),
+                Err(RegistryError::Refused(reason)) => Err(SerdesError::Config(reason)),
+            };
+            let weighed = found.clone().map(|written| (written.clone(), written.stored.size()));
+            self.written.write().unwrap_or_else(PoisonError::into_inner).put(topic, id, weighed);
+            found
+        });
+        found.map_err(|error| match error {
+            SerdesError::Record(reason) => RecordError::record(reason),
+            SerdesError::Unavailable(reason) => RegistryError::Unavailable(reason).into(),
+            refusal => RecordError::setup(refusal),
+        })
+    }
+
+    fn source(&self, written: &Written, path: &[i32]) -> Result<Arc<Source>, RecordError> {
+        if let Some(source) = written.sources.read().unwrap_or_else(PoisonError::into_inner).get(path) {
+            return source.clone();
+        }
+        let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
+        let physical = Physical::at(&written.stored, path, options_of(&self.spec));
+        let source = physical.and_then(|physical| Source::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
+        written.sources.write().unwrap_or_else(PoisonError::into_inner).insert(path.to_vec(), source.clone(), written.stored.size(), None);
+        source
+    }
+
+    fn target(&self, topic: &str) -> Result<Arc<Target>, RecordError> {
+        if let Some(target) = self.targets.read().unwrap_or_else(PoisonError::into_inner).get(topic) {
+            return Ok(target.clone());
+        }
+        let (registry, subject) = (self.registry()?, subject(topic, self.part));
+        let stored = match self.spec.schema_id() {
+            Some(id) => registry.schema(SchemaId::Id(id), Some(&subject))?.ok_or_else(|| {
+                RecordError::setup(format!("Failed to fetch schema for serialization from Schema Registry using schema id: {id}"))
+            })?,
+            None => StoredSchema { id: registry.register(&subject, &self.own)?, schema: self.own.clone(), dependencies: Vec::new() },
+        };
+        if stored.schema.schema_type != self.own.schema_type {
+            return Err(RecordError::setup(self.other_type(&stored)));
+        }
+        let physical = Physical::named(&stored, message_name(&self.spec), options_of(&self.spec))?;
+        let target = Arc::new(Target::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
+        self.targets.write().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned(), target.clone());
+        Ok(target)
+    }
+
+    fn other_type(&self, stored: &StoredSchema) -> String {
+        format!("The schema {} is of the type {}, and the format is {}", stored.id, stored.schema.schema_type, self.spec.format)
+    }
+}
+
+impl Layout for Registered {
+    fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
+        let unframed = || RecordError::record("Unknown magic byte! It names no schema of a registry");
+        let frame = Framed::read(self.part, input.headers, input.bytes).ok_or_else(unframed)?;
+        let written = self.written(input.topic, frame.id)?;
+        let mut buffer = [0; limits::DEPTH];
+        let (path, data) = match written.stored.schema.schema_type {
+            other if other != self.own.schema_type => return Err(RecordError::record(self.other_type(&written.stored))),
+            SchemaType::Protobuf => frame.message(&mut buffer).map_err(RecordError::record)?,
+            _ => (&[][..], frame.data()),
+        };
+        match (self.source(&written, path), &self.plain) {
+            (Err(RecordError { fault: Fault::Setup, .. }), Some(plain)) => plain.read(Input { bytes: data, ..input }),
+            (source, _) => source?.read(data, input),
+        }
+    }
+
+    fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
+        if self.spec.is_unwrapped() && row[0].is_null() {
+            return Ok(false);
+        }
+        let target = self.target(topic)?;
+        out.extend_from_slice(target.physical.prefix());
+        target.write(row, out).map(|()| true)
+    }
+}
+
+/// PROTOBUF_NOSR: the message that follows from the columns, without a prefix.
+pub(crate) struct Unregistered {
+    source: Source,
+    target: Target,
+    is_unwrapped: bool,
+}
+
+impl Unregistered {
+    pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Unregistered> {
+        // Only a struct can do without a message around it. A wrapper message has the bytes of one column.
+        let is_bare = spec.is_unwrapped() && matches!(columns, [Column { sql_type: SqlType::Struct(_), .. }]);
+        let own = own_schema(&spec.clone().with_wrapping(spec.wrapping.filter(|_| is_bare)), columns)?;
+        let (stored, root) = (StoredSchema { id: 0, schema: own, dependencies: Vec::new() }, root_type(columns, is_bare));
+        let physical = || Physical::named(&stored, None, options_of(spec));
+        let source = physical().and_then(|physical| Source::new(physical, &root, is_bare, false));
+        let target = physical().and_then(|physical| Target::new(physical, &root, is_bare, spec.format));
+        let refused = |error: RecordError| SqlError::new(error.message);
+        Ok(Unregistered { source: source.map_err(refused)?, target: target.map_err(refused)?, is_unwrapped: spec.is_unwrapped() })
+    }
+}
+
+impl Layout for Unregistered {
+    fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
+        self.source.read(input.bytes, input)
+    }
+
+    fn write(&self, _: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
+        if self.is_unwrapped && row[0].is_null() { Ok(false) } else { self.target.write(row, out).map(|()| true) }
+    }
+}

@@ -1,0 +1,75 @@
+//! A registered schema, ready to read and write Connect's values.
+
+use bytes::Bytes;
+use ottla_connect_api::{SchemaRef, Value};
+use ottla_connect_converters::direct::{self, Options, Plan};
+use ottla_schema::protobuf::outline::{has_message, message_name};
+use ottla_schema::{CodecOptions, SchemaType, limits};
+use ottla_serdes::internal::{Frame, Framed};
+
+use crate::error::RecordError;
+use crate::registry::StoredSchema;
+
+pub struct Physical {
+    plan: Box<dyn Plan>,
+    /// What stands before the data: the id, and the indexes of a Protobuf message.
+    prefix: Vec<u8>,
+}
+
+fn unusable(stored: &StoredSchema, reason: impl std::fmt::Display) -> RecordError {
+    RecordError::setup(format!("The schema {} cannot be used: {reason}", stored.id))
+}
+
+impl Physical {
+    /// Of a Protobuf schema it takes the message with this name, or else the first.
+    pub fn named(stored: &StoredSchema, message: Option<&str>, options: Options) -> Result<Physical, RecordError> {
+        let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
+        let path = match (stored.schema.schema_type, message) {
+            (SchemaType::Protobuf, Some(name)) => {
+                let codec = parsed.codec(&CodecOptions { message: Some(name.to_owned()), ..CodecOptions::default() });
+                codec.map_err(|error| unusable(stored, error))?.message_path().to_vec()
+            }
+            (SchemaType::Protobuf, None) => vec![0],
+            _ => Vec::new(),
+        };
+        Physical::of(stored, &*parsed, &path, options)
+    }
+
+    /// Of a Protobuf schema it takes the message at the indexes that a record names.
+    pub fn at(stored: &StoredSchema, path: &[i32], options: Options) -> Result<Physical, RecordError> {
+        let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
+        if !path.is_empty() && !has_message(&*parsed, path) {
+            return Err(RecordError::record(format!("The schema {} has no message at the record's indexes", stored.id)));
+        }
+        Physical::of(stored, &*parsed, path, options)
+    }
+
+    fn of(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Physical, RecordError> {
+        let plan = direct::plan(parsed, &stored.dependencies, path, options).map_err(|error| unusable(stored, error))?;
+        Ok(Physical { plan, prefix: Frame::in_front(stored.id, path).prefix })
+    }
+
+    /// Returns the name of the Protobuf message that a record holds.
+    pub(crate) fn message_of(stored: &StoredSchema, frame: &Framed<'_>) -> Option<String> {
+        message_name(&*stored.parse().ok()?, frame.message(&mut [0; limits::DEPTH]).ok()?.0)
+    }
+
+    /// Returns `None` if the schema allows every value.
+    pub fn schema(&self) -> Option<&SchemaRef> {
+        self.plan.schema()
+    }
+
+    pub fn prefix(&self) -> &[u8] {
+        &self.prefix
+    }
+
+    /// Reads the data behind the prefix.
+    pub fn read(&self, data: &[u8]) -> Result<Value, RecordError> {
+        self.plan.read(Bytes::copy_from_slice(data)).map(|data| data.value).map_err(RecordError::record)
+    }
+
+    /// Appends the data, without the prefix.
+    pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), RecordError> {
+        self.plan.write(value, out).map_err(RecordError::record)
+    }
+}

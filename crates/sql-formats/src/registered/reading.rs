@@ -1,0 +1,120 @@
+//! From Connect's values to those of columns. The names and types of a schema are matched once.
+
+use std::collections::HashMap;
+
+use ottla_connect_api::{Logical, Schema, Type, Value as Connect};
+use ottla_sql_language::{Entries, Field, SqlType, Value};
+
+use crate::decimals;
+use crate::error::RecordError;
+use crate::layout::{java_map, misfit};
+
+/// How the values of one of Connect's schemas become those of one type.
+pub(super) enum Reading {
+    Scalar(SqlType),
+    /// A decimal that gets the column's scale.
+    Fitted(u32, u32),
+    Array(Box<Reading>),
+    Map(Box<[Reading; 2]>),
+    /// The number of fields, and for each of Connect's the field that takes it.
+    Struct(usize, Vec<Option<(usize, Reading)>>),
+    /// The types do not match, which refuses even a null.
+    Mismatch(String),
+}
+
+impl Reading {
+    /// `is_own_avro` stands for Avro without a schema id, which fits decimals and has `_` for a dot in a name.
+    pub(super) fn new(sql_type: &SqlType, schema: &Schema, is_own_avro: bool, path: &str) -> Reading {
+        let below = |sql_type, schema, step: &str| Reading::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"));
+        let is_decimal = schema.logical() == Some(Logical::Decimal);
+        match (sql_type, &schema.ty) {
+            (SqlType::Decimal { precision, scale }, _) if is_decimal && is_own_avro => Reading::Fitted(*precision, *scale),
+            (SqlType::Decimal { .. }, _) if is_decimal => Reading::Scalar(sql_type.clone()),
+            (SqlType::Bytes, Type::Bytes) if !is_decimal => Reading::Scalar(SqlType::Bytes),
+            (SqlType::Boolean | SqlType::String, Type::Boolean)
+            | (SqlType::Integer | SqlType::Date | SqlType::Time, Type::Int8 | Type::Int16 | Type::Int32)
+            | (SqlType::BigInt | SqlType::Timestamp | SqlType::String, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64)
+            | (SqlType::Double | SqlType::String, Type::Float32 | Type::Float64)
+            | (SqlType::String, Type::String) => Reading::Scalar(sql_type.clone()),
+            (SqlType::Array(item), Type::Array(items)) => Reading::Array(below(item, items, "ARRAY").into()),
+            (SqlType::Map(key, value), Type::Map(keys, values)) => {
+                Reading::Map([below(key, keys, "MAP_KEY"), below(value, values, "MAP_VAL")].into())
+            }
+            (SqlType::Struct(fields), Type::Struct(members)) => {
+                let name = |field: &Field| if is_own_avro { field.name.replace('.', "_") } else { field.name.to_string() };
+                let places: HashMap<String, usize> = fields.iter().enumerate().map(|(place, field)| (name(field), place)).collect();
+                let member = |member: &ottla_connect_api::Field| {
+                    let place = *places.get(&member.name).or_else(|| places.get(&member.name.to_uppercase()))?;
+                    let path = format!("{path}->{}", fields[place].name);
+                    Some((place, Reading::new(&fields[place].sql_type, &member.schema, is_own_avro, &path)))
+                };
+                Reading::Struct(fields.len(), members.iter().map(member).collect())
+            }
+            _ => {
+                let found = if is_decimal { "decimal".to_owned() } else { schema.ty.name().to_lowercase() };
+                Reading::Mismatch(format!("Cannot deserialize type {found} as type {} for path: {path}", sql_type.base_name()))
+            }
+        }
+    }
+
+    /// Returns the fields of a struct. A text that `uses` denies stays NULL.
+    pub(super) fn fields(&self, value: Connect, uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, RecordError> {
+        match (self, value) {
+            (Reading::Struct(count, members), Connect::Struct(own)) => {
+                let mut values = vec![Value::Null; *count];
+                for (member, value) in members.iter().zip(own.into_values()) {
+                    match member {
+                        Some((place, Reading::Scalar(_))) if !uses(*place) => {}
+                        Some((place, reading)) => values[*place] = reading.value(value)?,
+                        None => {}
+                    }
+                }
+                Ok(values)
+            }
+            (Reading::Mismatch(reason), _) => Err(RecordError::record(reason)),
+            _ => Err(misfit("STRUCT")),
+        }
+    }
+
+    pub(super) fn value(&self, value: Connect) -> Result<Value, RecordError> {
+        Ok(match (self, value) {
+            (Reading::Mismatch(reason), _) => return Err(RecordError::record(reason)),
+            (_, Connect::Null) => Value::Null,
+            (Reading::Scalar(sql_type), value) => scalar(sql_type, value).ok_or_else(|| misfit(sql_type))?,
+            (Reading::Fitted(precision, scale), Connect::Decimal(number)) => {
+                decimals::fit(*number, *precision, *scale).map_err(RecordError::record)?.into()
+            }
+            (Reading::Array(reading), Connect::Array(items)) => {
+                Value::Array(items.into_iter().map(|item| reading.value(item)).collect::<Result<_, _>>()?)
+            }
+            (Reading::Map(readings), Connect::Map(entries)) => {
+                let entries = entries.into_iter().map(|(key, value)| Ok((readings[0].value(key)?, readings[1].value(value)?)));
+                java_map(entries.collect::<Result<Entries, RecordError>>()?, false)
+            }
+            (_, value) => Value::Struct(self.fields(value, &|_| true)?.into()),
+        })
+    }
+}
+
+fn scalar(sql_type: &SqlType, value: Connect) -> Option<Value> {
+    let integer = match value {
+        Connect::Date(number) | Connect::Time(number) => Some(i64::from(number)),
+        Connect::Timestamp(number) => Some(number),
+        _ => value.as_i64(),
+    };
+    Some(match (sql_type, value) {
+        (SqlType::String, Connect::String(text)) => text.into(),
+        (SqlType::String, value) => integer.map_or_else(|| value.to_string(), |number| number.to_string()).into(),
+        (SqlType::Integer, _) => Value::Integer(integer? as i32),
+        (SqlType::Date, _) => Value::Date(integer? as i32),
+        (SqlType::Time, _) => Value::Time(integer? as i32),
+        (SqlType::BigInt, _) => Value::BigInt(integer?),
+        (SqlType::Timestamp, _) => Value::Timestamp(integer?),
+        (_, Connect::Boolean(value)) => Value::Boolean(value),
+        (_, Connect::Float32(number)) => Value::Double(number.into()),
+        (_, Connect::Float64(number)) => Value::Double(number),
+        (_, Connect::Bytes(bytes)) => Value::Bytes(bytes),
+        (_, Connect::Decimal(number)) => (*number).into(),
+        _ => return None,
+    })
+}

@@ -1,0 +1,96 @@
+//! From the values of columns to Connect's, under the schema with which they are written.
+
+use std::collections::HashMap;
+
+use ottla_connect_api::{SchemaRef, Struct, Type, Value as Connect};
+use ottla_sql_language::{SqlType, Value};
+
+use crate::decimals;
+use crate::error::RecordError;
+use crate::format::Format;
+use crate::layout::misfit;
+
+/// How the values of one type become those of one of Connect's schemas. The format's writer refuses
+/// a scalar that its schema cannot hold.
+pub(super) enum Writing {
+    Scalar,
+    /// A decimal that gets this precision and scale.
+    Fitted(u32, u32),
+    Array(Box<Writing>),
+    Map(Box<[Writing; 2]>),
+    /// For each of Connect's fields, the field that fills it.
+    Struct(SchemaRef, Vec<Option<(usize, Writing)>>),
+}
+
+impl Writing {
+    pub(super) fn new(sql_type: &SqlType, schema: &SchemaRef, format: Format) -> Result<Writing, RecordError> {
+        Ok(match (sql_type, &schema.ty) {
+            (SqlType::Decimal { precision, scale }, _) if format == Format::Avro => Writing::Fitted(*precision, *scale),
+            (SqlType::Array(item), Type::Array(items)) => Writing::Array(Writing::new(item, items, format)?.into()),
+            (SqlType::Map(key, value), Type::Map(keys, values)) => {
+                Writing::Map([Writing::new(key, keys, format)?, Writing::new(value, values, format)?].into())
+            }
+            (SqlType::Struct(fields), Type::Struct(members)) => {
+                // Of two entries with one name the later counts, so the exact names come last.
+                let upper = members.iter().enumerate().map(|(index, member)| (member.name.to_uppercase(), index));
+                let indexes: HashMap<String, usize> = upper.chain(members.iter().map(|member| member.name.clone()).zip(0..)).collect();
+                let mut filled = Vec::from_iter(members.iter().map(|_| None));
+                for (place, field) in fields.iter().enumerate() {
+                    let index = indexes.get(&*field.name).or_else(|| indexes.get(&field.name.replace('.', "_")));
+                    let missing = || RecordError::setup(format!("Schema from Schema Registry misses field with name: {}", field.name));
+                    let index = *index.filter(|index| filled[**index].is_none()).ok_or_else(missing)?;
+                    filled[index] = Some((place, Writing::new(&field.sql_type, &members[index].schema, format)?));
+                }
+                let is_needed = |schema: &SchemaRef| format == Format::Avro && !schema.optional && schema.default.is_none();
+                if let Some((member, _)) = members.iter().zip(&filled).find(|(member, own)| own.is_none() && is_needed(&member.schema)) {
+                    return Err(RecordError::setup(format!(
+                        "Missing default value for required Avro field: [{}]. This field appears in Avro schema in Schema Registry",
+                        member.name
+                    )));
+                }
+                Writing::Struct(schema.clone(), filled)
+            }
+            (SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_), ty) => {
+                return Err(RecordError::setup(format!("Schema from Schema Registry has {} in the place of {sql_type}", ty.name())));
+            }
+            _ => Writing::Scalar,
+        })
+    }
+
+    pub(super) fn fields(&self, values: &[Value]) -> Result<Connect, RecordError> {
+        let Writing::Struct(schema, members) = self else { return Err(misfit("STRUCT")) };
+        let member = |member: &Option<(usize, Writing)>| match member {
+            Some((place, writing)) => writing.value(values.get(*place).ok_or_else(|| misfit("STRUCT"))?),
+            None => Ok(Connect::Null),
+        };
+        Ok(Struct::new(schema.clone(), members.iter().map(member).collect::<Result<_, _>>()?).into())
+    }
+
+    pub(super) fn value(&self, value: &Value) -> Result<Connect, RecordError> {
+        Ok(match (value, self) {
+            (Value::Null, _) => Connect::Null,
+            (Value::Boolean(value), _) => Connect::Boolean(*value),
+            (Value::Integer(number), _) => Connect::Int32(*number),
+            (Value::BigInt(number), _) => Connect::Int64(*number),
+            (Value::Double(number), _) => Connect::Float64(*number),
+            (Value::Decimal(number), Writing::Fitted(precision, scale)) => {
+                decimals::fit((**number).clone(), *precision, *scale).map_err(RecordError::record)?.into()
+            }
+            (Value::Decimal(number), _) => (**number).clone().into(),
+            (Value::String(text), _) => Connect::from(&**text),
+            (Value::Bytes(bytes), _) => Connect::Bytes(bytes.clone()),
+            (Value::Date(days), _) => Connect::Date(*days),
+            (Value::Time(ms), _) => Connect::Time(*ms),
+            (Value::Timestamp(ms), _) => Connect::Timestamp(*ms),
+            (Value::Array(items), Writing::Array(writing)) => {
+                Connect::Array(items.iter().map(|item| writing.value(item)).collect::<Result<_, _>>()?)
+            }
+            (Value::Map(entries), Writing::Map(writings)) => {
+                let entries = entries.iter().map(|(key, value)| Ok((writings[0].value(key)?, writings[1].value(value)?)));
+                Connect::Map(entries.collect::<Result<_, RecordError>>()?)
+            }
+            (Value::Struct(values), _) => self.fields(values)?,
+            (Value::Array(_) | Value::Map(_), _) => return Err(misfit("of its column")),
+        })
+    }
+}
