@@ -1,0 +1,71 @@
+//! The committed state of a task, as ordered bytes, and its form in memory.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use crate::error::StreamsError;
+
+/// A key or a value of a store.
+pub(crate) type Blob = Arc<[u8]>;
+
+/// The writes to one store since the last commit, sorted by key. `None` deletes.
+pub(crate) struct StoreWrites {
+    pub store: usize,
+    pub writes: Vec<(Blob, Option<Blob>)>,
+}
+
+/// Gets each entry of a scan, and returns whether it wants the next. It never calls the store.
+pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
+
+/// One ordered map for each store of a task. `store` is an index into `Description::stores`; a
+/// store that was never written is empty. A task only reads: it hands its writes to its owner.
+pub(crate) trait ByteStore: Send + Sync {
+    fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError>;
+
+    /// Visits the keys with `from <= key < to`, in ascending order unless `reverse`. Callers see to
+    /// it that `from < to`.
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError>;
+}
+
+/// The bounds of a scan, as `BTreeMap::range` takes them.
+pub(crate) fn bounds<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
+    (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded))
+}
+
+/// State that lives in memory only.
+#[derive(Default)]
+pub(crate) struct MemoryStore(RwLock<Vec<BTreeMap<Blob, Blob>>>);
+
+impl MemoryStore {
+    pub(crate) fn apply(&self, all: Vec<StoreWrites>) {
+        let mut maps = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        for StoreWrites { store, writes } in all {
+            if maps.len() <= store {
+                maps.resize_with(store + 1, BTreeMap::new);
+            }
+            for (key, value) in writes {
+                match value {
+                    Some(value) => maps[store].insert(key, value),
+                    None => maps[store].remove(&key),
+                };
+            }
+        }
+    }
+}
+
+impl ByteStore for MemoryStore {
+    fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
+        Ok(self.0.read().unwrap_or_else(PoisonError::into_inner).get(store).and_then(|map| map.get(key).cloned()))
+    }
+
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError> {
+        if let Some(map) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(store) {
+            let mut range = map.range::<[u8], _>(bounds(from, to));
+            while let Some((key, value)) = if reverse { range.next_back() } else { range.next() }
+                && visit(key, value)
+            {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,311 @@
+//! All that an operator can see and change while it handles a record.
+//!
+//! Operators are closures that all tasks share. Whatever differs between tasks is here.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_wire::common::inert::inert;
+use ottla_wire::protocol::batch::RecordHeader;
+
+use crate::buffer::{Span, State};
+use crate::byte_store::{Blob, ByteStore};
+use crate::description::{Changelog, Description, StoreKind};
+use crate::error::{BoxError, Stage, StreamsError, Unavailable};
+use crate::layout::{logged_key, unstamped};
+use crate::record::{Destination, Outputs, Placement, RecordContext, headers};
+use crate::settings::{Counters, Failure, Response, Settings};
+
+pub(crate) type Flow<T = ()> = Result<T, BoxError>;
+pub(crate) type Work = Box<dyn FnOnce(&mut Cx) -> Flow + Send>;
+
+/// How many stored rows an operator releases in one step. It defers the rest, so that closing a
+/// million windows does not hold a million results in memory.
+pub(crate) const BURST: usize = 1024;
+
+/// The rest of a burst. The task finishes it before it takes the next record.
+pub(crate) struct Deferred {
+    pub record: RecordContext,
+    /// False if the stores say what is left to do, so that a restart loses nothing.
+    pub blocks_commit: bool,
+    pub work: Work,
+}
+
+/// A future of `map_async` that has not been started.
+pub(crate) struct Call {
+    pub queue: usize,
+    pub limit: usize,
+    pub record: RecordContext,
+    pub source: (Option<Bytes>, Option<Bytes>),
+    pub future: Pin<Box<dyn Future<Output = Work> + Send>>,
+}
+
+/// Marks the error of a source, which goes to the deserialization handler.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unreadable(pub BoxError);
+
+#[derive(Debug, thiserror::Error)]
+#[error("panicked: {0}")]
+pub(crate) struct Panic(String);
+
+impl Panic {
+    pub(crate) fn from_payload(payload: Box<dyn std::any::Any + Send>) -> Panic {
+        let text = payload.downcast_ref::<&str>().copied().or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+        Panic(text.unwrap_or("without a message").to_owned())
+    }
+}
+
+pub(crate) struct Cx {
+    pub description: Arc<Description>,
+    pub settings: Arc<Settings>,
+    pub partition: i32,
+    pub record: RecordContext,
+    /// The key and value of the source record.
+    pub source: (Option<Bytes>, Option<Bytes>),
+    pub state: State,
+    pub global: Option<Arc<dyn ByteStore>>,
+    pub outputs: Outputs,
+    pub deferred: VecDeque<Deferred>,
+    pub calls: Vec<Call>,
+    pub counters: Counters,
+    pub now_ms: i64,
+    pub stream_time: i64,
+    /// The timestamp that the source gave the current record.
+    pub arrived: i64,
+    /// The topic and offset of the record that moved `stream_time` last.
+    pub mover: (Arc<str>, i64),
+    /// Each warning that was logged, by its subject.
+    pub warnings: Vec<(String, String)>,
+    /// Buffers for a sink's key and value.
+    pub scratch: (Vec<u8>, Vec<u8>),
+    /// An error that no handler and no closure may swallow.
+    fatal: Option<StreamsError>,
+}
+
+impl Cx {
+    pub(crate) fn new(
+        description: Arc<Description>,
+        settings: Arc<Settings>,
+        partition: i32,
+        store: Arc<dyn ByteStore>,
+        global: Option<Arc<dyn ByteStore>>,
+    ) -> Cx {
+        Cx {
+            state: State::new(&description, store),
+            description,
+            settings,
+            partition,
+            record: RecordContext::of_timer(partition, -1),
+            source: (None, None),
+            global,
+            outputs: Outputs::default(),
+            deferred: VecDeque::new(),
+            calls: Vec::new(),
+            counters: Counters::default(),
+            now_ms: 0,
+            stream_time: -1,
+            arrived: -1,
+            mover: ("".into(), -1),
+            warnings: Vec::new(),
+            scratch: Default::default(),
+            fatal: None,
+        }
+    }
+
+    /// Gives the source record its timestamp.
+    pub(crate) fn arrive(&mut self, timestamp: i64) -> Flow {
+        if timestamp < 0 {
+            return Err(Unreadable(format!("its timestamp {timestamp} is negative").into()).into());
+        }
+        (self.record.timestamp, self.arrived) = (timestamp, timestamp);
+        if timestamp > self.stream_time {
+            self.stream_time = timestamp;
+            if !Arc::ptr_eq(&self.mover.0, &self.record.topic) {
+                self.mover.0 = self.record.topic.clone();
+            }
+            self.mover.1 = self.record.offset;
+        }
+        Ok(())
+    }
+
+    /// Runs `work` as if the record had this timestamp.
+    pub(crate) fn at<T>(&mut self, timestamp: i64, work: impl FnOnce(&mut Cx) -> T) -> T {
+        let before = std::mem::replace(&mut self.record.timestamp, timestamp);
+        let result = work(self);
+        self.record.timestamp = before;
+        result
+    }
+
+    pub(crate) fn stop(&mut self, error: StreamsError) -> StreamsError {
+        self.fatal.get_or_insert(error).clone()
+    }
+
+    pub(crate) fn get(&mut self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
+        self.state.get(store, key).map_err(|error| self.stop(error))
+    }
+
+    pub(crate) fn page(&mut self, store: usize, span: &Span, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
+        self.state.page(store, span, reverse, limit).map_err(|error| self.stop(error))
+    }
+
+    pub(crate) fn first(&mut self, store: usize, span: &Span) -> Result<Option<(Blob, Blob)>, StreamsError> {
+        Ok(self.page(store, span, false, 1)?.pop())
+    }
+
+    /// Writes a row that had the value `old`, and logs it or leaves it to the cache. Returns true
+    /// if the caller must forward the change.
+    pub(crate) fn write(&mut self, store: usize, key: &[u8], old: Option<Blob>, new: Option<Blob>) -> Result<bool, StreamsError> {
+        let description = &self.description.stores[store];
+        // Java logs a suppression buffer only at a commit, whatever the size of the cache.
+        let held = description.cached && self.settings.cache_bytes > 0 || description.kind == StoreKind::Suppression;
+        if !held {
+            self.log(store, key, new.as_deref())?;
+        }
+        let slot = self.state.put(store, key, new, old.is_some());
+        if held {
+            self.state.hold(store, slot, old, self.record.clone());
+        }
+        Ok(!held)
+    }
+
+    /// Appends a row, given as the store has it, to the store's changelog.
+    pub(crate) fn log(&mut self, store: usize, key: &[u8], stored: Option<&[u8]>) -> Result<(), StreamsError> {
+        let description = &self.description.stores[store];
+        if !self.settings.logged || !matches!(description.changelog, Changelog::Own(_)) {
+            return Ok(());
+        }
+        let row = stored.map(unstamped).transpose()?;
+        let (mut timestamp, mut version) = (row.map_or(self.record.timestamp, |row| row.0), None);
+        if description.kind == StoreKind::Suppression {
+            timestamp = self.now_ms;
+            version = row.and_then(|_| headers(vec![RecordHeader { key: "v".into(), value: Some(Bytes::from_static(&[3])) }]));
+        }
+        let to = (Destination::Changelog(store), Placement::Exact(self.partition));
+        self.outputs.push(to, Some(&logged_key(description.kind, key)?), row.map(|row| row.1), timestamp, version);
+        Ok(())
+    }
+
+    pub(crate) fn defer(&mut self, blocks_commit: bool, work: impl FnOnce(&mut Cx) -> Flow + Send + 'static) {
+        self.deferred.push_back(Deferred { record: self.record.clone(), blocks_commit, work: Box::new(work) });
+    }
+
+    /// Logs a warning, unless this task has warned of the subject before.
+    pub(crate) fn warn_once(&mut self, subject: &str, text: impl FnOnce(&Cx) -> String) {
+        if self.warnings.iter().all(|(known, _)| known != subject) {
+            let text = text(self);
+            tracing::warn!("{text}");
+            self.warnings.push((subject.to_owned(), text));
+        }
+    }
+
+    pub(crate) fn drop_null(&mut self) -> Flow {
+        self.counters.nulls += 1;
+        Ok(())
+    }
+
+    pub(crate) fn drop_late(&mut self, store: usize) {
+        self.counters.late += 1;
+        let description = self.description.clone();
+        let name = &description.stores[store].name;
+        self.warn_once(name, |cx| {
+            let RecordContext { topic, partition, offset, timestamp, .. } = &cx.record;
+            let cause = match &cx.mover {
+                (_, -1) => "before this task started".to_owned(),
+                (topic, offset) => format!("by offset {offset} of {topic}-{partition}"),
+            };
+            format!(
+                "{name} drops the late record at offset {offset} of {topic}-{partition}: it has the timestamp {timestamp}, and stream \
+                 time was moved to {} {cause}. Lengthen the grace period, or keep such records with late_to. Further ones are only counted",
+                cx.stream_time
+            )
+        });
+    }
+
+    /// Runs `work`. If it fails or panics, undoes all that it did and asks the handler. `row` names
+    /// the bytes at fault if they are not the source record's.
+    pub(crate) fn attempt(&mut self, row: Option<(&[u8], Option<&[u8]>)>, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
+        let mark = (self.state.mark(), self.outputs.len(), self.deferred.len(), self.calls.len());
+        let (timestamp, headers) = (self.record.timestamp, self.record.headers.clone());
+        let error = match catch_unwind(AssertUnwindSafe(|| work(self))) {
+            Ok(Ok(())) => return self.fatal.clone().map_or(Ok(()), Err),
+            Ok(Err(error)) => error,
+            Err(payload) => Panic::from_payload(payload).into(),
+        };
+        if let Some(fatal) = &self.fatal {
+            return Err(fatal.clone());
+        }
+        self.state.undo(mark.0);
+        self.outputs.truncate(mark.1);
+        self.deferred.truncate(mark.2);
+        self.calls.truncate(mark.3);
+        (self.record.timestamp, self.record.headers) = (timestamp, headers);
+        match error.downcast::<Unreadable>() {
+            Ok(unreadable) => self.handle(Stage::Deserialization, row, &unreadable.0, false),
+            Err(error) => self.handle(Stage::Processing, row, &error, false),
+        }
+        .map(drop)
+    }
+
+    /// Forwards a row that a store has released. Its failure is its own: if it undid the record
+    /// that released it, the row would stay and fail every later record too.
+    pub(crate) fn release(&mut self, record: RecordContext, key: &[u8], value: Option<&[u8]>, work: impl FnOnce(&mut Cx) -> Flow) -> Flow {
+        let before = std::mem::replace(&mut self.record, record);
+        let result = self.attempt(Some((key, value)), work);
+        self.record = before;
+        Ok(result?)
+    }
+
+    /// The current record's context with another timestamp.
+    pub(crate) fn record_at(&self, timestamp: i64) -> RecordContext {
+        RecordContext { timestamp, ..self.record.clone() }
+    }
+
+    /// Asks the stage's handler. Returns `Resume`, or `Retry` if `may_retry`.
+    pub(crate) fn handle(
+        &mut self,
+        stage: Stage,
+        row: Option<(&[u8], Option<&[u8]>)>,
+        error: &BoxError,
+        may_retry: bool,
+    ) -> Result<Response, StreamsError> {
+        if error.is::<Unavailable>() {
+            return Err(self.stop(StreamsError::Unavailable(error.to_string())));
+        }
+        let (source, settings) = (self.source.clone(), self.settings.clone());
+        let (key, value) = row.map_or((source.0.as_deref(), source.1.as_deref()), |(key, value)| (Some(key), value));
+        let failure = Failure { stage, record: &self.record, key, value, error: &**error };
+        let (handler, skipped) = match stage {
+            Stage::Deserialization => (&settings.on_deserialization_error, &mut self.counters.unreadable),
+            Stage::Processing => (&settings.on_processing_error, &mut self.counters.failed),
+            Stage::Production => (&settings.on_production_error, &mut self.counters.unwritten),
+        };
+        let RecordContext { topic, partition, offset, timestamp, .. } = self.record.clone();
+        let message = error.to_string();
+        match catch_unwind(AssertUnwindSafe(|| handler(&failure))).unwrap_or(Response::Fail) {
+            Response::Resume => *skipped += 1,
+            Response::Retry if may_retry => return Ok(Response::Retry),
+            _ => return Err(self.stop(StreamsError::Record { stage, topic: topic.to_string(), partition, offset, message })),
+        }
+        tracing::warn!("cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}", inert(&message));
+        if settings.dead_letter_topic.is_some() {
+            let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| error.source());
+            let fields = [
+                ("exception", format!("{stage:?}Error")),
+                ("message", message),
+                ("stacktrace", causes.map(ToString::to_string).collect::<Vec<_>>().join("\nCaused by: ")),
+                ("topic", topic.to_string()),
+                ("partition", partition.to_string()),
+                ("offset", offset.to_string()),
+            ];
+            let added = fields.map(|(name, text)| RecordHeader { key: format!("__streams.errors.{name}").into(), value: Some(text.into()) });
+            let all = self.record.headers().iter().cloned().chain(added).collect();
+            let to = (Destination::DeadLetters, Placement::ByKey { ignored: 0, otherwise: self.partition });
+            self.outputs.push(to, key, value, if timestamp < 0 { self.now_ms } else { timestamp }, headers(all));
+        }
+        Ok(Response::Resume)
+    }
+}

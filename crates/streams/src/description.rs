@@ -1,0 +1,139 @@
+//! A topology without its closures: the topics and stores that the group and the runtime must know.
+
+use std::fmt;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// The sub-topologies, topics and stores of an application. All topic names are complete.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Description {
+    pub application_id: String,
+    /// The index is the sub-topology's id. As in Java, global tables use up ids too.
+    pub subtopologies: Vec<Subtopology>,
+    /// Every topic that an operator writes, except changelogs.
+    pub sinks: Vec<TopicDescription>,
+    /// Also those that turned out not to be needed, which no sub-topology lists.
+    pub stores: Vec<StoreDescription>,
+    pub registers: Vec<RegisterDescription>,
+}
+
+/// Operators that hand records to each other without a topic between them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Subtopology {
+    /// It fills one global table. It is not part of the group: each process runs a task for every
+    /// partition, and all those tasks share one `ByteStore`.
+    pub global: bool,
+    /// A task names its inputs by their index here.
+    pub inputs: Vec<TopicDescription>,
+    /// Indexes into `Description::sinks`.
+    pub sinks: Vec<usize>,
+    /// Indexes into `Description::stores`.
+    pub stores: Vec<usize>,
+    /// Groups of indexes into `inputs` that must have the same number of partitions.
+    pub copartitioned: Vec<Vec<usize>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TopicDescription {
+    pub name: String,
+    /// It is a repartition topic.
+    pub internal: bool,
+    /// The number of partitions that the user gave a repartition topic.
+    pub partitions: Option<i32>,
+}
+
+impl TopicDescription {
+    /// The configs of a repartition topic.
+    pub(crate) fn configs(&self) -> Vec<(&'static str, String)> {
+        [("cleanup.policy", "delete"), ("message.timestamp.type", "CreateTime"), ("retention.ms", "-1"), ("segment.bytes", "52428800")]
+            .map(|(name, value)| (name, value.to_owned()))
+            .into()
+    }
+}
+
+/// Decides the layout of a store's keys and the bytes of its changelog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreKind {
+    KeyValue,
+    /// Keeps the versions of each key for `retention_ms`.
+    Versioned,
+    Windows { size_ms: i64 },
+    Sessions,
+    /// One side of a join of two streams.
+    JoinWindows,
+    /// The records of a left or outer join that have found no partner yet.
+    Unmatched,
+    Suppression,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Changelog {
+    None,
+    /// An internal topic. The partition is the task's.
+    Own(String),
+    /// The table's source topic, which must be restored only up to the committed offset.
+    Source(String),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct StoreDescription {
+    pub name: String,
+    pub kind: StoreKind,
+    pub changelog: Changelog,
+    /// The topic that the store's formats are told: its changelog, even if it has none.
+    pub format_topic: String,
+    pub cached: bool,
+    pub retention_ms: i64,
+    /// How much longer than Java the store keeps a window, because an open window still needs it.
+    pub slack_ms: i64,
+    /// The largest time in a key.
+    pub time: Register,
+    /// No entry of the time index is older than this.
+    pub oldest: Register,
+}
+
+impl StoreDescription {
+    /// The configs of the store's own changelog.
+    pub(crate) fn configs(&self) -> Vec<(&'static str, String)> {
+        let kept = self.retention_ms.saturating_add(DAY_MS).to_string();
+        let (policy, more) = match self.kind {
+            StoreKind::KeyValue | StoreKind::Unmatched | StoreKind::Suppression => ("compact", None),
+            StoreKind::Versioned => ("compact", Some(("min.compaction.lag.ms", kept))),
+            StoreKind::Windows { .. } | StoreKind::Sessions => ("compact,delete", Some(("retention.ms", kept))),
+            StoreKind::JoinWindows => ("delete", Some(("retention.ms", kept))),
+        };
+        [("cleanup.policy", policy.to_owned()), ("message.timestamp.type", "CreateTime".to_owned())].into_iter().chain(more).collect()
+    }
+}
+
+/// A number that each task keeps for an operator: an index into `Description::registers`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Register(pub usize);
+
+#[derive(Clone, Debug)]
+pub(crate) struct RegisterDescription {
+    /// A register with a name is committed with the offsets, and may only grow.
+    pub name: Option<String>,
+    pub initial: i64,
+}
+
+impl Description {
+    /// The indexes of the store with this name, and of its sub-topology.
+    pub(crate) fn store(&self, name: &str) -> Option<(usize, usize)> {
+        self.subtopologies.iter().enumerate().find_map(|(id, subtopology)| {
+            subtopology.stores.iter().find(|store| self.stores[**store].name == name).map(|store| (*store, id))
+        })
+    }
+}
+
+impl fmt::Display for Description {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (id, subtopology) in self.subtopologies.iter().enumerate() {
+            writeln!(f, "Sub-topology: {id}{}", if subtopology.global { " (global)" } else { "" })?;
+            subtopology.inputs.iter().try_for_each(|input| writeln!(f, "  Source: {}", input.name))?;
+            subtopology.stores.iter().try_for_each(|store| writeln!(f, "  Store: {}", self.stores[*store].name))?;
+            subtopology.sinks.iter().try_for_each(|sink| writeln!(f, "  Sink: {}", self.sinks[*sink].name))?;
+        }
+        Ok(())
+    }
+}

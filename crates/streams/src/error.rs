@@ -1,0 +1,64 @@
+//! What can go wrong in an application, and what an error handler sees and answers.
+
+use std::fmt;
+
+use ottla_wire::common::inert::inert;
+
+/// The error of a closure or a format. `?` turns any error, and any text, into one.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why an application, a task or a query of a store stopped.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StreamsError {
+    /// The topology cannot run as it is written.
+    #[error("invalid topology: {0}")]
+    Topology(String),
+    /// A property is unknown, or has a wrong value.
+    #[error("{0}")]
+    Config(String),
+    /// A record failed, and its handler did not skip it.
+    #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", inert(message))]
+    #[non_exhaustive]
+    Record { stage: Stage, topic: String, partition: i32, offset: i64, message: String },
+    /// A store cannot be read or written, or is full.
+    #[error("{0}")]
+    State(String),
+    /// Something that the work needs cannot be reached now. A later try may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// Wraps the error of a closure or a format when the record is not at fault, as when a registry is
+/// down. No handler sees such an error, so the record is never skipped.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unavailable(BoxError);
+
+impl Unavailable {
+    pub fn new(cause: impl Into<BoxError>) -> Unavailable {
+        Unavailable(cause.into())
+    }
+}
+
+/// Where a record failed. Each stage has its own handler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stage {
+    /// The record's bytes or its timestamp cannot be read.
+    Deserialization,
+    /// A closure returned an error or panicked.
+    Processing,
+    /// A result cannot be turned into bytes, or the broker refused it.
+    Production,
+}
+
+impl fmt::Display for Stage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Stage::Deserialization => "read",
+            Stage::Processing => "process",
+            Stage::Production => "write the result of",
+        })
+    }
+}

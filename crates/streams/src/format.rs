@@ -1,0 +1,162 @@
+//! Formats that are made at run time, and the keys of windows.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::error::BoxError;
+use crate::time::millis;
+
+type Write<T> = dyn Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync;
+type Read<T> = dyn Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send + Sync;
+
+/// How keys or values of one type turn into bytes and back. Most programs never name it, because a
+/// [`Codec`](crate::Codec) gives a type its format.
+#[doc(alias = "Serde")]
+pub struct Format<T> {
+    write: Arc<Write<T>>,
+    read: Arc<Read<T>>,
+    pub(crate) shape: Shape,
+}
+
+/// The window that follows a key's own bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shape {
+    Plain,
+    /// `start:8`, for windows of this size.
+    Time(i64),
+    /// `end:8 start:8`
+    Session,
+}
+
+impl Shape {
+    pub(crate) fn size_bytes(self) -> usize {
+        match self {
+            Shape::Plain => 0,
+            Shape::Time(_) => 8,
+            Shape::Session => 16,
+        }
+    }
+}
+
+/// A key with its window, in milliseconds since 1970. The end of a tumbling or hopping window is
+/// not part of it; that of a sliding window or a session is.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct Windowed<K> {
+    pub key: K,
+    pub start: i64,
+    pub end: i64,
+}
+
+impl<K> Windowed<K> {
+    pub fn new(key: K, start: i64, end: i64) -> Windowed<K> {
+        Windowed { key, start, end }
+    }
+}
+
+impl<T: 'static> Format<T> {
+    /// A format without nulls. Both closures get the name of the topic, which for a store is its
+    /// changelog. `write` appends to the buffer.
+    pub fn new(
+        write: impl Fn(&str, &T, &mut Vec<u8>) -> Result<(), BoxError> + Send + Sync + 'static,
+        read: impl Fn(&str, &[u8]) -> Result<T, BoxError> + Send + Sync + 'static,
+    ) -> Format<T> {
+        Format::with_nulls(
+            move |topic, value, out| write(topic, value, out).map(|()| true),
+            move |topic, bytes| bytes.map(|bytes| read(topic, bytes)).transpose(),
+        )
+    }
+
+    /// A format that decides what is null: `write` returns false for it, and `read` returns `None`.
+    pub fn with_nulls(
+        write: impl Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync + 'static,
+        read: impl Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send + Sync + 'static,
+    ) -> Format<T> {
+        Format { write: Arc::new(write), read: Arc::new(read), shape: Shape::Plain }
+    }
+
+    /// The same bytes for another type. Windowed keys are still partitioned by the key alone.
+    pub fn map<U: 'static>(self, into: impl Fn(T) -> U + Send + Sync + 'static, from: impl Fn(&U) -> T + Send + Sync + 'static) -> Format<U> {
+        let Format { write, read, shape } = self;
+        let write = move |topic: &str, value: &U, out: &mut Vec<u8>| write(topic, &from(value), out);
+        Format { shape, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.map(&into))) }
+    }
+
+    /// The same bytes, with `None` for null.
+    pub fn nullable(self) -> Format<Option<T>> {
+        let Format { write, read, shape } = self;
+        let write = move |topic: &str, value: &Option<T>, out: &mut Vec<u8>| value.as_ref().map_or(Ok(false), |value| write(topic, value, out));
+        Format { shape, ..Format::with_nulls(write, move |topic, bytes| read(topic, bytes).map(Some)) }
+    }
+
+    /// The format of keys in tumbling, hopping or sliding windows of this size.
+    pub fn windowed(self, size: Duration) -> Format<Windowed<T>> {
+        self.shaped(Shape::Time(millis(size)))
+    }
+
+    /// The format of keys in sessions.
+    pub fn sessions(self) -> Format<Windowed<T>> {
+        self.shaped(Shape::Session)
+    }
+
+    pub(crate) fn shaped(self, shape: Shape) -> Format<Windowed<T>> {
+        let Format { write, read, .. } = self;
+        let write = move |topic: &str, key: &Windowed<T>, out: &mut Vec<u8>| {
+            let present = write(topic, &key.key, out)?;
+            if shape == Shape::Session {
+                out.extend(key.end.to_be_bytes());
+            }
+            out.extend(key.start.to_be_bytes());
+            Ok(present)
+        };
+        let read = move |topic: &str, bytes: Option<&[u8]>| {
+            let Some(bytes) = bytes else { return Ok(None) };
+            let short = || format!("{} bytes are too few for a windowed key", bytes.len());
+            let (rest, start) = bytes.split_last_chunk().ok_or_else(short)?;
+            let start = i64::from_be_bytes(*start);
+            let (rest, end) = match shape {
+                Shape::Time(size) => (rest, start.saturating_add(size)),
+                _ => rest.split_last_chunk().map(|(rest, end)| (rest, i64::from_be_bytes(*end))).ok_or_else(short)?,
+            };
+            Ok(read(topic, Some(rest))?.map(|key| Windowed { key, start, end }))
+        };
+        Format { shape, ..Format::with_nulls(write, read) }
+    }
+
+    /// The bytes of a value, or `None` for null.
+    pub fn encode(&self, topic: &str, value: &T) -> Result<Option<Vec<u8>>, BoxError> {
+        let mut out = Vec::new();
+        Ok(self.append(topic, value, &mut out)?.then_some(out))
+    }
+
+    /// The value in these bytes, or `None` for a null that `T` cannot hold.
+    pub fn decode(&self, topic: &str, bytes: Option<&[u8]>) -> Result<Option<T>, BoxError> {
+        (self.read)(topic, bytes)
+    }
+
+    pub(crate) fn append(&self, topic: &str, value: &T, out: &mut Vec<u8>) -> Result<bool, BoxError> {
+        (self.write)(topic, value, out)
+    }
+}
+
+impl<T: Clone + 'static> Format<Option<T>> {
+    /// Undoes `nullable`.
+    pub(crate) fn required(self) -> Format<T> {
+        let Format { write, read, shape } = self;
+        let write = move |topic: &str, value: &T, out: &mut Vec<u8>| write(topic, &Some(value.clone()), out);
+        Format { shape, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.flatten())) }
+    }
+}
+
+impl<T> Clone for Format<T> {
+    fn clone(&self) -> Format<T> {
+        Format { write: self.write.clone(), read: self.read.clone(), shape: self.shape }
+    }
+}
+
+impl<T> fmt::Debug for Format<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Format<{}>", std::any::type_name::<T>())
+    }
+}

@@ -1,0 +1,206 @@
+//! The keys and values of stores, and how they turn into the bytes of Java's changelogs.
+//!
+//! Every value is `timestamp:8 value`. A key-value store has the record's key. A store with times
+//! has two entries for a row: `00 key time:8 extra` holds the value, and `01 time:8 key extra` finds
+//! the rows that close or expire next. There the key is escaped, which keeps the order of keys.
+
+use crate::buffer::Span;
+use crate::byte_store::Blob;
+use crate::description::StoreKind;
+use crate::error::StreamsError;
+
+pub(crate) const ROW: u8 = 0;
+pub(crate) const INDEX: u8 = 1;
+
+/// Reads big-endian fields. Each method fails on bytes that end too early.
+pub(crate) struct Fields<'a>(pub &'a [u8]);
+
+pub(crate) fn malformed() -> StreamsError {
+    StreamsError::State("the bytes of a store or an internal topic do not fit its operator; if the topology has changed, reset the application".into())
+}
+
+impl<'a> Fields<'a> {
+    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], StreamsError> {
+        self.0.split_off(..count).ok_or_else(malformed)
+    }
+
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], StreamsError> {
+        self.take(N)?.try_into().map_err(|_| malformed())
+    }
+
+    pub(crate) fn last<const N: usize>(&mut self) -> Result<[u8; N], StreamsError> {
+        let (rest, last) = self.0.split_last_chunk().ok_or_else(malformed)?;
+        self.0 = rest;
+        Ok(*last)
+    }
+
+    pub(crate) fn i32(&mut self) -> Result<i32, StreamsError> {
+        self.array().map(i32::from_be_bytes)
+    }
+
+    pub(crate) fn i64(&mut self) -> Result<i64, StreamsError> {
+        self.array().map(i64::from_be_bytes)
+    }
+
+    /// Bytes after their length. A negative length is null.
+    pub(crate) fn sized(&mut self) -> Result<Option<&'a [u8]>, StreamsError> {
+        usize::try_from(self.i32()?).ok().map(|length| self.take(length)).transpose()
+    }
+
+    fn time(&mut self) -> Result<i64, StreamsError> {
+        Ok(self.i64()? ^ i64::MIN)
+    }
+
+    fn escaped(&mut self) -> Result<Vec<u8>, StreamsError> {
+        let mut key = Vec::with_capacity(self.0.len());
+        loop {
+            match self.array()? {
+                [0] if self.array()? == [0] => return Ok(key),
+                [byte] => key.push(byte),
+            }
+        }
+    }
+}
+
+pub(crate) fn put_sized(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    out.extend(bytes.map_or(-1, |bytes| bytes.len() as i32).to_be_bytes());
+    out.extend(bytes.unwrap_or_default());
+}
+
+/// A time whose bytes sort as the number does.
+pub(crate) fn sortable(time: i64) -> [u8; 8] {
+    (time ^ i64::MIN).to_be_bytes()
+}
+
+fn put_escaped(out: &mut Vec<u8>, key: &[u8]) {
+    for byte in key {
+        out.push(*byte);
+        if *byte == 0 {
+            out.push(0xff);
+        }
+    }
+    out.extend([0, 0]);
+}
+
+pub(crate) fn stamped(timestamp: i64, value: &[u8]) -> Blob {
+    [&timestamp.to_be_bytes(), value].concat().into()
+}
+
+pub(crate) fn unstamped(stored: &[u8]) -> Result<(i64, &[u8]), StreamsError> {
+    let mut fields = Fields(stored);
+    Ok((fields.i64()?, fields.0))
+}
+
+/// All keys that start with `prefix`.
+pub(crate) fn prefixed(prefix: Vec<u8>) -> Span {
+    let to = prefix.iter().rposition(|byte| *byte != 0xff).map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
+    Span { from: prefix, to }
+}
+
+/// The key of a row in a store with times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TimedKey<B = Vec<u8>> {
+    pub key: B,
+    /// A window's start, a session's end, or the timestamp of a record or a version.
+    pub time: i64,
+    /// A session's start, or the sequence number of a record in a join. Otherwise 0.
+    pub extra: i64,
+}
+
+impl<B: AsRef<[u8]>> TimedKey<B> {
+    pub(crate) fn row(&self) -> Vec<u8> {
+        let mut out = rows_of(self.key.as_ref());
+        out.extend(sortable(self.time));
+        out.extend(sortable(self.extra));
+        out
+    }
+
+    pub(crate) fn index(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.key.as_ref().len() + 32);
+        out.push(INDEX);
+        out.extend(sortable(self.time));
+        put_escaped(&mut out, self.key.as_ref());
+        out.extend(sortable(self.extra));
+        out
+    }
+
+    /// As `WindowKeySchema` and `SessionKeySchema` write it.
+    pub(crate) fn logged(&self, kind: StoreKind) -> Vec<u8> {
+        let extra = self.extra.to_be_bytes();
+        [self.key.as_ref(), &self.time.to_be_bytes(), if kind == StoreKind::Sessions { &extra } else { &extra[4..] }].concat()
+    }
+}
+
+impl TimedKey {
+    /// Reads the key of a row or of an index entry.
+    pub(crate) fn parse(stored: &[u8]) -> Result<TimedKey, StreamsError> {
+        let mut fields = Fields(stored);
+        if fields.array()? == [ROW] {
+            Ok(TimedKey { key: fields.escaped()?, time: fields.time()?, extra: fields.time()? })
+        } else {
+            Ok(TimedKey { time: fields.time()?, key: fields.escaped()?, extra: fields.time()? })
+        }
+    }
+}
+
+impl<'a> TimedKey<&'a [u8]> {
+    pub(crate) fn from_logged(kind: StoreKind, logged: &'a [u8]) -> Result<Self, StreamsError> {
+        let mut fields = Fields(logged);
+        let extra = if kind == StoreKind::Sessions { i64::from_be_bytes(fields.last()?) } else { i32::from_be_bytes(fields.last()?).into() };
+        let time = i64::from_be_bytes(fields.last()?);
+        Ok(TimedKey { key: fields.0, time, extra })
+    }
+}
+
+/// What all rows of one key start with.
+pub(crate) fn rows_of(key: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(key.len() + 32);
+    out.push(ROW);
+    put_escaped(&mut out, key);
+    out
+}
+
+/// The keys that have a time from `first` to `last` after `prefix`.
+pub(crate) fn between(prefix: &[u8], first: i64, last: i64) -> Span {
+    Span { from: [prefix, &sortable(first)].concat(), to: prefixed([prefix, &sortable(last)].concat()).to }
+}
+
+/// The time in a key that starts with one byte and a time.
+pub(crate) fn leading_time(stored: &[u8]) -> Result<i64, StreamsError> {
+    Fields(stored.get(1..).unwrap_or_default()).time()
+}
+
+/// The changelog's key for the key of a row.
+pub(crate) fn logged_key(kind: StoreKind, stored: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, StreamsError> {
+    Ok(match kind {
+        StoreKind::KeyValue => stored.into(),
+        StoreKind::Suppression => stored[1..].into(),
+        StoreKind::Versioned => TimedKey::parse(stored)?.key.into(),
+        StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows => TimedKey::parse(stored)?.logged(kind).into(),
+        // The store has `left:1 timestamp:8 key`, because each side has its own deadline.
+        StoreKind::Unmatched => [&leading_time(stored)?.to_be_bytes(), &stored[..1], &stored[9..]].concat().into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn timed_key() -> impl Strategy<Value = TimedKey> {
+        let key = prop::collection::vec(prop::sample::select(vec![0_u8, 1, 0xff]), 0..4);
+        (key, -2..2_i64, 0..2_i64).prop_map(|(key, time, extra)| TimedKey { key, time, extra })
+    }
+
+    proptest! {
+        #[test]
+        fn keys_come_back_and_keep_their_order(a in timed_key(), b in timed_key()) {
+            prop_assert_eq!(&TimedKey::parse(&a.row())?, &a);
+            prop_assert_eq!(&TimedKey::parse(&a.index())?, &a);
+            prop_assert_eq!(a.row().cmp(&b.row()), (&a.key, a.time, a.extra).cmp(&(&b.key, b.time, b.extra)));
+            prop_assert_eq!(a.index().cmp(&b.index()), (a.time, &a.key, a.extra).cmp(&(b.time, &b.key, b.extra)));
+            prop_assert_eq!(a.row().starts_with(&rows_of(&b.key)), a.key == b.key);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! A topology that is ready to run: its description, and the closures where a task enters it.
+
+use std::sync::Arc;
+
+use crate::context::{Cx, Flow};
+use crate::description::{Description, Register};
+use crate::record::RecordContext;
+
+/// Gets the key and value of a source record.
+pub(crate) type Reader = Box<dyn Fn(&mut Cx, Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
+/// Finds the timestamp in a source record.
+pub(crate) type TimeReader = Box<dyn Fn(&RecordContext, Option<&[u8]>, Option<&[u8]>) -> Flow<i64> + Send + Sync>;
+/// Forwards a change that the cache held: the row's key, old and new value as the store has them.
+pub(crate) type Forwarder = Box<dyn Fn(&mut Cx, &[u8], Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
+/// Turns a source record into the key and value of a row, unless the table has skipped it.
+pub(crate) type RowReader = Box<dyn Fn(&[u8], Option<&[u8]>) -> Flow<Option<(Vec<u8>, Option<Vec<u8>>)>> + Send + Sync>;
+pub(crate) type TimeHook = Box<dyn Fn(&mut Cx, i64) -> Flow + Send + Sync>;
+
+#[derive(Default)]
+pub(crate) struct Source {
+    pub readers: Vec<Reader>,
+    pub time: Option<TimeReader>,
+}
+
+pub(crate) struct Timer {
+    pub by_clock: bool,
+    pub interval_ms: i64,
+    pub next: Register,
+    /// Gets the stream time, or the clock's.
+    pub fire: TimeHook,
+}
+
+/// An operator that holds rows until its time reaches them.
+pub(crate) struct Waiting {
+    /// How long the task must be idle before the clock moves the operator's time.
+    pub idle_ms: Option<i64>,
+    /// Moves the time on by so many milliseconds, and releases what is due. A task starts with 0.
+    pub advance: TimeHook,
+}
+
+/// The entries of one sub-topology.
+#[derive(Default)]
+pub(crate) struct Entries {
+    /// In the order of `Subtopology::inputs`.
+    pub sources: Vec<Source>,
+    pub timers: Vec<Timer>,
+    pub waiting: Vec<Waiting>,
+}
+
+#[derive(Default)]
+pub(crate) struct StoreHooks {
+    pub forward: Option<Forwarder>,
+    pub read_source: Option<RowReader>,
+}
+
+/// `Topology::build` makes it, and all tasks of the application share it.
+pub(crate) struct Plan {
+    pub description: Arc<Description>,
+    pub entries: Vec<Entries>,
+    pub stores: Vec<StoreHooks>,
+}

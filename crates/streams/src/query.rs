@@ -1,0 +1,221 @@
+//! Reads the committed rows of a store from outside the topology.
+
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use crate::buffer::Span;
+use crate::byte_store::{Blob, ByteStore};
+use crate::codec::Data;
+use crate::description::{Description, StoreKind};
+use crate::error::{BoxError, StreamsError};
+use crate::format::{Format, Windowed};
+use crate::layout::{INDEX, ROW, TimedKey, between, leading_time, prefixed, rows_of, unstamped};
+use crate::topic::Store;
+
+/// An iterator reads so many rows at once, and holds no lock between them.
+const PAGE: usize = 256;
+
+/// A row of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry<K, V> {
+    pub key: K,
+    pub value: V,
+    pub timestamp: i64,
+    pub partition: i32,
+}
+
+/// The rows of a query. They come partition by partition, and in each by the bytes of their keys.
+pub type Entries<K, V> = Box<dyn Iterator<Item = Result<Entry<K, V>, StreamsError>> + Send>;
+
+/// The committed rows of the partitions of a store that this process has. For windows and sessions,
+/// `K` is the key without its window.
+#[doc(alias = "ReadOnlyKeyValueStore", alias = "ReadOnlyWindowStore", alias = "ReadOnlySessionStore")]
+#[derive(Clone)]
+pub struct StoreReader<K, V> {
+    description: Arc<Description>,
+    store: usize,
+    key: Format<K>,
+    value: Format<V>,
+    parts: Vec<(i32, Arc<dyn ByteStore>)>,
+}
+
+impl<K: Data, V: Data> StoreReader<K, V> {
+    /// `parts` gets the index of the store's sub-topology, and returns its partitions.
+    pub(crate) fn new(
+        description: &Arc<Description>,
+        store: Store<K, V>,
+        parts: impl FnOnce(usize) -> Result<Vec<(i32, Arc<dyn ByteStore>)>, StreamsError>,
+    ) -> Result<Self, StreamsError> {
+        let name = &store.name;
+        let (at, subtopology) = description.store(name).ok_or_else(|| StreamsError::State(format!("the topology has no store {name:?}")))?;
+        let (Some(key), Some(value)) = (store.key.or_else(K::format), store.value.or_else(V::format)) else {
+            return Err(StreamsError::State(format!("a query of {name} needs the store's formats: give them with Store::named")));
+        };
+        Ok(StoreReader { description: description.clone(), store: at, key, value, parts: parts(subtopology)? })
+    }
+
+    /// Reads only these partitions.
+    pub fn in_partitions(mut self, partitions: &[i32]) -> Self {
+        self.parts.retain(|(partition, _)| partitions.contains(partition));
+        self
+    }
+
+    pub fn get(&self, key: &K) -> Result<Option<V>, StreamsError> {
+        Ok(self.entry(key)?.map(|entry| entry.value))
+    }
+
+    /// The row of a key, with its timestamp.
+    pub fn entry(&self, key: &K) -> Result<Option<Entry<K, V>>, StreamsError> {
+        if self.kind() != StoreKind::KeyValue {
+            return self.range(key.clone()..=key.clone())?.next().transpose();
+        }
+        let Some(bytes) = self.key_bytes(key)? else { return Ok(None) };
+        for (partition, part) in &self.parts {
+            if let Some(stored) = part.get(self.store, &bytes)? {
+                return self.decode(*partition, &bytes, &stored);
+            }
+        }
+        Ok(None)
+    }
+
+    pub fn all(&self) -> Result<Entries<K, V>, StreamsError> {
+        self.range(..)
+    }
+
+    /// The rows whose keys, as bytes, are in the range. Negative numbers sort after the others.
+    pub fn range(&self, keys: impl RangeBounds<K>) -> Result<Entries<K, V>, StreamsError> {
+        let versioned = self.kind() == StoreKind::Versioned;
+        if !versioned && self.kind() != StoreKind::KeyValue {
+            return Err(self.wrong_kind("is not a table of keys and values; for windows use windows or all_windows"));
+        }
+        let rows_of = |key: &K| {
+            let key = self.key_bytes(key)?.unwrap_or_default();
+            Ok::<_, StreamsError>(if versioned { prefixed(rows_of(&key)) } else { Span { to: Some([&key[..], &[0]].concat()), from: key } })
+        };
+        let from = match keys.start_bound() {
+            Bound::Included(key) => rows_of(key)?.from,
+            Bound::Excluded(key) => rows_of(key)?.to.unwrap_or_default(),
+            Bound::Unbounded => Vec::new(),
+        };
+        let to = match keys.end_bound() {
+            Bound::Included(key) => rows_of(key)?.to,
+            Bound::Excluded(key) => Some(rows_of(key)?.from),
+            Bound::Unbounded => versioned.then(|| vec![INDEX]),
+        };
+        let (reader, span) = (self.clone(), Span { from, to });
+        Ok(Box::new(self.parts.clone().into_iter().flat_map(move |(partition, part)| {
+            let (reader, mut rows) = (reader.clone(), scan(part, reader.store, span.clone()).peekable());
+            let next = move || {
+                Some(rows.next()?.and_then(|(key, stored)| {
+                    if !versioned {
+                        return reader.decode(partition, &key, &stored);
+                    }
+                    let key = TimedKey::parse(&key)?.key;
+                    let prefix = crate::layout::rows_of(&key);
+                    let replaced = matches!(rows.peek(), Some(Ok((next, _))) if next.starts_with(&prefix));
+                    if replaced || stored.is_empty() { Ok(None) } else { reader.decode(partition, &key, &stored) }
+                }))
+            };
+            std::iter::from_fn(next).filter_map(Result::transpose)
+        })))
+    }
+
+    /// The windows or sessions of one key that start in the range, oldest first.
+    #[doc(alias = "fetch")]
+    pub fn windows(&self, key: &K, starts: impl RangeBounds<i64>) -> Result<Entries<Windowed<K>, V>, StreamsError> {
+        let (first, last) = inclusive(&starts);
+        let Some(key) = self.key_bytes(key)? else { return Ok(Box::new(std::iter::empty())) };
+        // Sessions are sorted by their ends.
+        self.read_windows(between(&rows_of(&key), first, if self.kind() == StoreKind::Sessions { i64::MAX } else { last }), first, last)
+    }
+
+    /// The windows or sessions of all keys that start in the range.
+    #[doc(alias = "fetchAll")]
+    pub fn all_windows(&self, starts: impl RangeBounds<i64>) -> Result<Entries<Windowed<K>, V>, StreamsError> {
+        let (first, last) = inclusive(&starts);
+        self.read_windows(prefixed(vec![ROW]), first, last)
+    }
+
+    fn read_windows(&self, span: Span, first: i64, last: i64) -> Result<Entries<Windowed<K>, V>, StreamsError> {
+        let size_ms = match self.kind() {
+            StoreKind::Windows { size_ms } => Some(size_ms),
+            StoreKind::Sessions => None,
+            _ => return Err(self.wrong_kind("has no windows; use get, range or all")),
+        };
+        let mut all = Vec::new();
+        for (partition, part) in self.parts.clone() {
+            // Expired rows are deleted a few at a time, so some may still be there.
+            let mut newest = Ok(0);
+            part.scan(self.store, &[INDEX], Some(&[INDEX + 1]), true, &mut |key, _| {
+                newest = leading_time(key);
+                false
+            })?;
+            let (expired, reader) = (newest?.saturating_sub(self.description.stores[self.store].retention_ms.max(1)), self.clone());
+            let read = move |(key, stored): (Blob, Blob)| {
+                let TimedKey { key, time, extra } = TimedKey::parse(&key)?;
+                let (start, end) = size_ms.map_or((extra, time), |size| (time, time.saturating_add(size)));
+                if time <= expired || !(first..=last).contains(&start) {
+                    return Ok(None);
+                }
+                Ok(reader.decode(partition, &key, &stored)?.map(|Entry { key, value, timestamp, .. }| {
+                    Entry { key: Windowed { key, start, end }, value, timestamp: size_ms.map_or(end, |_| timestamp), partition }
+                }))
+            };
+            all.push(scan(part, self.store, span.clone()).filter_map(move |row| row.and_then(&read).transpose()));
+        }
+        Ok(Box::new(all.into_iter().flatten()))
+    }
+
+    /// The bytes of a key in this store, or `None` for null.
+    pub(crate) fn key_bytes(&self, key: &K) -> Result<Option<Vec<u8>>, StreamsError> {
+        self.key.encode(&self.description.stores[self.store].format_topic, key).map_err(|error| self.unreadable(&error))
+    }
+
+    fn kind(&self) -> StoreKind {
+        self.description.stores[self.store].kind
+    }
+
+    fn wrong_kind(&self, text: &str) -> StreamsError {
+        StreamsError::State(format!("the store {} {text}", self.description.stores[self.store].name))
+    }
+
+    fn unreadable(&self, error: &BoxError) -> StreamsError {
+        self.wrong_kind(&format!("cannot be read with these types: {error}"))
+    }
+
+    fn decode(&self, partition: i32, key: &[u8], stored: &[u8]) -> Result<Option<Entry<K, V>>, StreamsError> {
+        let (topic, (timestamp, value)) = (&self.description.stores[self.store].format_topic, unstamped(stored)?);
+        let key = self.key.decode(topic, Some(key)).map_err(|error| self.unreadable(&error))?;
+        let value = self.value.decode(topic, Some(value)).map_err(|error| self.unreadable(&error))?;
+        Ok(key.zip(value).map(|(key, value)| Entry { key, value, timestamp, partition }))
+    }
+}
+
+/// The first and last number of a range.
+pub(crate) fn inclusive(range: &impl RangeBounds<i64>) -> (i64, i64) {
+    let end = |bound: Bound<&i64>, inward: i64, open: i64| match bound {
+        Bound::Included(time) => *time,
+        Bound::Excluded(time) => time.saturating_add(inward),
+        Bound::Unbounded => open,
+    };
+    (end(range.start_bound(), 1, i64::MIN), end(range.end_bound(), -1, i64::MAX))
+}
+
+fn scan(part: Arc<dyn ByteStore>, store: usize, span: Span) -> impl Iterator<Item = Result<(Blob, Blob), StreamsError>> + Send {
+    let mut rest = Some(span);
+    let next_page = move || {
+        let mut span = rest.take().filter(|span| !span.is_empty())?;
+        let mut page: Vec<(Blob, Blob)> = Vec::new();
+        let scanned = part.scan(store, &span.from, span.to.as_deref(), false, &mut |key, value| {
+            page.push((key.into(), value.into()));
+            page.len() < PAGE
+        });
+        if let (Ok(()), Some((last, _))) = (&scanned, page.get(PAGE - 1)) {
+            span.pass(last);
+            rest = Some(span);
+        }
+        Some(page.into_iter().map(Ok).chain(scanned.err().map(Err)))
+    };
+    std::iter::from_fn(next_page).flatten()
+}

@@ -1,0 +1,163 @@
+//! What surrounds a record's key and value, and the records that a task has written.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_client::producer::partitioner::partition_for_key;
+use ottla_wire::protocol::batch::RecordHeader;
+
+/// The place, timestamp and headers of the record that is being processed.
+#[derive(Clone, Debug)]
+pub struct RecordContext {
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) timestamp: i64,
+    pub(crate) headers: Headers,
+}
+
+/// Most records have no headers, and then cost no allocation.
+pub(crate) type Headers = Option<Arc<[RecordHeader]>>;
+
+pub(crate) fn headers(list: Vec<RecordHeader>) -> Headers {
+    (!list.is_empty()).then(|| list.into())
+}
+
+impl RecordContext {
+    /// The context of work that no record has caused.
+    pub(crate) fn of_timer(partition: i32, timestamp: i64) -> RecordContext {
+        RecordContext { topic: "".into(), partition, offset: -1, timestamp, headers: None }
+    }
+
+    /// The topic that the task read the record from. After a repartition it is the internal topic,
+    /// and in a timer it is empty.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    pub fn partition(&self) -> i32 {
+        self.partition
+    }
+
+    /// The offset in [`topic`](Self::topic), or -1 in a timer.
+    pub fn offset(&self) -> i64 {
+        self.offset
+    }
+
+    /// Milliseconds since 1970.
+    pub fn timestamp(&self) -> i64 {
+        self.timestamp
+    }
+
+    pub fn headers(&self) -> &[RecordHeader] {
+        self.headers.as_deref().unwrap_or_default()
+    }
+}
+
+/// Where a written record goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Destination {
+    /// An index into `Description::sinks`.
+    Sink(usize),
+    /// The changelog of a store, by its index in `Description::stores`.
+    Changelog(usize),
+    /// `Settings::dead_letter_topic`.
+    DeadLetters,
+}
+
+/// How the partition of a written record is chosen.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Placement {
+    Exact(i32),
+    /// By murmur2 of the key without its last `ignored` bytes, which hold a window. A null key goes
+    /// to `otherwise`, modulo the number of partitions.
+    ByKey { ignored: usize, otherwise: i32 },
+}
+
+/// A record that a task has written.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Output<'a> {
+    pub destination: Destination,
+    pub placement: Placement,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub timestamp: i64,
+    pub headers: &'a [RecordHeader],
+}
+
+impl Output<'_> {
+    /// The record's partition in a topic that has `partitions` of them.
+    pub(crate) fn partition(&self, partitions: usize) -> i32 {
+        match (self.placement, self.key) {
+            (Placement::Exact(partition), _) => partition,
+            (Placement::ByKey { ignored, .. }, Some(key)) => partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions),
+            (Placement::ByKey { otherwise, .. }, None) => otherwise % partitions.max(1) as i32,
+        }
+    }
+}
+
+struct Written {
+    destination: Destination,
+    placement: Placement,
+    start: usize,
+    key: Option<Range<usize>>,
+    value: Option<Range<usize>>,
+    timestamp: i64,
+    headers: Headers,
+}
+
+/// The records that a task has written, in order. Their bytes share one buffer.
+#[derive(Default)]
+pub(crate) struct Outputs {
+    bytes: Vec<u8>,
+    records: Vec<Written>,
+}
+
+impl Outputs {
+    pub(crate) fn push(
+        &mut self,
+        (destination, placement): (Destination, Placement),
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        timestamp: i64,
+        headers: Headers,
+    ) {
+        let start = self.bytes.len();
+        let mut append = |bytes: &[u8]| {
+            self.bytes.extend_from_slice(bytes);
+            self.bytes.len() - bytes.len()..self.bytes.len()
+        };
+        let (key, value) = (key.map(&mut append), value.map(&mut append));
+        self.records.push(Written { destination, placement, start, key, value, timestamp, headers });
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.bytes.len() + self.records.len() * size_of::<Written>()
+    }
+
+    pub(crate) fn truncate(&mut self, len: usize) {
+        if let Some(first) = self.records.get(len) {
+            self.bytes.truncate(first.start);
+            self.records.truncate(len);
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.truncate(0);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Output<'_>> {
+        self.records.iter().map(|record| Output {
+            destination: record.destination,
+            placement: record.placement,
+            key: record.key.clone().map(|range| &self.bytes[range]),
+            value: record.value.clone().map(|range| &self.bytes[range]),
+            timestamp: record.timestamp,
+            headers: record.headers.as_deref().unwrap_or_default(),
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! The properties that a task obeys, its error handlers, and what it counts.
+
+use std::sync::Arc;
+
+use crate::error::{Stage, StreamsError};
+use crate::record::RecordContext;
+
+/// A record that failed, as an error handler sees it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Failure<'a> {
+    pub stage: Stage,
+    pub record: &'a RecordContext,
+    /// The bytes of the source record. If a store released the record, they are the row's bytes.
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub error: &'a (dyn std::error::Error + Send + Sync + 'static),
+}
+
+/// What an error handler decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Response {
+    /// Stop the application. Its next start reads the record again.
+    Fail,
+    /// Count the record, log it, send it to the dead letter queue if there is one, and go on.
+    #[doc(alias = "continue")]
+    Resume,
+    /// Send the record again, if the broker's error may pass. Otherwise this means `Fail`.
+    Retry,
+}
+
+pub(crate) type Handler = Arc<dyn Fn(&Failure<'_>) -> Response + Send + Sync>;
+
+/// What all tasks of an application share.
+#[derive(Clone)]
+pub(crate) struct Settings {
+    /// The most that one task's cache holds. With 0 a task forwards every change.
+    pub cache_bytes: usize,
+    /// -1 never waits for an empty partition.
+    pub max_task_idle_ms: i64,
+    /// Reproduces the faults of Java that docs/streams.md lists.
+    pub compat: bool,
+    /// False for an application that keeps no changelogs.
+    pub logged: bool,
+    pub dead_letter_topic: Option<String>,
+    pub on_deserialization_error: Handler,
+    pub on_processing_error: Handler,
+    pub on_production_error: Handler,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        let fail: Handler = Arc::new(|_| Response::Fail);
+        Settings {
+            cache_bytes: 10 << 20,
+            max_task_idle_ms: 0,
+            compat: false,
+            logged: true,
+            dead_letter_topic: None,
+            on_deserialization_error: fail.clone(),
+            on_processing_error: fail.clone(),
+            on_production_error: fail,
+        }
+    }
+}
+
+impl Settings {
+    /// Takes a property under Java's name. Returns false if tasks have no such property.
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, StreamsError> {
+        let wrong = |expected: &str| StreamsError::Config(format!("{name} must be {expected}, not {value:?}"));
+        let value = value.trim();
+        let handler = || -> Result<Handler, StreamsError> {
+            let class = value.rsplit('.').next().unwrap_or_default();
+            if class == "resume" || class.starts_with("LogAndContinue") {
+                Ok(Arc::new(|_| Response::Resume))
+            } else if class == "fail" || class.starts_with("LogAndFail") {
+                Ok(Arc::new(|_| Response::Fail))
+            } else if class == "retry" || class == "DefaultProductionExceptionHandler" {
+                Ok(Arc::new(|_| Response::Retry))
+            } else {
+                Err(wrong("fail, resume, retry or one of Kafka's own handlers"))
+            }
+        };
+        match name {
+            "statestore.cache.max.bytes" | "cache.max.bytes.buffering" => {
+                self.cache_bytes = value.parse().map_err(|_| wrong("a number of bytes"))?;
+            }
+            "max.task.idle.ms" => {
+                self.max_task_idle_ms = value.parse().ok().filter(|ms| *ms >= -1).ok_or_else(|| wrong("-1 or more"))?;
+            }
+            "emit.final.compat" => self.compat = value.to_ascii_lowercase().parse().map_err(|_| wrong("true or false"))?,
+            "errors.dead.letter.queue.topic.name" => self.dead_letter_topic = (!value.is_empty()).then(|| value.to_owned()),
+            "deserialization.exception.handler" | "default.deserialization.exception.handler" => self.on_deserialization_error = handler()?,
+            "processing.exception.handler" => self.on_processing_error = handler()?,
+            "production.exception.handler" | "default.production.exception.handler" => self.on_production_error = handler()?,
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn handler(&mut self, stage: Stage) -> &mut Handler {
+        match stage {
+            Stage::Deserialization => &mut self.on_deserialization_error,
+            Stage::Processing => &mut self.on_processing_error,
+            Stage::Production => &mut self.on_production_error,
+        }
+    }
+}
+
+/// How many records met each fate, since the application started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counters {
+    /// Records read, also from repartition topics.
+    pub processed: u64,
+    /// Records dropped because an operator cannot use a null key or value.
+    pub nulls: u64,
+    /// Records that came after all their windows had closed, or before a versioned table's history.
+    pub late: u64,
+    /// Records that the deserialization handler skipped.
+    pub unreadable: u64,
+    /// Records that the processing handler skipped.
+    pub failed: u64,
+    /// Results that the production handler skipped.
+    pub unwritten: u64,
+    /// Sampled records of a joined topic that are not in the partition that murmur2 gives.
+    pub misplaced: u64,
+}
+
+impl std::ops::AddAssign for Counters {
+    fn add_assign(&mut self, other: Counters) {
+        self.processed += other.processed;
+        self.nulls += other.nulls;
+        self.late += other.late;
+        self.unreadable += other.unreadable;
+        self.failed += other.failed;
+        self.unwritten += other.unwritten;
+        self.misplaced += other.misplaced;
+    }
+}

@@ -1,0 +1,515 @@
+//! One partition of one sub-topology: records and the clock go in, records and store writes come out.
+//!
+//! A task does no I/O but to read its committed `ByteStore`. Its owner drives it like this:
+//!
+//! 1. `restore` each changelog record, with `take_writes` now and then. A standby stays here.
+//! 2. `resume` each input from its committed offset's metadata.
+//! 3. `push` records, `set_lag`, call `process`, and send `outputs`; again and again.
+//! 4. To commit, call `flush` and send `outputs` until it returns true; commit `offsets`; then
+//!    apply `take_writes` to the `ByteStore`, before the next `process`.
+//!
+//! After an error or an aborted transaction, drop the task and make a new one.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use ottla_client::producer::partitioner::partition_for_key;
+use ottla_wire::protocol::batch::Record;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+use crate::byte_store::{ByteStore, StoreWrites};
+use crate::context::{Call, Cx, Flow, Panic, Work};
+use crate::description::{Register, StoreKind};
+use crate::error::{BoxError, Stage, StreamsError};
+use crate::layout::{logged_key, unstamped};
+use crate::plan::Plan;
+use crate::record::{Output, Outputs, RecordContext, headers};
+use crate::settings::{Counters, Response, Settings};
+use crate::{background, offset_metadata, stores};
+
+/// `process` returns when the outputs have this size, so that the owner can send them.
+const OUTPUT_BYTES: usize = 1 << 20;
+/// How often the clock moves the time of an idle task.
+const IDLE_STEP_MS: i64 = 100;
+/// How many keys of a joined topic are checked against murmur2.
+const SAMPLE: u32 = 100;
+
+struct Input {
+    topic: Arc<str>,
+    queue: VecDeque<Record>,
+    /// The timestamp of the queue's first record, once it was needed.
+    head_time: Option<i64>,
+    /// The offset after all that was pushed.
+    position: Option<i64>,
+    time: i64,
+    lag: Option<i64>,
+    empty_since: Option<i64>,
+    partitions: usize,
+    to_sample: u32,
+}
+
+struct Running {
+    record: RecordContext,
+    source: (Option<Bytes>, Option<Bytes>),
+    handle: JoinHandle<Work>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.handle.abort();
+    }
+}
+
+/// The calls of one `map_async`, in the order of their records.
+#[derive(Default)]
+struct Calls {
+    limit: usize,
+    running: VecDeque<Running>,
+    waiting: VecDeque<Call>,
+}
+
+/// What to commit for one input.
+pub(crate) struct Offset {
+    pub input: usize,
+    pub offset: i64,
+    pub metadata: String,
+}
+
+pub(crate) struct Task {
+    plan: Arc<Plan>,
+    subtopology: usize,
+    cx: Cx,
+    inputs: Vec<Input>,
+    calls: Vec<Calls>,
+    runtime: Option<Handle>,
+    waker: Waker,
+    started: bool,
+    changed: bool,
+    /// When the task last had a record or lag.
+    busy_at: i64,
+    /// How much of the time since then each waiting operator has been given.
+    idle_given: Vec<i64>,
+}
+
+impl Task {
+    /// `global` holds all global tables, if the topology has any.
+    pub(crate) fn new(
+        plan: Arc<Plan>,
+        subtopology: usize,
+        partition: i32,
+        settings: Arc<Settings>,
+        store: Arc<dyn ByteStore>,
+        global: Option<Arc<dyn ByteStore>>,
+    ) -> Task {
+        let input = |name: &str| Input {
+            topic: name.into(),
+            queue: VecDeque::new(),
+            head_time: None,
+            position: None,
+            time: -1,
+            lag: None,
+            empty_since: None,
+            partitions: 0,
+            to_sample: 0,
+        };
+        Task {
+            inputs: plan.description.subtopologies[subtopology].inputs.iter().map(|topic| input(&topic.name)).collect(),
+            cx: Cx::new(plan.description.clone(), settings, partition, store, global),
+            idle_given: vec![0; plan.entries[subtopology].waiting.len()],
+            plan,
+            subtopology,
+            calls: Vec::new(),
+            runtime: None,
+            waker: Waker::noop().clone(),
+            started: false,
+            changed: false,
+            busy_at: 0,
+        }
+    }
+
+    /// Says where the futures of `map_async` run, and whom to wake when one is done. Without a
+    /// runtime they run on a thread of the library's.
+    pub(crate) fn set_async(&mut self, runtime: Option<Handle>, waker: Waker) {
+        (self.runtime, self.waker) = (runtime, waker);
+    }
+
+    /// Tells the number of partitions of an input's topic, so that the task can warn of keys that
+    /// another partitioner has placed.
+    pub(crate) fn set_partitions(&mut self, input: usize, partitions: usize) {
+        let subtopology = &self.plan.description.subtopologies[self.subtopology];
+        let meets_murmur2 = |group: &Vec<usize>| group.contains(&input) && group.iter().any(|other| subtopology.inputs[*other].internal);
+        if partitions > 1 && !subtopology.inputs[input].internal && subtopology.copartitioned.iter().any(meets_murmur2) {
+            (self.inputs[input].partitions, self.inputs[input].to_sample) = (partitions, SAMPLE);
+        }
+    }
+
+    /// Applies one record of a store's changelog. `store` is an index into `Description::stores`.
+    pub(crate) fn restore(&mut self, store: usize, key: Option<&[u8]>, value: Option<&[u8]>, timestamp: i64) -> Result<(), StreamsError> {
+        let Some(key) = key else { return Ok(()) };
+        let result = match &self.plan.stores[store].read_source {
+            None => stores::restore(&mut self.cx, store, key, value, timestamp),
+            Some(read) => match read(key, value) {
+                Ok(Some((key, value))) if timestamp >= 0 => stores::restore(&mut self.cx, store, &key, value.as_deref(), timestamp),
+                Err(error) if error.is::<crate::error::Unavailable>() => Err(StreamsError::Unavailable(error.to_string())),
+                // The record is behind the committed offset, so its handler has skipped it.
+                _ => Ok(()),
+            },
+        };
+        self.cx.state.keep();
+        result
+    }
+
+    /// Takes an input's committed offset and the times in its metadata. Call it after `restore`.
+    pub(crate) fn resume(&mut self, input: usize, offset: i64, metadata: &str) {
+        self.inputs[input].position = Some(offset);
+        let Some((time, numbers)) = offset_metadata::decode(metadata) else { return };
+        self.inputs[input].time = time;
+        self.cx.stream_time = self.cx.stream_time.max(time);
+        for (name, number) in numbers {
+            if let Some(at) = self.plan.description.registers.iter().position(|register| register.name.as_ref() == Some(&name)) {
+                self.cx.state.raise(Register(at), number);
+            }
+        }
+        self.cx.state.keep();
+    }
+
+    pub(crate) fn push(&mut self, input: usize, record: Record) {
+        let input = &mut self.inputs[input];
+        (input.position, input.empty_since) = (Some(record.offset + 1), None);
+        input.queue.push_back(record);
+    }
+
+    /// Tells the offset of the next fetch, which is past the markers and aborted records.
+    pub(crate) fn advance(&mut self, input: usize, position: i64) {
+        let input = &mut self.inputs[input];
+        self.changed |= input.position.is_some_and(|known| known < position);
+        input.position = input.position.max(Some(position));
+    }
+
+    /// Tells how many offsets the input has after all that was pushed. `None` is unknown.
+    pub(crate) fn set_lag(&mut self, input: usize, lag: Option<i64>) {
+        self.inputs[input].lag = lag;
+    }
+
+    /// The number of an input's records that wait.
+    pub(crate) fn queued(&self, input: usize) -> usize {
+        self.inputs[input].queue.len()
+    }
+
+    /// Fires the timers that are due, and takes at most `limit` steps, most of which are records.
+    /// Returns the number of steps. After 0, nothing happens before the next `push`, `set_lag`,
+    /// wake-up or `deadline`.
+    pub(crate) fn process(&mut self, now_ms: i64, limit: usize) -> Result<usize, StreamsError> {
+        let plan = self.plan.clone();
+        self.cx.now_ms = now_ms;
+        if !std::mem::replace(&mut self.started, true) {
+            self.busy_at = now_ms;
+            for waiting in &plan.entries[self.subtopology].waiting {
+                self.step_without_record(self.cx.stream_time, |cx| (waiting.advance)(cx, 0))?;
+            }
+        }
+        let mut steps = 0;
+        while steps < limit && (steps == 0 || self.cx.outputs.size_bytes() < OUTPUT_BYTES) {
+            if !self.continue_work()? {
+                let full = self.calls.iter().any(|calls| calls.running.len() >= calls.limit.max(1));
+                let Some(input) = (!full).then(|| self.choose(&plan)).flatten() else { break };
+                self.take_record(&plan, input)?;
+                self.fire_timers(&plan, false)?;
+            }
+            steps += 1;
+            if self.cx.state.held_bytes > self.cx.settings.cache_bytes.max(OUTPUT_BYTES >> 4) {
+                self.flush_cache()?;
+            }
+        }
+        self.fire_timers(&plan, true)?;
+        self.pass_idle_time(&plan, steps > 0)?;
+        Ok(steps + usize::from(steps == 0 && limit > 0 && !self.cx.deferred.is_empty()))
+    }
+
+    /// When the clock alone gives `process` something to do.
+    pub(crate) fn deadline(&self) -> Option<i64> {
+        let entries = &self.plan.entries[self.subtopology];
+        let timers = entries.timers.iter().filter(|timer| timer.by_clock).map(|timer| self.cx.state.register(timer.next));
+        let idle = entries.waiting.iter().zip(&self.idle_given);
+        let idle = idle.filter_map(|(waiting, given)| Some(self.busy_at.saturating_add(waiting.idle_ms?.max(given + IDLE_STEP_MS))));
+        let has_records = self.inputs.iter().any(|input| !input.queue.is_empty());
+        let patience = self.inputs.iter().filter_map(|input| Some(input.empty_since?.saturating_add(self.cx.settings.max_task_idle_ms)));
+        timers.chain(idle).chain(patience.filter(|end| has_records && *end > self.cx.now_ms)).min()
+    }
+
+    /// Finishes the work of the records taken so far, and empties the cache. Returns false if more
+    /// is left: send the outputs and call it again, after a wake-up if `is_waiting`.
+    pub(crate) fn flush(&mut self, now_ms: i64) -> Result<bool, StreamsError> {
+        self.cx.now_ms = now_ms;
+        loop {
+            while self.is_unfinished() {
+                if !self.continue_work()? || self.cx.outputs.size_bytes() >= OUTPUT_BYTES {
+                    return Ok(false);
+                }
+            }
+            self.flush_cache()?;
+            if !self.is_unfinished() {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// The task has calls of `map_async` under way, and nothing else to finish.
+    pub(crate) fn is_waiting(&self) -> bool {
+        let mut firsts = self.calls.iter().filter_map(|calls| calls.running.front()).peekable();
+        self.cx.deferred.is_empty() && firsts.peek().is_some() && firsts.all(|call| !call.handle.is_finished())
+    }
+
+    /// What the task has written. The owner sends it and clears it.
+    pub(crate) fn outputs(&mut self) -> &mut Outputs {
+        &mut self.cx.outputs
+    }
+
+    /// Asks the production handler about an output that the broker refused, and writes its dead
+    /// letter. Returns `Resume`, or `Retry` if `retriable`. A changelog's record or a dead letter
+    /// must never be skipped, so do not ask about those.
+    pub(crate) fn refused(&mut self, topic: &str, output: &Output<'_>, error: BoxError, retriable: bool) -> Result<Response, StreamsError> {
+        let record = RecordContext::of_timer(self.cx.partition, output.timestamp);
+        self.cx.record = RecordContext { topic: topic.into(), headers: headers(output.headers.to_vec()), ..record };
+        self.cx.source = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
+        self.cx.handle(Stage::Production, None, &error, retriable)
+    }
+
+    /// Something has happened since the last `take_writes`.
+    pub(crate) fn needs_commit(&self) -> bool {
+        self.changed
+    }
+
+    /// The offsets to commit after `flush`, for each input whose position is known.
+    pub(crate) fn offsets(&self) -> Vec<Offset> {
+        let registers = self.plan.description.registers.iter().enumerate().filter_map(|(at, register)| {
+            let number = self.cx.state.register(Register(at));
+            Some((register.name.as_deref()?, number)).filter(|_| number != register.initial)
+        });
+        let numbers: Vec<_> = registers.collect();
+        let offset = |(at, input): (usize, &Input)| {
+            let offset = input.queue.front().map(|record| record.offset).or(input.position)?;
+            Some(Offset { input: at, offset, metadata: offset_metadata::encode(input.time, &numbers) })
+        };
+        self.inputs.iter().enumerate().filter_map(offset).collect()
+    }
+
+    /// Empties the write buffer, after a commit or during a restore.
+    pub(crate) fn take_writes(&mut self) -> Vec<StoreWrites> {
+        self.changed = false;
+        self.cx.state.take_writes()
+    }
+
+    /// About how much memory the write buffer takes. The owner commits early if it is too much.
+    pub(crate) fn written_bytes(&self) -> usize {
+        self.cx.state.written_bytes
+    }
+
+    pub(crate) fn stream_time(&self) -> Option<i64> {
+        Some(self.cx.stream_time).filter(|time| *time >= 0)
+    }
+
+    /// What was counted since the last call.
+    pub(crate) fn take_counters(&mut self) -> Counters {
+        std::mem::take(&mut self.cx.counters)
+    }
+
+    /// The warnings that this task has logged.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
+        self.cx.warnings.iter().map(|(_, text)| text.as_str())
+    }
+
+    fn is_unfinished(&self) -> bool {
+        self.cx.deferred.iter().any(|deferred| deferred.blocks_commit) || self.calls.iter().any(|calls| !calls.running.is_empty())
+    }
+
+    /// The input whose first record is the oldest, unless an empty input may have an older one.
+    fn choose(&mut self, plan: &Plan) -> Option<usize> {
+        if let [only] = &self.inputs[..] {
+            return (!only.queue.is_empty()).then_some(0);
+        }
+        let (patience, now_ms) = (self.cx.settings.max_task_idle_ms, self.cx.now_ms);
+        let (mut oldest, mut waits) = (None, false);
+        for (at, input) in self.inputs.iter_mut().enumerate() {
+            if let Some(record) = input.queue.front() {
+                let time = *input.head_time.get_or_insert_with(|| {
+                    let Some(read) = &plan.entries[self.subtopology].sources[at].time else { return record.timestamp };
+                    let context = context_of(&input.topic, self.cx.partition, record, record.headers.clone());
+                    let read = std::panic::AssertUnwindSafe(|| read(&context, record.key.as_deref(), record.value.as_deref()));
+                    // A record without a time goes first, and fails there.
+                    std::panic::catch_unwind(read).ok().and_then(Result::ok).unwrap_or(-1)
+                });
+                oldest = Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
+            } else if patience >= 0 && input.lag.is_none_or(|lag| lag > 0) {
+                (input.empty_since, waits) = (None, true);
+            }
+        }
+        let (_, chosen) = oldest.filter(|_| !waits)?;
+        for input in self.inputs.iter_mut().filter(|input| patience > 0 && input.queue.is_empty()) {
+            waits |= now_ms < input.empty_since.get_or_insert(now_ms).saturating_add(patience);
+        }
+        (!waits).then_some(chosen)
+    }
+
+    fn take_record(&mut self, plan: &Plan, at: usize) -> Result<(), StreamsError> {
+        let input = &mut self.inputs[at];
+        let Some(mut record) = input.queue.pop_front() else { return Ok(()) };
+        input.head_time = None;
+        let list = std::mem::take(&mut record.headers);
+        self.cx.record = context_of(&input.topic, self.cx.partition, &record, list);
+        if input.to_sample > 0
+            && let Some(key) = &record.key
+        {
+            input.to_sample -= 1;
+            check_placement(&mut self.cx, key, input.partitions);
+        }
+        self.cx.source = (record.key.clone(), record.value.clone());
+        self.cx.counters.processed += 1;
+        self.cx.arrived = -1;
+        self.changed = true;
+        for read in &plan.entries[self.subtopology].sources[at].readers {
+            self.cx.record.timestamp = record.timestamp;
+            self.step(|cx| read(cx, record.key.as_deref(), record.value.as_deref()))?;
+        }
+        self.inputs[at].time = self.inputs[at].time.max(self.cx.arrived);
+        // The bytes are slices of a whole fetch, which an idle task must not keep alive.
+        self.cx.source = (None, None);
+        Ok(())
+    }
+
+    fn step(&mut self, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
+        self.cx.attempt(None, work)?;
+        self.finish_step()
+    }
+
+    fn step_without_record(&mut self, timestamp: i64, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
+        (self.cx.record, self.cx.source) = (RecordContext::of_timer(self.cx.partition, timestamp), (None, None));
+        self.step(work)
+    }
+
+    /// Starts the calls that the step has made, now that nothing can undo it.
+    fn finish_step(&mut self) -> Result<(), StreamsError> {
+        self.changed |= self.cx.state.keep() || self.cx.outputs.len() > 0;
+        for call in self.cx.calls.drain(..) {
+            if self.calls.len() <= call.queue {
+                self.calls.resize_with(call.queue + 1, Calls::default);
+            }
+            let calls = &mut self.calls[call.queue];
+            calls.limit = call.limit;
+            calls.waiting.push_back(call);
+        }
+        for calls in &mut self.calls {
+            while calls.running.len() < calls.limit
+                && let Some(Call { record, source, future, .. }) = calls.waiting.pop_front()
+            {
+                let runtime = self.runtime.as_ref().map_or_else(|| background::handle(), Ok)?;
+                calls.running.push_back(Running { record, source, handle: runtime.spawn(future) });
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes one step of a burst, or forwards the result of one call. Returns false if it cannot.
+    fn continue_work(&mut self) -> Result<bool, StreamsError> {
+        if let Some(deferred) = self.cx.deferred.pop_front() {
+            (self.cx.record, self.cx.source) = (deferred.record, (None, None));
+            return self.step(deferred.work).map(|()| true);
+        }
+        for calls in &mut self.calls {
+            let Some(first) = calls.running.front_mut() else { continue };
+            let mut polled = tokio::task::unconstrained(&mut first.handle);
+            let Poll::Ready(result) = Pin::new(&mut polled).poll(&mut Context::from_waker(&self.waker)) else { continue };
+            (self.cx.record, self.cx.source) = (first.record.clone(), first.source.clone());
+            calls.running.pop_front();
+            let work: Work = match result.map_err(|error| error.try_into_panic()) {
+                Ok(work) => work,
+                Err(Ok(payload)) => Box::new(|_| Err(Panic::from_payload(payload).into())),
+                Err(Err(_)) => return Err(StreamsError::Unavailable("the runtime of map_async has shut down".into())),
+            };
+            return self.step(work).map(|()| true);
+        }
+        Ok(false)
+    }
+
+    fn fire_timers(&mut self, plan: &Plan, by_clock: bool) -> Result<(), StreamsError> {
+        let now = if by_clock { self.cx.now_ms } else { self.cx.stream_time };
+        for timer in plan.entries[self.subtopology].timers.iter().filter(|timer| timer.by_clock == by_clock) {
+            let next = self.cx.state.register(timer.next);
+            if next < 0 {
+                self.cx.state.set(timer.next, now.saturating_add(timer.interval_ms));
+                self.finish_step()?;
+            } else if next <= now {
+                // Missed turns are skipped.
+                self.cx.state.set(timer.next, (now - (now - next) % timer.interval_ms).saturating_add(timer.interval_ms));
+                self.step_without_record(now, |cx| (timer.fire)(cx, now))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn pass_idle_time(&mut self, plan: &Plan, worked: bool) -> Result<(), StreamsError> {
+        let has_input = |input: &Input| !input.queue.is_empty() || input.lag != Some(0);
+        if worked || self.is_unfinished() || self.inputs.iter().any(has_input) {
+            self.busy_at = self.cx.now_ms;
+            self.idle_given.fill(0);
+            return Ok(());
+        }
+        let idle_ms = self.cx.now_ms - self.busy_at;
+        for (at, waiting) in plan.entries[self.subtopology].waiting.iter().enumerate() {
+            let given = self.idle_given[at];
+            if waiting.idle_ms.is_some_and(|least| idle_ms >= least && idle_ms > given) {
+                self.idle_given[at] = idle_ms;
+                self.step_without_record(self.cx.stream_time, |cx| (waiting.advance)(cx, idle_ms - given))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Logs and forwards the changes that the cache holds. Those may fill the cache of another store.
+    fn flush_cache(&mut self) -> Result<(), StreamsError> {
+        let plan = self.plan.clone();
+        while std::mem::take(&mut self.cx.state.held_bytes) > 0 {
+            for &store in &plan.description.subtopologies[self.subtopology].stores {
+                let kind = plan.description.stores[store].kind;
+                for (key, held) in self.cx.state.release(store) {
+                    let (old, new) = (held.old.as_deref(), held.new.as_deref());
+                    if old.is_none() && new.is_none() && kind != StoreKind::Suppression {
+                        continue;
+                    }
+                    self.cx.record = held.record;
+                    self.cx.log(store, &key, new)?;
+                    if let Some(forward) = &plan.stores[store].forward {
+                        let value = new.map(unstamped).transpose()?.map(|(_, value)| value);
+                        self.cx.attempt(Some((&logged_key(kind, &key)?, value)), |cx| forward(cx, &key, old, new))?;
+                    }
+                    self.finish_step()?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn context_of(topic: &Arc<str>, partition: i32, record: &Record, list: Vec<ottla_wire::protocol::batch::RecordHeader>) -> RecordContext {
+    RecordContext { topic: topic.clone(), partition, offset: record.offset, timestamp: record.timestamp, headers: headers(list) }
+}
+
+fn check_placement(cx: &mut Cx, key: &[u8], partitions: usize) {
+    // A windowed key is placed without its last 8 or 16 bytes.
+    let fits = |ignored: usize| key.len() >= ignored && partition_for_key(&key[..key.len() - ignored], partitions) == cx.partition;
+    if ![0, 8, 16].into_iter().any(fits) {
+        cx.counters.misplaced += 1;
+        let RecordContext { topic, partition, offset, .. } = cx.record.clone();
+        cx.warn_once(&format!("{topic} placement"), |_| {
+            format!(
+                "the key at offset {offset} of {topic}-{partition} belongs in partition {} by murmur2, so a join misses it. If \
+                 librdkafka writes the topic, set partitioner=murmur2_random there and write the records again",
+                partition_for_key(key, partitions)
+            )
+        });
+    }
+}

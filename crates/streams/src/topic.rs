@@ -1,0 +1,181 @@
+//! Topics and stores as values: a name, with the types and formats of its keys and values.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::codec::Data;
+use crate::error::BoxError;
+use crate::format::{Format, Shape, Windowed};
+use crate::record::RecordContext;
+use crate::time::millis;
+
+pub(crate) type Extractor<K, V> = Arc<dyn Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync>;
+
+/// A topic with keys of type `K` and values of type `V`.
+///
+/// A stream skips and counts a record whose key or value is null, unless that type is an `Option`.
+/// The key type `()` ignores keys, and writes null.
+#[doc(alias = "Consumed", alias = "Produced")]
+pub struct Topic<K, V> {
+    name: Cow<'static, str>,
+    pub(crate) key: Option<Format<K>>,
+    pub(crate) value: Option<Format<V>>,
+    pub(crate) shape: Shape,
+    pub(crate) extractor: Option<Extractor<K, V>>,
+}
+
+impl<K: Data, V: Data> Topic<K, V> {
+    /// A topic whose types choose their bytes.
+    pub const fn new(name: &'static str) -> Topic<K, V> {
+        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Plain, extractor: None }
+    }
+
+    /// As [`new`](Self::new), for a name that is known only at run time.
+    pub fn named(name: impl Into<String>) -> Topic<K, V> {
+        Topic { name: Cow::Owned(name.into()), ..Topic::new("") }
+    }
+
+    /// A topic with formats that are made at run time.
+    pub fn with(name: impl Into<String>, key: Format<K>, value: Format<V>) -> Topic<K, V> {
+        Topic::named(name).key_format(key).value_format(value)
+    }
+
+    pub fn key_format(self, format: Format<K>) -> Topic<K, V> {
+        Topic { key: Some(format), ..self }
+    }
+
+    pub fn value_format(self, format: Format<V>) -> Topic<K, V> {
+        Topic { value: Some(format), ..self }
+    }
+
+    /// Takes the timestamp of each record that is read from its content. An error or a negative
+    /// timestamp goes to the deserialization handler.
+    #[doc(alias = "TimestampExtractor")]
+    pub fn timestamps(self, time: impl Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync + 'static) -> Topic<K, V> {
+        Topic { extractor: Some(Arc::new(time)), ..self }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The formats. `shape` is that of the keys which are written, for a topic that names none.
+    pub(crate) fn formats(&self, shape: Shape) -> (Option<Format<K>>, Option<Format<V>>) {
+        let shape = if self.shape == Shape::Plain { shape } else { self.shape };
+        (self.key.clone().or_else(|| K::format_with(shape)), self.value.clone().or_else(V::format))
+    }
+}
+
+impl<K: Data, V: Data> Topic<Windowed<K>, V> {
+    /// A topic with keys in windows of this size. Only a reader needs it: the bytes hold no end.
+    pub const fn windowed(name: &'static str, size: Duration) -> Self {
+        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Time(millis(size)), extractor: None }
+    }
+
+    /// A topic with keys in sessions.
+    pub const fn sessions(name: &'static str) -> Self {
+        Topic { name: Cow::Borrowed(name), key: None, value: None, shape: Shape::Session, extractor: None }
+    }
+}
+
+impl<K, V> Clone for Topic<K, V> {
+    fn clone(&self) -> Self {
+        Topic { name: self.name.clone(), key: self.key.clone(), value: self.value.clone(), shape: self.shape, extractor: self.extractor.clone() }
+    }
+}
+
+impl<K, V> fmt::Debug for Topic<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Topic").field(&self.name).finish()
+    }
+}
+
+/// The name and options of a store. Where one is expected, a name is enough.
+///
+/// The name is part of the changelog's name, so a store that is renamed starts empty.
+#[doc(alias = "Materialized")]
+pub struct Store<K, V> {
+    pub(crate) name: String,
+    pub(crate) key: Option<Format<K>>,
+    pub(crate) value: Option<Format<V>>,
+    pub(crate) options: StoreOptions,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StoreOptions {
+    pub retention_ms: Option<i64>,
+    pub history_ms: Option<i64>,
+    pub uncached: bool,
+    pub source_as_changelog: bool,
+}
+
+impl<K, V> Store<K, V> {
+    pub fn named(name: impl Into<String>) -> Store<K, V> {
+        Store { name: name.into(), key: None, value: None, options: StoreOptions::default() }
+    }
+
+    pub fn key_format(self, format: Format<K>) -> Store<K, V> {
+        Store { key: Some(format), ..self }
+    }
+
+    pub fn value_format(self, format: Format<V>) -> Store<K, V> {
+        Store { value: Some(format), ..self }
+    }
+
+    /// Keeps windows for queries this long after their start, and sessions after their end.
+    pub fn retention(mut self, retention: Duration) -> Store<K, V> {
+        self.options.retention_ms = Some(millis(retention));
+        self
+    }
+
+    /// Keeps the versions of each row for `history`. A stream then joins the row as it was at the
+    /// record's timestamp, and the row with the largest timestamp is the latest.
+    pub fn versioned(mut self, history: Duration) -> Store<K, V> {
+        self.options.history_ms = Some(millis(history));
+        self
+    }
+
+    /// Forwards every change, whatever the size of the cache.
+    #[doc(alias = "withCachingDisabled")]
+    pub fn uncached(mut self) -> Store<K, V> {
+        self.options.uncached = true;
+        self
+    }
+
+    /// Restores the table from the topic that it reads, which must be compacted, and writes no
+    /// changelog. Java does so with `topology.optimization=all`.
+    pub fn source_as_changelog(mut self) -> Store<K, V> {
+        self.options.source_as_changelog = true;
+        self
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl<K, V> From<&str> for Store<K, V> {
+    fn from(name: &str) -> Store<K, V> {
+        Store::named(name)
+    }
+}
+
+impl<K, V> From<String> for Store<K, V> {
+    fn from(name: String) -> Store<K, V> {
+        Store::named(name)
+    }
+}
+
+impl<K, V> Clone for Store<K, V> {
+    fn clone(&self) -> Self {
+        Store { name: self.name.clone(), key: self.key.clone(), value: self.value.clone(), options: self.options }
+    }
+}
+
+impl<K, V> fmt::Debug for Store<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Store").field(&self.name).field(&self.options).finish()
+    }
+}
