@@ -18,8 +18,9 @@ pub const MAX_DEPTH: usize = 100;
 /// The most bytes of one statement.
 pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 
-/// How often the parser may call itself. A formatted expression has up to two brackets a level, and must read back.
-const MAX_NESTING: usize = 2 * MAX_DEPTH + 2;
+/// How often the parser may call itself for what makes a level, and again for parentheses, of which a formatted expression has
+/// a pair at each level.
+pub(super) const MAX_NESTING: usize = MAX_DEPTH + 2;
 
 /// The most characters of the statement that an error repeats.
 const MAX_SHOWN: usize = 1_000;
@@ -56,6 +57,7 @@ pub(super) struct Parser<'a> {
     end: Token<'a>,
     pub(super) position: usize,
     nesting: usize,
+    pub(super) parentheses: usize,
     /// The first fault that is not one of syntax. It waits, because a fault of syntax takes precedence.
     refusal: Option<SqlError>,
     pub(super) types: &'a dyn TypeRegistry,
@@ -86,6 +88,7 @@ impl<'a> Parser<'a> {
             end: Token { kind: TokenKind::Whitespace, text: "<EOF>", place },
             position: 0,
             nesting: 0,
+            parentheses: 0,
             refusal: None,
             types,
             type_parts: 0,

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::cursor::{MAX_DEPTH, Parser, too_deep};
+use super::cursor::{MAX_DEPTH, MAX_NESTING, Parser, too_deep};
 use super::sql_type::{is_at_number, optional_literal, sql_type};
 use crate::ast::{ArithmeticOperator, ComparisonOperator, Expr, ExprKind, Identifier, LogicalOperator, TimeUnit};
 use crate::error::{Place, SqlResult};
@@ -46,10 +46,14 @@ struct Operand {
 
 fn boolean(parser: &mut Parser<'_>) -> Parsed {
     parser.enter()?;
-    let first = negation(parser)?;
-    let result = if parser.peek().is("AND") || parser.peek().is("OR") { chains(parser, first) } else { Ok(first) };
+    let result = logic(parser);
     parser.leave();
     result
+}
+
+fn logic(parser: &mut Parser<'_>) -> Parsed {
+    let first = negation(parser)?;
+    if parser.peek().is("AND") || parser.peek().is("OR") { chains(parser, first) } else { Ok(first) }
 }
 
 fn chains(parser: &mut Parser<'_>, first: Box<Expr>) -> Parsed {
@@ -273,8 +277,10 @@ fn primary(parser: &mut Parser<'_>) -> Parsed {
     rest(parser, start)
 }
 
-fn parenthesized(parser: &mut Parser<'_>, _: Place) -> Parsed {
-    let inner = boolean(parser)?;
+fn parenthesized(parser: &mut Parser<'_>, start: Place) -> Parsed {
+    parser.parentheses += 1;
+    let inner = if parser.parentheses > MAX_NESTING { Err(too_deep(start)) } else { logic(parser) }?;
+    parser.parentheses -= 1;
     if parser.eat(")") { Ok(inner) } else { Err(parser.syntax_error(format!("missing ')' at {}", parser.shown_token()))) }
 }
 
