@@ -24,7 +24,9 @@ pub fn fit(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal,
     // A number whose digits would all be cut off needs no arithmetic to be refused.
     match (own - i128::from(scale) < digits).then(|| number.with_scale(scale.into())) {
         Some(scaled) if scaled == number => Ok(scaled),
-        _ => Err(format!("Cannot fit decimal '{}' into DECIMAL({precision}, {scale}) without rounding. (Requires {digits},{own})", shown())),
+        _ => {
+            Err(format!("Cannot fit decimal '{}' into DECIMAL({precision}, {scale}) without rounding. (Requires {digits},{own})", shown()))
+        }
     }
 }
 

@@ -26,7 +26,10 @@ impl Delimited {
         }
         let is_nested = |column: &&Column| matches!(column.sql_type, SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_));
         if let Some(Column { name, sql_type, .. }) = columns.iter().find(is_nested) {
-            return Err(SqlError::new(format!("The 'DELIMITED' format does not support type '{}', column: `{name}`", sql_type.base_name())));
+            return Err(SqlError::new(format!(
+                "The 'DELIMITED' format does not support type '{}', column: `{name}`",
+                sql_type.base_name()
+            )));
         }
         Ok(Delimited { columns: columns.to_vec(), delimiter, is_strict: spec.is_strict })
     }

@@ -55,8 +55,16 @@ impl Wrapping {
 }
 
 impl Format {
-    pub const ALL: [Format; 8] =
-        [Format::Avro, Format::Delimited, Format::Json, Format::JsonSr, Format::Kafka, Format::None, Format::Protobuf, Format::ProtobufNoSr];
+    pub const ALL: [Format; 8] = [
+        Format::Avro,
+        Format::Delimited,
+        Format::Json,
+        Format::JsonSr,
+        Format::Kafka,
+        Format::None,
+        Format::Protobuf,
+        Format::ProtobufNoSr,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {

@@ -89,7 +89,11 @@ fn from_sample(sample: &[&[u8]], part: Part) -> Guess {
     let guess = |format, wrapping, fields: Vec<Field>| {
         let namespace = if part == Part::Key { Namespace::Key } else { Namespace::Value };
         let columns = fields.into_iter().map(|field| Column { name: field.name, sql_type: field.sql_type, namespace: namespace.clone() });
-        Guess { spec: FormatSpec { is_strict: true, wrapping, ..FormatSpec::new(format) }, columns: columns.collect(), is_registered: false }
+        Guess {
+            spec: FormatSpec { is_strict: true, wrapping, ..FormatSpec::new(format) },
+            columns: columns.collect(),
+            is_registered: false,
+        }
     };
     let bare = |sql_type| vec![Field::new(if part == Part::Key { "ROWKEY" } else { "ROWVAL" }, sql_type)];
     if sample.is_empty() {

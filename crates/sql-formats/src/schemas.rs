@@ -181,7 +181,8 @@ pub(crate) fn spec_for_insert(
         return Ok(spec.clone());
     }
     let subject = subject(topic, part);
-    let latest = registry.latest(&subject).map_err(|error| SqlError::new(format!("Could not get latest schema for subject {subject}: {error}")))?;
+    let latest =
+        registry.latest(&subject).map_err(|error| SqlError::new(format!("Could not get latest schema for subject {subject}: {error}")))?;
     let latest = match (latest, part) {
         (Some(latest), _) => latest,
         (None, Part::Value) => return Ok(spec.clone()),

@@ -116,7 +116,12 @@ impl Serde {
     }
 }
 
-fn layout(spec: &FormatSpec, part: Part, columns: &[Column], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Option<Arc<dyn Layout>>> {
+fn layout(
+    spec: &FormatSpec,
+    part: Part,
+    columns: &[Column],
+    registry: Option<Arc<dyn SchemaRegistry>>,
+) -> SqlResult<Option<Arc<dyn Layout>>> {
     if spec.wrapping.is_some() && columns.len() != 1 {
         return Err(SqlError::new("Unwrapping only valid for single field"));
     }

@@ -95,7 +95,11 @@ impl Reader {
             (SqlType::String, Node::Text(text)) => Value::from(&**text),
             (SqlType::String, _) => {
                 let mut text = String::new();
-                if self.is_strict { as_json(node, &mut text) } else { as_text(node, &mut text) };
+                if self.is_strict {
+                    as_json(node, &mut text)
+                } else {
+                    as_text(node, &mut text)
+                };
                 text.into()
             }
             (SqlType::Boolean, Node::Boolean(value)) => Value::Boolean(*value),

@@ -78,7 +78,12 @@ pub(crate) struct Registered {
 }
 
 impl Registered {
-    pub(crate) fn new(spec: &FormatSpec, part: Part, columns: &[Column], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Registered> {
+    pub(crate) fn new(
+        spec: &FormatSpec,
+        part: Part,
+        columns: &[Column],
+        registry: Option<Arc<dyn SchemaRegistry>>,
+    ) -> SqlResult<Registered> {
         Ok(Registered {
             own: own_schema(spec, columns)?,
             root: root_type(columns, spec.is_unwrapped()),

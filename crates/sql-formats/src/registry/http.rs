@@ -82,7 +82,11 @@ fn unless_absent<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesE
 async fn resolved(registry: &Registry, found: Result<RegisteredSchema, SerdesError>) -> Result<Option<StoredSchema>, SerdesError> {
     let Some(found) = unless_absent(found)? else { return Ok(None) };
     let found = registry.resolve(found).await?;
-    Ok(Some(StoredSchema { id: found.registered.id.unwrap_or_default(), schema: found.registered.schema, dependencies: found.dependencies }))
+    Ok(Some(StoredSchema {
+        id: found.registered.id.unwrap_or_default(),
+        schema: found.registered.schema,
+        dependencies: found.dependencies,
+    }))
 }
 
 impl SchemaRegistry for HttpRegistry {

@@ -125,9 +125,11 @@ fn structure(message: MessageOutline, options: Options) -> Result<(Schema, Shape
     Ok((Schema::structure(fields).with_name(name_of(&message.full_name, options)), Shape::Message(Message { members, numbers, slots })))
 }
 
+/// The value may be repeated, because a map of arrays or of maps is written so.
 fn is_entry(message: &MessageOutline) -> bool {
-    let fields = message.fields.iter().map(|field| (field.name.as_str(), field.is_repeated || field.oneof.is_some()));
-    message.full_name.ends_with("Entry") && fields.eq([("key", false), ("value", false)])
+    let [key, value] = &message.fields[..] else { return false };
+    let is_plain = key.oneof.is_none() && value.oneof.is_none() && !key.is_repeated;
+    message.full_name.ends_with("Entry") && key.name == "key" && value.name == "value" && is_plain
 }
 
 fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaRef, Member)> {
@@ -150,7 +152,9 @@ fn member(field: FieldOutline, slot: usize, options: Options) -> Result<(SchemaR
             (DATE, _) => (Schema::date(), Shape::Logical),
             (TIME, _) => (Schema::time(), Shape::Logical),
             (TIMESTAMP, _) => (Schema::timestamp(), Shape::Logical),
-            (_, Some(scalar)) if options.wrapper_for_nullables || options.unwraps_primitives => (scalar_schema(scalar, param("connect.type")), Shape::Wrapper(scalar)),
+            (_, Some(scalar)) if options.wrapper_for_nullables || options.unwraps_primitives => {
+                (scalar_schema(scalar, param("connect.type")), Shape::Wrapper(scalar))
+            }
             _ => structure(message, options)?,
         },
     };
