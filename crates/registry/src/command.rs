@@ -16,19 +16,17 @@ use ottla_service::companion::{Companion, Running, Surroundings};
 use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::logins::Users;
+use ottla_service::rest_config::listeners;
 use ottla_service::signals::StopSignals;
 use ottla_service::{open_files, variables};
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::properties;
 use tracing::info;
 
-use crate::config::listeners::{self, DEFAULT_PORT};
-use crate::config::{BOOTSTRAP_SERVERS, Config};
+use crate::config::{BOOTSTRAP_SERVERS, Config, DEFAULT_PORT, JAVA_OPTIONS};
 use crate::server;
 
 const NAME: &str = "schema-registry";
-/// The variable in which Confluent's scripts take the options for Java.
-const JAVA_OPTIONS: &str = "SCHEMA_REGISTRY_OPTS";
 const VARIABLES: &str = "SCHEMA_REGISTRY_";
 
 /// The registry for `ottla serve --with`.

@@ -15,13 +15,13 @@ use ottla_service::endpoint::{Failure, Observed, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_client::HttpClient;
 use ottla_service::http_server::{self, Api, Listener};
+use ottla_service::rest_config::listeners::Endpoint;
 use serde_json::json;
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tower_service::Service;
 use tracing::{debug, warn};
 
-use crate::config::listeners::Endpoint;
 use crate::config::{BOOTSTRAP_SERVERS, Config};
 use crate::election::{Candidate, ELECTING, Identity, Leader};
 use crate::instance::Instance;

@@ -80,7 +80,7 @@ pub struct Guard {
 
 impl Guard {
     /// Returns the response for a client that may not read the metrics.
-    fn refusal(&self, request: &Request<Incoming>, is_encrypted: bool) -> Option<Response<Full<Bytes>>> {
+    fn refusal(&self, request: &Request<Incoming>, is_encrypted: bool) -> Option<Response<Bytes>> {
         if self.tls.is_some() && !is_encrypted {
             return Some(line(StatusCode::FORBIDDEN, "/metrics needs TLS: use https"));
         }
@@ -169,7 +169,7 @@ async fn serve_connection(
     let service = service_fn(move |request: Request<Incoming>| {
         has_asked.store(true, Ordering::Relaxed);
         let (observed, guard) = (Arc::clone(&observed), guard.clone());
-        async move { Ok::<_, Infallible>(answer(&*observed, &guard, is_encrypted, &request).await) }
+        async move { Ok::<_, Infallible>(answer(&*observed, &guard, is_encrypted, &request).await.map(Full::new)) }
     });
     let connection = http1::Builder::new()
         .keep_alive(false)
@@ -179,12 +179,15 @@ async fn serve_connection(
     connection.await.map_err(|error| Failure::Connection(address, error))
 }
 
+pub(crate) async fn begins_with_tls(stream: &TcpStream) -> io::Result<bool> {
+    let mut first = [0];
+    Ok(stream.peek(&mut first).await? == 1 && first == [HANDSHAKE_RECORD])
+}
+
 /// Does the TLS handshake if the client begins one. Returns the connection, and whether it has TLS.
 pub(crate) async fn open(tls: Option<&ServerTls>, stream: TcpStream) -> io::Result<(Box<dyn Stream>, bool)> {
-    let mut first = [0];
     if let Some(tls) = tls
-        && stream.peek(&mut first).await? == 1
-        && first == [HANDSHAKE_RECORD]
+        && begins_with_tls(&stream).await?
     {
         let encrypted: Box<dyn Stream> = Box::new(TlsStream::accept(stream, tls).await.map_err(|(error, _)| error)?);
         return Ok((encrypted, true));
@@ -193,12 +196,7 @@ pub(crate) async fn open(tls: Option<&ServerTls>, stream: TcpStream) -> io::Resu
     Ok((plain, false))
 }
 
-pub(crate) async fn answer(
-    observed: &dyn Observed,
-    guard: &Guard,
-    is_encrypted: bool,
-    request: &Request<Incoming>,
-) -> Response<Full<Bytes>> {
+pub(crate) async fn answer(observed: &dyn Observed, guard: &Guard, is_encrypted: bool, request: &Request<Incoming>) -> Response<Bytes> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return line(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }
@@ -208,7 +206,7 @@ pub(crate) async fn answer(
                 return refusal;
             }
             let format = accepted(request.headers().get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
-            let mut response = Response::new(Full::from(observed.metrics(format).await));
+            let mut response = Response::new(Bytes::from(observed.metrics(format).await));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
             response
         }
@@ -240,15 +238,15 @@ fn accepted<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
     if open_metrics > 0.0 && open_metrics >= others { Format::OpenMetrics } else { Format::Text }
 }
 
-fn verdict(objection: Option<&str>) -> Response<Full<Bytes>> {
+fn verdict(objection: Option<&str>) -> Response<Bytes> {
     match objection {
         None => line(StatusCode::OK, "ok"),
         Some(text) => line(StatusCode::SERVICE_UNAVAILABLE, text),
     }
 }
 
-fn line(status: StatusCode, text: &str) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::from(format!("{text}\n")));
+fn line(status: StatusCode, text: &str) -> Response<Bytes> {
+    let mut response = Response::new(Bytes::from(format!("{text}\n")));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response

@@ -1,4 +1,4 @@
-//! The HTTP/1.1 server of a REST API: TLS, logins, CORS, limits, and the operators' paths of
+//! The HTTP server of a REST API: TLS, logins, CORS, limits, and the operators' paths of
 //! [`crate::endpoint`] on the same port.
 //!
 //! Invariant: a client must log in before the server reads its body.
@@ -7,27 +7,30 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ottla_security::tls::ServerTls;
+use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::endpoint::{self, Failure, Guard, Observed, Pending};
+use crate::http2::{self, Opened};
 use crate::logins::{Logins, Verdict};
+use crate::streamed::{Outgoing, Upload};
 
 const MAX_HEAD_BYTES: usize = 64 << 10;
 /// A connection that begins no request for this long is closed. It bounds the time for which a
@@ -48,6 +51,27 @@ pub trait Api: Observed {
 
     /// Returns whether the API answers this request without a login. It may claim a probe's path.
     fn is_open(&self, _method: &Method, _path: &str) -> bool {
+        false
+    }
+
+    /// Returns the refusal for a request to `/metrics` that the API would refuse on its own paths.
+    fn turns_away(&self, _headers: &HeaderMap) -> Option<Response<Bytes>> {
+        None
+    }
+
+    /// Returns whether the API has [`crate::streamed`] responses. Then the server also speaks
+    /// HTTP/2, and takes a client that closes its half of a connection for gone.
+    fn streams(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the API takes the body of this request as an [`Upload`].
+    fn reads_body_itself(&self, _method: &Method, _path: &str) -> bool {
+        false
+    }
+
+    /// Returns whether a POST to this path changes nothing, and so may end when its client goes away.
+    fn only_reads(&self, _path: &str) -> bool {
         false
     }
 }
@@ -117,6 +141,22 @@ pub async fn bind(host: &str, port: u16, url: &str) -> Result<TcpListener, BindE
     })
 }
 
+/// What the requests of one connection share.
+struct Client {
+    address: SocketAddr,
+    lacks_tls: bool,
+    may_upgrade: bool,
+    has_asked: AtomicBool,
+    /// Each streamed response holds a clone.
+    in_use: Arc<()>,
+    /// The request that is answered after the upgrade to HTTP/2, with its share of the memory.
+    upgrading: Mutex<Option<(Request<Bytes>, Option<OwnedSemaphorePermit>)>>,
+}
+
+fn take<T>(slot: &Mutex<Option<T>>) -> Option<T> {
+    slot.lock().unwrap_or_else(PoisonError::into_inner).take()
+}
+
 struct Server {
     api: Arc<dyn Api>,
     options: Options,
@@ -170,47 +210,94 @@ impl Server {
     async fn serve_connection(self: Arc<Self>, stream: TcpStream, address: SocketAddr, tls: Option<Arc<ServerTls>>) {
         let _ = stream.set_nodelay(true);
         let read_timeout = self.options.limits.read_timeout;
-        let (stream, is_encrypted) = match timeout(read_timeout, endpoint::open(tls.as_deref(), stream)).await {
+        let opening = async {
+            if self.api.streams() {
+                // A client that vanishes during a silent stream would otherwise keep it for ever.
+                let _ = sockopt::set_socket_keepalive(&stream, true).and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
+                return http2::open(tls.as_deref(), stream).await;
+            }
+            endpoint::open(tls.as_deref(), stream).await.map(|(stream, is_encrypted)| Opened { stream, is_encrypted, is_http2: false })
+        };
+        let Opened { mut stream, is_encrypted, is_http2 } = match timeout(read_timeout, opening).await {
             Ok(Ok(opened)) => opened,
             Ok(Err(error)) => return self.api.report(Failure::Handshake(address, error)),
             Err(_) => return self.api.report(Failure::TooLong(address)),
         };
-        let lacks_tls = tls.is_some() && !is_encrypted;
-        let has_asked = AtomicBool::new(false);
-        let service = service_fn(|request| {
-            has_asked.store(true, Ordering::Relaxed);
-            let server = Arc::clone(&self);
-            async move { Ok::<_, Infallible>(server.answer(request, lacks_tls).await) }
+        let client = Arc::new(Client {
+            address,
+            lacks_tls: tls.is_some() && !is_encrypted,
+            may_upgrade: self.api.streams() && !is_encrypted,
+            has_asked: AtomicBool::new(false),
+            in_use: Arc::new(()),
+            upgrading: Mutex::new(None),
         });
-        let mut builder = http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(read_timeout).max_buf_size(MAX_HEAD_BYTES).half_close(true);
-        let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+        let first = Mutex::new(None);
+        let service = || {
+            service_fn(|request| {
+                client.has_asked.store(true, Ordering::Relaxed);
+                let (server, client, first) = (Arc::clone(&self), Arc::clone(&client), take(&first));
+                async move {
+                    let response = match first {
+                        Some((request, memory)) => server.call(request, memory).await,
+                        None => server.answer(request, &client).await,
+                    };
+                    Ok::<_, Infallible>(Outgoing::of(response, &client.in_use))
+                }
+            })
+        };
+        if !is_http2 {
+            let mut builder = http1::Builder::new();
+            // Only the end of its input shows that the client of a silent stream has gone.
+            builder.timer(TokioTimer::new()).header_read_timeout(read_timeout).max_buf_size(MAX_HEAD_BYTES).half_close(!self.api.streams());
+            let connection = builder.serve_connection(TokioIo::new(stream), service()).with_upgrades();
+            self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
+            let Some((mut request, memory)) = take(&client.upgrading) else { return };
+            stream = match timeout(read_timeout, http2::upgraded(hyper::upgrade::on(&mut request))).await {
+                Ok(Ok(stream)) => stream,
+                Ok(Err(error)) => return self.api.report(Failure::Handshake(address, error)),
+                Err(_) => return self.api.report(Failure::TooLong(address)),
+            };
+            *request.version_mut() = Version::HTTP_2;
+            *first.lock().unwrap_or_else(PoisonError::into_inner) = Some((request, memory));
+        }
+        let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        builder.timer(TokioTimer::new()).max_header_list_size(MAX_HEAD_BYTES as u32);
+        let connection = builder.serve_connection(TokioIo::new(stream), service());
+        self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
+    }
+
+    /// Runs a connection until it ends or stalls, or the server stops.
+    async fn drive<C: Future<Output = hyper::Result<()>>>(&self, client: &Client, mut connection: Pin<&mut C>, close: fn(Pin<&mut C>)) {
         let served = loop {
             tokio::select! {
                 biased;
                 served = &mut connection => break served,
                 () = self.stopped() => {
-                    connection.as_mut().graceful_shutdown();
+                    close(connection.as_mut());
                     break connection.await;
                 }
-                () = sleep(STALL_TIMEOUT) => if !has_asked.swap(false, Ordering::Relaxed) {
-                    return self.api.report(Failure::TooLong(address));
+                () = sleep(STALL_TIMEOUT) => if !client.has_asked.swap(false, Ordering::Relaxed) && Arc::strong_count(&client.in_use) == 1 {
+                    return self.api.report(Failure::TooLong(client.address));
                 },
             }
         };
         if let Err(error) = served {
-            self.api.report(Failure::Connection(address, error));
+            self.api.report(Failure::Connection(client.address, error));
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>, lacks_tls: bool) -> Response<Full<Bytes>> {
+    async fn answer(&self, mut request: Request<Incoming>, client: &Client) -> Response<Bytes> {
+        // HTTP/2 has the host in the target, and the checks look for the header.
+        if let Some(host) = request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
+            request.headers_mut().entry(header::HOST).or_insert(host);
+        }
         let cors = self.options.cors.as_ref().zip(request.headers().get(header::ORIGIN).cloned());
         let Some((cors, origin)) = cors.filter(|(cors, origin)| cors.origins.iter().any(|it| it == "*" || origin == it.as_str())) else {
-            return self.route(request, lacks_tls).await;
+            return self.route(request, client).await;
         };
         // A browser asks for permission without credentials.
         let asks = request.method() == Method::OPTIONS && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-        let mut response = if asks { Response::default() } else { self.route(request, lacks_tls).await };
+        let mut response = if asks { Response::default() } else { self.route(request, client).await };
         let headers = response.headers_mut();
         if cors.origins.iter().any(|it| origin == it.as_str()) {
             headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
@@ -222,14 +309,20 @@ impl Server {
         response
     }
 
-    async fn route(&self, request: Request<Incoming>, lacks_tls: bool) -> Response<Full<Bytes>> {
+    async fn route(&self, request: Request<Incoming>, client: &Client) -> Response<Bytes> {
         let path = request.uri().path();
         let is_probe = matches!(path, "/health" | "/serving" | "/ready");
-        if !is_probe && let Some(refusal) = self.refusal(&request, lacks_tls) {
-            return refusal.map(Full::new);
+        if !is_probe && let Some(refusal) = self.refusal(&request, client.lacks_tls) {
+            return refusal;
         }
         if (is_probe || path == "/metrics") && !self.api.is_open(request.method(), path) {
+            if let Some(refusal) = self.api.turns_away(request.headers()).filter(|_| !is_probe) {
+                return refusal;
+            }
             return endpoint::answer(&*self.api, &Guard::default(), true, &request).await;
+        }
+        if self.api.reads_body_itself(request.method(), path) {
+            return self.api.answer(Upload::attach(request)).await;
         }
         let (head, mut body) = request.into_parts();
         let late = |_| (StatusCode::REQUEST_TIMEOUT, "The body of the request did not arrive in time".to_owned());
@@ -240,19 +333,31 @@ impl Server {
                 if status != StatusCode::REQUEST_TIMEOUT {
                     tokio::spawn(timeout(self.options.limits.read_timeout, discard(body)));
                 }
-                return self.api.refusal(status, &message).map(Full::new);
+                return self.api.refusal(status, &message);
             }
         };
         let request = Request::from_parts(head, body);
-        if request.method().is_safe() {
-            return self.api.answer(request).await.map(Full::new);
+        if client.may_upgrade && request.version() == Version::HTTP_11 && http2::is_offered(request.headers()) {
+            *client.upgrading.lock().unwrap_or_else(PoisonError::into_inner) = Some((request, memory));
+            let mut response = Response::default();
+            *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+            response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("h2c"));
+            return response;
+        }
+        self.call(request, memory).await
+    }
+
+    async fn call(&self, request: Request<Bytes>, memory: Option<OwnedSemaphorePermit>) -> Response<Bytes> {
+        if request.method().is_safe() || self.api.only_reads(request.uri().path()) {
+            return self.api.answer(request).await;
         }
         let api = Arc::clone(&self.api);
         let answering = tokio::spawn(async move {
             let _memory = memory;
             api.answer(request).await
         });
-        answering.await.unwrap_or_else(|_| self.api.refusal(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")).map(Full::new)
+        answering.await.unwrap_or_else(|_| self.api.refusal(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error"))
     }
 
     /// Returns the response for a client that may not send this request.

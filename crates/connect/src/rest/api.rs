@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::{Method, Request, Response, StatusCode, Uri};
+use ottla_service::browsers::{Browsers, Stranger};
 use ottla_service::endpoint::{Failure, Observed, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::http_server::Api;
@@ -15,7 +16,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use super::browsers::Browsers;
 use super::call::{Call, segments};
 use super::connectors::{self, Connectors};
 use super::error::{Refusal, Result, ok, with_error, with_json};
@@ -74,7 +74,17 @@ impl Rest {
     }
 
     async fn respond(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {
-        self.browsers.check(request.headers())?;
+        self.browsers.check(request.headers()).map_err(|stranger| {
+            let message = match stranger {
+                Stranger::Origin(origin) => {
+                    format!("Pages of {origin} may not use this worker; to allow it, add that to access.control.allow.origin")
+                }
+                Stranger::Host(host) => {
+                    format!("This worker listens on localhost, not on {host}; if a proxy has that name, set rest.advertised.host.name")
+                }
+            };
+            Refusal::Status(StatusCode::FORBIDDEN, message)
+        })?;
         let call = Call::new(request)?;
         let late = |_| {
             let state = self.unready().map(|state| format!(" {state}")).unwrap_or_default();

@@ -4,7 +4,6 @@
 
 mod api;
 mod bodies;
-mod browsers;
 mod call;
 mod config;
 mod connectors;
@@ -23,6 +22,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request, StatusCode};
 use ottla_connect_api::Properties;
 use ottla_security::secret::Secret;
+use ottla_service::browsers::Browsers;
 use ottla_service::http_client::{self, HttpClient};
 use ottla_service::http_server::{self, Api, Limits, Options};
 use tokio::sync::watch;
@@ -32,7 +32,6 @@ use tracing::warn;
 pub(crate) use self::api::{Backend, Scope};
 use self::api::{REQUEST_TIMEOUT, Rest};
 pub use self::bodies::NewConnector;
-use self::browsers::Browsers;
 pub use self::call::encoded;
 pub use self::config::DEFAULT_PORT;
 pub use self::config::is_rest_key;

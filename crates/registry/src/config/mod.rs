@@ -1,8 +1,6 @@
 //! The configuration of an instance, under the keys of Confluent's registry.
 
-mod access;
-mod keys;
-pub(crate) mod listeners;
+mod leftovers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,13 +13,17 @@ use ottla_client::{ClientConfig, ClientKind};
 use ottla_schema::compatibility::Level;
 use ottla_security::tls::ClientTls;
 use ottla_service::logins::Users;
+use ottla_service::rest_config::access;
+use ottla_service::rest_config::keys::Keys;
+use ottla_service::rest_config::listeners::{self, Endpoint};
 use ottla_service::{http_client, http_server};
 use ottla_wire::common::config_providers;
 
-use self::keys::Keys;
-use self::listeners::Endpoint;
 use crate::store::{SearchLimits, Settings};
 
+pub(crate) const DEFAULT_PORT: u16 = 8081;
+/// The variable in which Confluent's scripts take the options for Java.
+pub(crate) const JAVA_OPTIONS: &str = "SCHEMA_REGISTRY_OPTS";
 pub(crate) const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";
 
 pub(crate) struct Config {
@@ -54,7 +56,7 @@ impl Config {
         let mut warnings = config_providers::resolve_strictly(&mut properties, |_| true)?;
         properties.retain(|key, _| !key.starts_with("config.providers"));
         let mut keys = Keys(properties);
-        let listeners = listeners::read(&mut keys, if is_deployed { "0.0.0.0" } else { "localhost" }, &mut warnings)?;
+        let listeners = listeners::read(&mut keys, if is_deployed { "0.0.0.0" } else { "localhost" }, DEFAULT_PORT, &mut warnings)?;
         let inter_instance = inter_instance(&mut keys, &listeners)?;
         let own = &listeners[inter_instance];
         let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -98,7 +100,7 @@ impl Config {
             warnings,
         };
         config.warnings.extend(config.client.warnings().iter().map(|warning| format!("kafkastore: {warning}")));
-        config.warnings.extend(keys.finish()?);
+        config.warnings.extend(leftovers::finish(keys)?);
         Ok(config)
     }
 }
@@ -125,7 +127,7 @@ fn http(keys: &mut Keys, users: Option<Users>) -> anyhow::Result<http_server::Op
         limits.body_bytes = keys.number("size.limit.filter.max.request.body.size")?.unwrap_or(1 << 20);
         limits.all_bodies_bytes = limits.all_bodies_bytes.max(limits.body_bytes);
     }
-    Ok(http_server::Options { logins: access::logins(keys, users)?, cors: access::cors(keys)?, limits })
+    Ok(http_server::Options { logins: access::logins(keys, users, "schema-registry", JAVA_OPTIONS)?, cors: access::cors(keys)?, limits })
 }
 
 /// Takes all remaining `kafkastore.*` as the properties of the client.

@@ -1,4 +1,4 @@
-//! The ports of an instance, and their TLS.
+//! The ports of a server, and their TLS.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +10,6 @@ use ottla_security::tls::{ClientTls, ServerTls};
 use ottla_wire::internal::address::{Brackets, split_host_port};
 
 use super::keys::Keys;
-
-pub(crate) const DEFAULT_PORT: u16 = 8081;
 
 /// What follows `ssl.` in the keys that the TLS of a listener reads.
 const TLS_KEYS: [&str; 19] = [
@@ -36,22 +34,22 @@ const TLS_KEYS: [&str; 19] = [
     "truststore.type",
 ];
 
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     /// In lower case. It is the scheme unless `listener.protocol.map` names it.
-    pub(super) name: String,
+    pub name: String,
     /// Without brackets. It is empty for all addresses.
-    pub(crate) host: String,
-    pub(crate) port: u16,
-    pub(crate) tls: Option<Arc<ServerTls>>,
+    pub host: String,
+    pub port: u16,
+    pub tls: Option<Arc<ServerTls>>,
     settings: Settings,
 }
 
 impl Endpoint {
-    pub(crate) fn scheme(&self) -> &'static str {
+    pub fn scheme(&self) -> &'static str {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         match self.host.as_str() {
             "" => format!("{}://0.0.0.0:{}", self.scheme(), self.port),
             host if host.contains(':') => format!("{}://[{host}]:{}", self.scheme(), self.port),
@@ -59,12 +57,12 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn is_on_all_addresses(&self) -> bool {
+    pub fn is_on_all_addresses(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
     }
 
-    /// Returns the TLS with which this instance calls the same listener of another.
-    pub(super) fn client_tls(&self) -> anyhow::Result<Option<Arc<ClientTls>>> {
+    /// Returns the TLS with which this server calls the same listener of another.
+    pub fn client_tls(&self) -> anyhow::Result<Option<Arc<ClientTls>>> {
         Ok(self.tls.as_ref().map(|_| ClientTls::new(&self.settings)).transpose()?.map(Arc::new))
     }
 }
@@ -81,7 +79,7 @@ fn scheme_of<'a>(name: &'a str, protocols: &'a str) -> &'a str {
 
 /// Returns `listeners` for a port of localhost. It keeps the name of the first listener with TLS,
 /// because a port for a test must not turn off the TLS of a file.
-pub(crate) fn on_port(properties: &BTreeMap<String, String>, port: u16) -> String {
+pub fn on_port(properties: &BTreeMap<String, String>, port: u16) -> String {
     let lower = |key: &str| properties.get(key).map(|value| value.to_ascii_lowercase()).unwrap_or_default();
     let (urls, protocols) = (lower("listeners"), lower("listener.protocol.map"));
     let mut names = urls.split(',').filter_map(|url| url.split_once("://")).map(|(name, _)| name.trim());
@@ -89,9 +87,9 @@ pub(crate) fn on_port(properties: &BTreeMap<String, String>, port: u16) -> Strin
     format!("{name}://localhost:{port}")
 }
 
-/// Reads `listeners`, of which there is at least one. `default_host` is for a missing key.
-pub(super) fn read(keys: &mut Keys, default_host: &str, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
-    let port = keys.text("port").unwrap_or_else(|| DEFAULT_PORT.to_string());
+/// Reads `listeners`, of which there is at least one. The defaults are for a missing key.
+pub fn read(keys: &mut Keys, default_host: &str, default_port: u16, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
+    let port = keys.text("port").unwrap_or_else(|| default_port.to_string());
     let urls = keys.list("listeners").filter(|urls| !urls.is_empty()).unwrap_or_else(|| vec![format!("http://{default_host}:{port}")]);
     let protocols = keys.list("listener.protocol.map").unwrap_or_default().join(",").to_ascii_lowercase();
     let shared = keys.take(&tls_key);
@@ -101,7 +99,8 @@ pub(super) fn read(keys: &mut Keys, default_host: &str, warnings: &mut Vec<Strin
             let (host, port) = split_host_port(address.trim_end_matches('/'), Brackets::Any)?;
             Some((name.to_ascii_lowercase(), host.to_owned(), port.parse().ok()?))
         });
-        let (name, host, port) = parts.with_context(|| format!("listeners has {url:?}; expected a URL such as http://localhost:8081"))?;
+        let (name, host, port) =
+            parts.with_context(|| format!("listeners has {url:?}; expected a URL such as http://localhost:{default_port}"))?;
         let prefix = format!("listener.name.{name}.");
         let mut properties = shared.clone();
         properties.extend(keys.take(&|key| tls_key(key.strip_prefix(&prefix)?)));

@@ -5,16 +5,17 @@ use std::path::Path;
 use anyhow::{Context, anyhow, bail};
 use hyper::header::HeaderValue;
 use ottla_security::internal::{jaas_section, read_text};
-use ottla_service::http_server::Cors;
-use ottla_service::logins::{Logins, Users};
 
 use super::keys::Keys;
+use crate::http_server::Cors;
+use crate::logins::{Logins, Users};
 
 /// Our own key. It saves the JAAS file, whose only purpose here is to name the password file.
 const PASSWORD_FILE: &str = "authentication.password.file";
 
 /// Reads `authentication.*`. `own` are the users to admit if the properties say nothing.
-pub(super) fn logins(keys: &mut Keys, own: Option<Users>) -> anyhow::Result<Option<Logins>> {
+/// `name` is the default realm, and `java_options` the variable in which a user names a JAAS file.
+pub fn logins(keys: &mut Keys, own: Option<Users>, name: &str, java_options: &str) -> anyhow::Result<Option<Logins>> {
     let file = keys.text(PASSWORD_FILE);
     let realm = keys.text("authentication.realm");
     let roles = keys.list("authentication.roles");
@@ -24,22 +25,22 @@ pub(super) fn logins(keys: &mut Keys, own: Option<Users>) -> anyhow::Result<Opti
         (Some("NONE"), ..) => return Ok(None),
         (None | Some("BASIC"), Some(file), _) => (read_users(&file)?, "**"),
         (None | Some("BASIC"), None, Some(own)) => (own, "**"),
-        (Some("BASIC"), None, None) => (read_users(&password_file(realm.as_deref())?)?, "*"),
+        (Some("BASIC"), None, None) => (read_users(&password_file(realm.as_deref(), java_options)?)?, "*"),
         (None, None, None) if realm.is_none() && roles.is_none() => return Ok(None),
         (None, None, None) => bail!("authentication.realm and authentication.roles protect nothing without authentication.method=BASIC"),
         (Some(other), ..) => bail!("authentication.method is {other:?}; only BASIC and NONE are supported"),
     };
-    let realm = realm.unwrap_or_else(|| "schema-registry".to_owned());
+    let realm = realm.unwrap_or_else(|| name.to_owned());
     Ok(Some(Logins { realm, users, roles: roles.unwrap_or_else(|| vec![default_role.to_owned()]), open_paths }))
 }
 
 /// Returns the file that the realm's section of the JAAS file names.
-fn password_file(realm: Option<&str>) -> anyhow::Result<String> {
+fn password_file(realm: Option<&str>, java_options: &str) -> anyhow::Result<String> {
     let modules = realm.map(jaas_section).transpose()?.unwrap_or_default();
     match &modules[..] {
         [] => bail!(
             "authentication.method=BASIC has no users; set {PASSWORD_FILE}, or name a section of the JAAS file with \
-             authentication.realm, and that file with SCHEMA_REGISTRY_OPTS=-Djava.security.auth.login.config=FILE"
+             authentication.realm, and that file with {java_options}=-Djava.security.auth.login.config=FILE"
         ),
         [module] if module.class.ends_with(".PropertyFileLoginModule") => {
             Ok(module.text("file").context("the PropertyFileLoginModule in the JAAS file has no option file=\"…\"")?.to_owned())
@@ -56,7 +57,7 @@ fn read_users(file: &str) -> anyhow::Result<Users> {
     Users::parse(&text).map_err(|problem| anyhow!("the password file {file}: {problem}"))
 }
 
-pub(super) fn cors(keys: &mut Keys) -> anyhow::Result<Option<Cors>> {
+pub fn cors(keys: &mut Keys) -> anyhow::Result<Option<Cors>> {
     let Some(origins) = keys.list("access.control.allow.origin") else { return Ok(None) };
     let mut header = |key: &str, default: &str| {
         HeaderValue::from_str(keys.text(key).as_deref().unwrap_or(default)).map_err(|_| anyhow!("{key} has a control character"))

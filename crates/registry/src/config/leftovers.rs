@@ -1,0 +1,51 @@
+//! The properties that no code has taken. They have no effect, and are warned of or refused.
+
+use anyhow::bail;
+use ottla_service::rest_config::keys::Keys;
+
+/// The beginnings of the keys that secure something in Confluent's registry.
+const SECURING: [&str; 22] = [
+    "authentication.",
+    "confluent.metadata.",
+    "confluent.schema.registry.",
+    "confluent.security.",
+    "csrf.",
+    "dos.filter.enabled",
+    "enable.fips",
+    "expected.sni.",
+    "init.resource.extension.class",
+    "kafkastore.update.handlers",
+    "listener.name.",
+    "metadata.encoder.old.secret",
+    "metadata.encoder.secret",
+    "oauthbearer.",
+    "proxy.protocol.enabled",
+    "public.key.path",
+    "resource.extension.class",
+    "response.http.headers.config",
+    "rest.servlet.initializor.classes",
+    "schema.registry.resource.extension.class",
+    "sni.",
+    "ssl.",
+];
+
+/// Values of such keys that secure nothing. Confluent's sample file has the last three.
+const SECURING_NOTHING: [&str; 4] = [
+    "false",
+    "REPLACE_ME_WITH_HIGH_ENTROPY_STRING",
+    "io.confluent.dekregistry.DekRegistryResourceExtension",
+    "io.confluent.kafka.schemaregistry.rulehandler.RuleSetResourceExtension",
+];
+
+/// Returns the warning about the remaining keys, or refuses one that would secure something.
+pub(super) fn finish(mut keys: Keys) -> anyhow::Result<Option<String>> {
+    keys.0.retain(|_, value| !value.trim().is_empty());
+    for (key, value) in &keys.0 {
+        let is_harmless = |item: &str| SECURING_NOTHING.iter().any(|harmless| harmless.eq_ignore_ascii_case(item.trim()));
+        if SECURING.iter().any(|start| key.starts_with(start)) && !value.split(',').all(is_harmless) {
+            bail!("{key} is not supported, and to ignore it could leave the registry less protected than you meant; remove it");
+        }
+    }
+    let keys: Vec<&str> = keys.0.keys().map(String::as_str).collect();
+    Ok((!keys.is_empty()).then(|| format!("these properties have no effect: {}", keys.join(", "))))
+}

@@ -1,0 +1,110 @@
+//! Bodies that go out or come in piece by piece.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::{Request, Response};
+use tokio::sync::mpsc;
+
+/// How many pieces wait for a slow client before their sender must wait too.
+const WAITING_PIECES: usize = 4;
+
+/// Carries what cannot be cloned in the extensions of a request or a response.
+struct Parcel<T>(Arc<Mutex<Option<T>>>);
+
+impl<T> Clone for Parcel<T> {
+    fn clone(&self) -> Self {
+        Parcel(Arc::clone(&self.0))
+    }
+}
+
+impl<T> Parcel<T> {
+    fn new(content: T) -> Self {
+        Parcel(Arc::new(Mutex::new(Some(content))))
+    }
+
+    fn open(self) -> Option<T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+/// Lets the response go on after its body, with the pieces that are sent, until the sender is dropped.
+///
+/// The sender's `closed` returns when the client has gone away.
+pub fn continue_body(response: &mut Response<Bytes>) -> mpsc::Sender<Bytes> {
+    let (sender, receiver) = mpsc::channel::<Bytes>(WAITING_PIECES);
+    response.extensions_mut().insert(Parcel::new(receiver));
+    sender
+}
+
+/// The body of a response, as the server writes it.
+pub(crate) struct Outgoing {
+    first: Bytes,
+    /// The further pieces, and what tells the connection that it is in use.
+    rest: Option<(mpsc::Receiver<Bytes>, Arc<()>)>,
+}
+
+impl Outgoing {
+    pub(crate) fn of(mut response: Response<Bytes>, in_use: &Arc<()>) -> Response<Outgoing> {
+        let rest = response.extensions_mut().remove::<Parcel<mpsc::Receiver<Bytes>>>().and_then(Parcel::open);
+        response.map(|first| Outgoing { first, rest: rest.map(|rest| (rest, Arc::clone(in_use))) })
+    }
+}
+
+impl Body for Outgoing {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let piece = if self.first.is_empty() {
+            self.rest.as_mut().map_or(Poll::Ready(None), |(rest, _)| rest.poll_recv(context))
+        } else {
+            Poll::Ready(Some(std::mem::take(&mut self.first)))
+        };
+        piece.map(|piece| piece.map(|piece| Ok(Frame::data(piece))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.first.is_empty() && self.rest.is_none()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        if self.rest.is_some() { SizeHint::default() } else { SizeHint::with_exact(self.first.len() as u64) }
+    }
+}
+
+/// The body of a request that the API reads by itself. It has no limit of size or time.
+pub struct Upload(Incoming);
+
+/// The connection ended before the body did.
+#[derive(Debug, thiserror::Error)]
+#[error("the body of the request is incomplete")]
+pub struct Incomplete;
+
+impl Upload {
+    pub(crate) fn attach(request: Request<Incoming>) -> Request<Bytes> {
+        let (mut head, body) = request.into_parts();
+        head.extensions.insert(Parcel::new(Upload(body)));
+        Request::from_parts(head, Bytes::new())
+    }
+
+    /// Takes the body of a request for which [`crate::http_server::Api::reads_body_itself`] is true.
+    pub fn of(request: &mut Request<Bytes>) -> Option<Upload> {
+        request.extensions_mut().remove::<Parcel<Upload>>()?.open()
+    }
+
+    /// Returns the next piece, or `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Incomplete> {
+        while let Some(frame) = self.0.frame().await {
+            if let Ok(data) = frame.map_err(|_| Incomplete)?.into_data() {
+                return Ok(Some(data));
+            }
+        }
+        Ok(None)
+    }
+}
